@@ -141,8 +141,13 @@ impl Config {
         }
         let mut reader = Reader::new(tables.get_ref());
         let node = reader.need::<Node>("node", "`name`, `site` and `data_dir`");
-        let sip = reader.need::<Sip>("sip", "`udp = [\"192.0.2.11:5060\"]`");
-        let media = reader.need::<Media>("media", "`address = \"192.0.2.11\"`");
+        let is_witness = node.as_ref().is_some_and(|node| node.witness);
+        let (sip, media) = if is_witness {
+            (reader.get::<Sip>("sip"), reader.get::<Media>("media"))
+        } else {
+            let sip = reader.need::<Sip>("sip", "`udp = [\"192.0.2.11:5060\"]`");
+            (sip, reader.need::<Media>("media", "`address = \"192.0.2.11\"`"))
+        };
         let (cluster, http) = (reader.get::<Cluster>("cluster"), reader.get::<Http>("http"));
         let (ladder, records) = (reader.get::<Ladder>("ladder"), reader.get::<Records>("records"));
         let (hep, otlp) = (reader.get::<Hep>("hep"), reader.get::<Otlp>("otlp"));
@@ -150,6 +155,7 @@ impl Config {
             node.as_ref().map_or(Ok(()), Node::check),
             sip.as_ref().map_or(Ok(()), Sip::check),
             media.as_ref().map_or(Ok(()), Media::check),
+            cluster.as_ref().map_or(Ok(()), Cluster::check),
             http.as_ref().map_or(Ok(()), Http::check),
             ladder.as_ref().map_or(Ok(()), Ladder::check),
             records.as_ref().map_or(Ok(()), Records::check),
@@ -159,11 +165,12 @@ impl Config {
         let of_key = |(key, what): (&'static str, String)| Problem::of_key(path, text, key, &what);
         let mut problems: Vec<Problem> = reader.finish().into_iter().map(told).collect();
         problems.extend(checks.into_iter().filter_map(Result::err).map(of_key));
-        if let (Some(node), Some(sip), Some(media), true) = (node, sip, media, problems.is_empty()) {
+        if let Some(node) = node.filter(|_| problems.is_empty()) {
+            let (sip, media) = (sip.unwrap_or_default(), media.unwrap_or_else(Media::none));
             let (cluster, http) = (cluster.unwrap_or_default(), http.unwrap_or_default());
             let (ladder, records) = (ladder.unwrap_or_default(), records.unwrap_or_default());
             let config = Self { node, sip, media, cluster, http, ladder, records, hep, otlp };
-            problems.extend(config.clashes().into_iter().map(of_key));
+            problems.extend(config.clashes().into_iter().chain(config.check_witness().err()).map(of_key));
             if problems.is_empty() {
                 return Ok(config);
             }
@@ -171,6 +178,18 @@ impl Config {
         let unsaid =
             || Problem { path: path.to_owned(), line: None, what: "it cannot be read".into(), more: Vec::new() };
         Err(Problem::first(problems).unwrap_or_else(unsaid))
+    }
+
+    /// Outside a cluster `witness` has no effect: the node would take calls, without the means to carry them.
+    fn check_witness(&self) -> Result<(), (&'static str, String)> {
+        let has_sip = !self.sip.udp.is_empty() || !self.sip.tcp.is_empty();
+        if self.cluster.listen.is_none() && (!has_sip || self.media.addresses().is_empty()) {
+            return Err((
+                "node.witness",
+                "a witness is part of a cluster; add [cluster] with `listen` and `join`".into(),
+            ));
+        }
+        Ok(())
     }
 
     /// Every address that this node listens on, once.

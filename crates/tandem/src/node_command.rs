@@ -13,7 +13,7 @@ use anyhow::Context as _;
 use clap::Args;
 use console::{Listener, Recorder};
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -127,6 +127,11 @@ fn check_files(config: &Config) {
 
 fn media(config: &Config) -> relay::Options {
     let [first, last] = config.media.ports;
+    if config.media.addresses().is_empty() {
+        // A witness without `[media]`: this relay opens no socket and starts no thread.
+        let unused = relay::Options::new(vec![Ipv4Addr::LOCALHOST.into()], first..=first + 3);
+        return relay::Options { still: true, ..unused };
+    }
     let mut options = relay::Options::new(config.media.addresses(), first..=last);
     options.advertise = config.media.advertised();
     options.local = config.local_networks();
@@ -189,6 +194,7 @@ fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, me
         join: config.cluster.join.iter().map(ToString::to_string).collect(),
         tls: config.cluster.tls.as_ref().map(read).transpose()?,
         witness: config.node.witness,
+        mesh: config.cluster.advertised().unwrap_or(listen).to_string(),
         http: config.http.listen.to_string(),
         ..mesh::Options::new(&config.node.name, &config.node.site, listen)
     })

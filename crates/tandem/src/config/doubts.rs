@@ -3,7 +3,7 @@
 
 use super::{Config, Problem, read};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 impl Config {
@@ -41,12 +41,13 @@ impl Config {
         let cluster = &self.cluster;
         let alone =
             "and without `listen` this node is alone, with tables of its own; write `listen = \"192.0.2.11:7060\"`";
+        let is_own = |at: &SocketAddr| [cluster.listen, cluster.advertised()].contains(&Some(*at));
         match cluster.listen {
             None if !cluster.join.is_empty() => {
                 doubts.push(("cluster.join", format!("it names other nodes, {alone}")));
             }
             None if cluster.tls.is_some() => doubts.push(("cluster.tls", format!("it names certificates, {alone}"))),
-            Some(listen) if !cluster.join.is_empty() && cluster.join.iter().all(|at| *at == listen) => {
+            Some(_) if !cluster.join.is_empty() && cluster.join.iter().all(is_own) => {
                 let text = "it names this node itself, which cannot let itself in; leave it empty on the first node, and name that one \
                             on all others";
                 doubts.push(("cluster.join", text.to_owned()));

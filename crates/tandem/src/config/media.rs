@@ -37,6 +37,17 @@ const fn default_ports() -> [u16; 2] {
 }
 
 impl Media {
+    /// For a witness without `[media]`: no address, so nothing is relayed.
+    pub(super) const fn none() -> Self {
+        Self {
+            address: Addresses(Vec::new()),
+            advertise: None,
+            ports: default_ports(),
+            workers: None,
+            clear_keys: true,
+        }
+    }
+
     /// The addresses.
     #[must_use]
     pub(crate) fn addresses(&self) -> Vec<IpAddr> {

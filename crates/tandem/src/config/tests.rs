@@ -260,3 +260,49 @@ fn two_listeners_of_one_port_are_refused_and_what_nobody_means_is_doubted() {
         assert!(doubts.len() == 1 && doubts[0].1.contains(said), "{folder}: {doubts:?}");
     }
 }
+
+/// The smallest valid file with this `[cluster]` section, whose first key is on line 10.
+fn clustered(keys: &str) -> Result<Config, Problem> {
+    parse(&format!("{}[cluster]\n{keys}\n", least("[media]", "[media]")))
+}
+
+#[test]
+fn other_nodes_connect_to_the_advertised_address() {
+    for (keys, expected) in [
+        ("listen = '10.1.2.3:7061'", "10.1.2.3:7061"),
+        ("listen = '10.1.2.3:7061'\nadvertise = '198.51.100.7'", "198.51.100.7:7061"),
+        ("listen = '0.0.0.0:7061'\nadvertise = '198.51.100.7:17060'", "198.51.100.7:17060"),
+        ("listen = '[::]:7061'\nadvertise = '2001:db8::7'", "[2001:db8::7]:7061"),
+    ] {
+        assert_eq!(clustered(keys).expect(keys).cluster.advertised(), expected.parse().ok(), "{keys}");
+    }
+    let own = clustered("listen = '10.1.2.3:7060'\nadvertise = '198.51.100.7'\njoin = '198.51.100.7:7060'");
+    assert!(own.expect("valid").doubted()[0].1.contains("names this node itself"));
+}
+
+#[test]
+fn a_cluster_address_that_cannot_be_connected_to_is_refused() {
+    for (keys, line, words) in [
+        ("listen = '0.0.0.0:7060'", 10, "or set `advertise`"),
+        ("listen = '[::]:7060'", 10, "or set `advertise`"),
+        ("advertise = '198.51.100.7'", 10, "needs `listen`"),
+        ("listen = '10.1.2.3:7060'\nadvertise = '0.0.0.0'", 11, "cannot connect to 0.0.0.0"),
+        ("listen = '10.1.2.3:7060'\nadvertise = '198.51.100.7:0'", 11, "cannot connect to"),
+        ("listen = '10.1.2.3:7060'\nadvertise = 'witness.example'", 11, "names are not resolved"),
+        ("listen = '10.1.2.3:7060'\nadvertise = 7060", 11, "a text in quotes"),
+    ] {
+        let problem = clustered(keys).expect_err(keys);
+        assert!(problem.line == Some(line) && problem.what.contains(words), "{keys}: {problem}");
+    }
+}
+
+#[test]
+fn a_witness_needs_no_sip_or_media_section() {
+    let witness = "[node]\nname = 'w'\nsite = 'w'\ndata_dir = '/a'\nwitness = true\n";
+    let config = parse(&format!("{witness}[cluster]\nlisten = '127.0.0.9:7060'\n")).expect("valid");
+    assert!(config.sip.udp.is_empty() && config.media.addresses().is_empty() && config.doubted().is_empty());
+    let alone = parse(witness).expect_err("it has no cluster");
+    assert!(alone.line == Some(5) && alone.what.contains("add [cluster]"), "{alone}");
+    let carrier = parse(&witness.replace("true", "false")).expect_err("it carries calls").to_string();
+    assert!(carrier.contains("there is no [sip]") && carrier.contains("there is no [media]"), "{carrier}");
+}
