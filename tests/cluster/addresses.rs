@@ -54,7 +54,7 @@ fn nodes_get_new_addresses_one_after_the_other_and_then_all_at_once() {
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let _phone = registered(&lab, &cluster);
     let before = tables(cluster.member(FIRST));
-    let commands = Page::read("operate/sites.md").commands("New addresses");
+    let commands = Page::read("operate/sites.md").commands("Change IP addresses");
     let [stop, start, status] = &commands[..] else { panic!("{commands:?}") };
 
     let calls: Vec<String> = NODES.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();

@@ -97,7 +97,7 @@ fn a_backup_is_restored_on_another_cluster() {
         let ours = |word| if word == PRINTED { &*file } else { word };
         done(fresh.cli(&words.into_iter().map(ours).collect::<Vec<_>>()))
     };
-    let said: Vec<String> = Page::read("operate/backup.md").commands("Once a quarter").iter().map(type_in).collect();
+    let said: Vec<String> = Page::read("operate/backup.md").commands("Test your backups").iter().map(type_in).collect();
     assert_eq!(said.last(), Some(&whole), "secrets included");
 }
 

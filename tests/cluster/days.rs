@@ -44,7 +44,7 @@ fn types(cluster: &mut Cluster<'_>, at: &str, commands: &[String], instead: &[(&
 fn undo(cluster: &mut Cluster<'_>) {
     let revision = cluster.apply(FIRST, WRONG);
     cluster.wait_revision(revision, WAIT);
-    let commands = Page::read("operate/backup.md").commands("A change was wrong, the cluster is well");
+    let commands = Page::read("operate/backup.md").commands("Undo a configuration change");
     let said = types(cluster, OTHERS[0], &commands, &[("42", &revision.to_string())]);
     assert_eq!(said.matches("- account wrong").count(), 2, "shown, and done: {said}");
 }
@@ -55,7 +55,7 @@ fn pay(cluster: &mut Cluster<'_>) {
     let before = balance(&cluster.member(FIRST).json(&["accounts"]), "acme");
     let said = types(cluster, OTHERS[1], &page.commands("Payments"), &[]);
     assert!(said.contains("SEPA 2026-12-23/71"), "{said}");
-    types(cluster, FIRST, &page.commands("An account that is renamed or removed"), &[]);
+    types(cluster, FIRST, &page.commands("Rename or delete an account"), &[]);
     let said = types(cluster, FIRST, &page.commands(""), &[]);
     assert!(said.contains("acme-ltd"), "{said}");
     let has = |name| balance(&cluster.member(FIRST).json(&["accounts"]), name);

@@ -92,7 +92,7 @@ fn a_node_that_is_lost_with_its_disk_leaves_one_final_record_of_every_answered_c
 #[test]
 fn a_node_that_comes_back_with_an_empty_disk_has_one_final_record_of_every_answered_call() {
     lose_the_disk(|cluster| {
-        for command in Page::read("operate/backup.md").commands("A node lost its disk, the others are well") {
+        for command in Page::read("operate/backup.md").commands("Replace a node's disk") {
             cluster.type_at(LOST, &command, &[]);
             cluster.wait_formed();
         }

@@ -83,7 +83,7 @@ fn most_nodes_are_lost_for_good_and_the_one_that_is_left_goes_on_with_all_it_has
     let quorum = |cluster: &Cluster<'_>| cluster.member(FIRST).status().is_some_and(|status| status["quorum"] == true);
     wait_until("it knows that it is left alone", WAIT, || !quorum(&cluster));
 
-    for command in Page::read("operate/lose-a-site.md").commands("Most nodes are lost for good") {
+    for command in Page::read("operate/lose-a-site.md").commands("Permanent loss of quorum") {
         report(&format!("{command}: {}", cluster.type_at(FIRST, &command, &[]).trim_end()));
         let fenced = |name: &&str| cluster.member(FIRST).sees(name).is_none_or(|node| node["shards_owned"] == 0);
         wait_until("the others own nothing", WAIT, || OTHERS.iter().all(fenced));
@@ -133,14 +133,14 @@ fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
     std::fs::create_dir(&folder).expect("the lab's folder is writable");
     let own = folder.to_string_lossy().into_owned();
     let there = ("/var/backups/tandem", own.as_str());
-    for command in page.commands("Every night") {
+    for command in page.commands("Nightly backup") {
         cluster.type_at(FIRST, &command, &[there]);
     }
 
     // Some end long before, others when the first nodes have gone, so that there are records in files and in no file yet.
     let mut calls: Vec<String> = OTHERS.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();
     calls.extend(answered(&cluster, &pbx, FIRST));
-    let commands = page.commands("All nodes lost their tables");
+    let commands = page.commands("Restore after losing the tables on all nodes");
     let [is_stopped, status, restoring @ ..] = &commands[..] else { panic!("{commands:?}") };
     for name in OTHERS {
         cluster.type_at(name, "systemctl stop tandem", &[]);
@@ -208,11 +208,11 @@ fn machines_are_put_back_to_images_and_go_on_from_the_newest() {
     copy(&image, &data);
 
     let page = Page::read("operate/backup.md");
-    for command in page.commands("Machines were put back to images") {
+    for command in page.commands("Recover from machine images") {
         report(&format!("{command}: {}", cluster.type_at(FIRST, &command, &[]).trim_end()));
     }
     for name in OTHERS {
-        for command in page.commands("A node lost its disk, the others are well") {
+        for command in page.commands("Replace a node's disk") {
             cluster.type_at(name, &command, &[]);
         }
     }

@@ -75,7 +75,7 @@ fn prepared<'lab>(lab: &'lab Lab, page: &Page) -> Cluster<'lab> {
 /// Makes the first certificates, for these nodes.
 fn certify(cluster: &mut Cluster<'_>, names: &[&str]) {
     let (all, names) = (NODES.map(|[name, ..]| name).join(" "), names.join(" "));
-    for command in Page::read("operate/certificates.md").commands("The first certificates") {
+    for command in Page::read("operate/certificates.md").commands("Create the CA and node certificates") {
         cluster.type_at(FIRST, &command, &[(&*all, &*names)]);
     }
 }
@@ -287,7 +287,7 @@ fn certificates_and_then_their_authority_are_renewed() {
 
     names.iter().for_each(|name| replace_certificate(&lab, &mut cluster, &page, name));
 
-    for command in page.commands("A key is out") {
+    for command in page.commands("Replace a leaked key") {
         cluster.type_at(FIRST, &command, &[]);
     }
     names.iter().for_each(|name| renew(&lab, &mut cluster, name, &[("both.pem", "ca.pem")]));
@@ -306,7 +306,7 @@ fn certificates_and_then_their_authority_are_renewed() {
     // The unit starts it every two seconds.
     cluster.start(ends);
     cluster.wait_formed();
-    let commands = page.commands("A certificate has ended");
+    let commands = page.commands("Replace an expired certificate");
     let said: Vec<String> = commands.iter().map(|command| cluster.type_at(FIRST, command, &[])).collect();
     assert!(said.last().is_some_and(|status| status.contains("3 of 3 nodes up")), "{said:?}");
     assert!(cluster.members().iter().all(|member| tables(member) == before));
@@ -327,7 +327,7 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
     let [clock, ..] = names.map(|name| WallClock::of(&mut cluster, &lab, name));
     // As they were made when they have an hour left.
     let then = format!("env LD_PRELOAD={} FAKETIME=-{} \"$TANDEM\" ", library().display(), GOOD - HOUR);
-    for command in page.commands("The first certificates") {
+    for command in page.commands("Create the CA and node certificates") {
         cluster.type_at(FIRST, &command, &[("tandem ", &*then)]);
     }
     names.iter().for_each(|name| install(&lab, &mut cluster, &installing, name));
@@ -352,7 +352,7 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
         replace_certificate(&lab, &mut cluster, &page, name);
     }
     cluster.wait_formed();
-    let commands = page.commands("A certificate has ended");
+    let commands = page.commands("Replace an expired certificate");
     let said: Vec<String> = commands.iter().map(|command| cluster.type_at(FIRST, command, &[])).collect();
     assert!(said.last().is_some_and(|status| status.contains("3 of 3 nodes up")), "{said:?}");
     all_is_well(&cluster, &pbx, &calls);
@@ -382,7 +382,7 @@ fn replace_certificate(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: 
 #[track_caller]
 fn certify_anew(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, (name, folder): (&str, &str)) {
     let etc = etc(lab, name).to_string_lossy().into_owned();
-    for command in page.commands("One more node, or a new certificate") {
+    for command in page.commands("Issue or renew a node certificate") {
         let at_certs = if command.starts_with("install") { format!("cd {folder} && ") } else { String::new() };
         let out = format!("--out {folder}");
         let instead = [("-g tandem ", ""), ("--out certs", &*out), ("ber-1", name), ("/etc/tandem", &*etc)];
@@ -428,7 +428,7 @@ fn change_token(cluster: &mut Cluster<'_>, page: &Page) {
     tokens(cluster, &[old]);
     cluster.type_at(FIRST, "systemctl reload tandem", &[]);
     wait_until("the old one is needed", WAIT, || !takes(cluster, new) && takes(cluster, old));
-    let commands = page.commands("A token");
+    let commands = page.commands("Rotate an API token");
     let [both, alone] = &commands[..] else { panic!("{commands:?}") };
     tokens(cluster, &[old, new]);
     cluster.type_at(FIRST, both, &[]);

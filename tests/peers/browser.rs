@@ -22,10 +22,10 @@ fn start(lab: &Lab) -> Node<'_> {
         node::run(&["cluster", "certs", "--out", &folder.to_string_lossy(), &format!("one={address}")]);
     assert_eq!(status, Some(0), "{said}");
     let page = Page::read("partners/browsers.md");
-    let lines = page.blocks("The node").concat().replace("192.0.2.11", &address.to_string());
+    let lines = page.blocks("Configure the node").concat().replace("192.0.2.11", &address.to_string());
     let lines = lines.replace("/etc/tandem/sip", &folder.join("one").display().to_string());
     let (sip, tls) = lines.split_once("[sip.tls]").expect("the page has both");
-    let tables = Tables::usual(lab).with(&page.blocks("The line").concat());
+    let tables = Tables::usual(lab).with(&page.blocks("Configure the user").concat());
     Node::start_with_sip(lab, &tables, sip.trim_start_matches("[sip]\n"), &format!("[sip.tls]{tls}"))
 }
 

@@ -107,10 +107,10 @@ impl Hub {
 /// A node with the lines of the manual, which say addresses and files of this test. Nothing may lead to Microsoft.
 fn start(lab: &Lab) -> Node<'_> {
     let page = Page::read("partners/teams.md");
-    let node = page.blocks("The node").concat().replace("192.0.2.11", &lab.host(HOST).to_string());
+    let node = page.blocks("Configure the node").concat().replace("192.0.2.11", &lab.host(HOST).to_string());
     let node = node.replace("/etc/tandem/sip", &lab.path("sip").display().to_string());
     let node = node.replace("/etc/ssl/certs/ca-certificates.crt", &lab.path("ca.pem").display().to_string());
-    let mut trunk = page.blocks("The trunk").concat().replace("ping_seconds = 60", "ping_seconds = 1");
+    let mut trunk = page.blocks("Configure the trunk").concat().replace("ping_seconds = 60", "ping_seconds = 1");
     for (proxy, host) in [("sip.", HUB), ("sip2.", HUB + 1), ("sip3.", HUB + 2)] {
         trunk = trunk.replace(&format!("{proxy}pstnhub.microsoft.com:5061"), &format!("{}:5061", lab.host(host)));
     }
