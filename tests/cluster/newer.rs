@@ -16,7 +16,7 @@ use crate::raw::{
 /// A kind of parcel, a call of Raft and a protocol that nobody has thought of yet.
 const KIND: u32 = 200;
 const CALL: u32 = 77;
-const PROTOCOL: u32 = 9;
+const PROTOCOL: u32 = placement::PROTOCOL + 2;
 /// How long an answer may take.
 const SOON: Duration = Duration::from_secs(5);
 

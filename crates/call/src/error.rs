@@ -1,12 +1,15 @@
 //! What can go wrong with a call as an object. What can go wrong *in* a call is a SIP status, not an error.
 
-/// Why a checkpoint cannot be restored.
+/// Why a checkpoint or a stored CDR cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The bytes are no checkpoint of this version.
-    #[error("checkpoint cannot be read: {0}")]
+    /// A positional field is truncated or corrupt.
+    #[error("truncated or corrupt data: {0}")]
     Malformed(#[from] postcard::Error),
-    /// It was made by another version of the format.
-    #[error("checkpoint has version {0}")]
+    /// The extension block is corrupt.
+    #[error("corrupt extension block: {0}")]
+    Extension(#[from] prost::DecodeError),
+    /// The checkpoint has another format version.
+    #[error("unsupported checkpoint version {0}")]
     Version(u16),
 }

@@ -1,8 +1,8 @@
 //! The name of a call, and how it rides in everything that we send.
 //!
 //! `shard.epoch.call` stands in our tags, in the branch of our Vias and in the user part of our Contacts, so that any node
-//! can tell whose message a stray one is without a look-up. The call part is random: nobody outside can guess
-//! a tag.
+//! can tell whose message a stray one is without a look-up. The call part is random, and each tag adds 64
+//! random bits of its own.
 
 use serde::{Deserialize, Serialize};
 use sip::via::MAGIC_COOKIE;

@@ -12,6 +12,7 @@ pub mod id;
 pub mod input;
 pub mod note;
 pub mod record;
+pub mod tail;
 
 mod call;
 mod capabilities;

@@ -1,6 +1,7 @@
 //! Call records: one row an attempt, exactly one row of a call with `is_final`.
 
 use crate::id::CallId;
+pub use crate::records::extension::Extension;
 use clock::Wall;
 use rating::{Bill, Deal};
 use serde::de::{Deserializer, Error, Visitor};
@@ -116,6 +117,9 @@ pub struct Row {
     /// whoever keeps one keeps this behind it.
     #[serde(skip)]
     pub deal: Option<Arc<Deal>>,
+    /// Fields added since the positional layout was frozen. Stored last, after `deal`.
+    #[serde(skip)]
+    pub extension: Extension,
 }
 
 impl Row {

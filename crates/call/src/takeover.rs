@@ -6,6 +6,7 @@
 //! to come to the new node by itself (`returning`).
 
 pub(crate) mod checkpoint;
+pub(crate) mod extension;
 pub(crate) mod format;
 pub(crate) mod moving;
 pub(crate) mod reinvite;

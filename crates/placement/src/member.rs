@@ -19,8 +19,8 @@ pub const MAX_SIP_ADDRESSES: usize = 16;
 /// 2: a backup is told that an answer was acknowledged, without the whole state again. 3: pieces of imports are packed. 4: the
 /// columns that `model::Withheld` knows, and long pieces of imports in parts. 5: closed codes and names in price lists, exchange rates,
 /// and the other columns since 5 there. 6: the ledger of accounts, and the columns since 6.
-/// 7: what lines do in calls.
-pub const PROTOCOL: u32 = 7;
+/// 7: what lines do in calls. 8: see `docs/internals/formats.md`.
+pub const PROTOCOL: u32 = 8;
 
 /// Where a node stands in the eyes of the whole cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]

@@ -1,9 +1,12 @@
-//! A row as the outbox holds it: the row, behind it whose it is, if another node's, behind that its prices, and last whether the ledger has it
-//! already. Older releases look no further than they know.
+//! The stored form of a CDR: the positional row, then a tail of origin node, prices, the "posted to the ledger" flag and
+//! the extension block. Older releases stop reading after the last field they know.
 
 use crate::error::{Error, failed};
-use call::record::Row;
+use call::record::{Extension, Row};
+use call::tail::{Block, Tail};
+use rating::Deal;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 /// Room for most rows.
 const TYPICAL: usize = 320;
@@ -33,42 +36,56 @@ impl Origin {
 }
 
 impl Finished {
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, postcard::Error> {
-        let (mut row, rest) = postcard::take_from_bytes::<Row>(bytes)?;
-        if rest.is_empty() {
-            return Ok(Self::own(row));
-        }
-        let (origin, rest) = postcard::take_from_bytes::<Origin>(rest)?;
-        let (deal, rest) = postcard::take_from_bytes(rest).map_or((None, rest), |(deal, rest)| (Some(deal), rest));
-        row.deal = deal;
-        // What a later release has put there is passed over.
-        let is_booked = row.deal.is_some() && postcard::from_bytes(rest).unwrap_or(false);
-        Ok(Self { row, origin: Some(origin).filter(|origin| !origin.node.is_empty()), is_booked })
+    pub(super) fn read(bytes: &[u8]) -> Result<Self, call::Error> {
+        let (mut row, mut tail) = Tail::after::<Row>(bytes)?;
+        let origin = tail.field::<Origin>()?.filter(|origin| !origin.node.is_empty());
+        row.deal = tail.field::<Deal>()?.filter(|deal| *deal != no_deal()).map(Arc::new);
+        let is_booked = tail.field()?.unwrap_or(false);
+        row.extension = tail.block()?;
+        Ok(Self { row, origin, is_booked })
     }
 
-    /// A row of this node that nobody has booked.
+    /// A CDR of this node that is not yet posted to the ledger.
     pub(super) const fn own(row: Row) -> Self {
         Self { row, origin: None, is_booked: false }
     }
 
-    /// As it is kept.
+    /// The stored form.
     pub(super) fn written(&self) -> Result<Vec<u8>, Error> {
-        let bytes = Self::bytes(&self.row, self.origin.as_ref())?;
-        let says_so = self.is_booked && self.row.deal.is_some();
-        if says_so { postcard::to_extend(&true, bytes).map_err(failed) } else { Ok(bytes) }
+        encode(&self.row, self.origin.as_ref(), self.is_booked).map_err(failed)
     }
 
+    /// The stored form of a CDR that is not yet posted to the ledger.
     pub(super) fn bytes(row: &Row, origin: Option<&Origin>) -> Result<Vec<u8>, Error> {
-        let bytes = postcard::to_extend(row, Vec::with_capacity(TYPICAL)).map_err(failed)?;
-        match (origin, &row.deal) {
-            (None, None) => Ok(bytes),
-            (Some(origin), None) => postcard::to_extend(origin, bytes).map_err(failed),
-            (origin, Some(deal)) => {
-                let bytes = postcard::to_extend(origin.unwrap_or(&Origin::own()), bytes).map_err(failed)?;
-                postcard::to_extend(deal, bytes).map_err(failed)
-            }
-        }
+        encode(row, origin, false).map_err(failed)
     }
+}
+
+/// Writes the tail up to its last field that has a value; earlier fields without one get placeholders.
+fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Result<Vec<u8>> {
+    let is_booked = is_booked && row.deal.is_some();
+    let has_extension = row.extension != Extension::default();
+    let mut bytes = postcard::to_extend(row, Vec::with_capacity(TYPICAL))?;
+    if origin.is_some() || row.deal.is_some() || has_extension {
+        bytes = postcard::to_extend(origin.unwrap_or(&Origin::own()), bytes)?;
+    }
+    match &row.deal {
+        Some(deal) => bytes = postcard::to_extend(deal, bytes)?,
+        None if has_extension => bytes = postcard::to_extend(&no_deal(), bytes)?,
+        None => {}
+    }
+    if is_booked || has_extension {
+        bytes = postcard::to_extend(&is_booked, bytes)?;
+    }
+    if has_extension {
+        bytes = postcard::to_extend(&Block(&row.extension), bytes)?;
+    }
+    Ok(bytes)
+}
+
+/// Placeholder for the prices of an unpriced CDR. An older release reads it as a call with no payer and no price.
+fn no_deal() -> Deal {
+    Deal { payer: Arc::default(), sold: None, bought: None, exchange: None }
 }
 
 /// A row of this node as it is kept.
@@ -77,6 +94,6 @@ pub(super) fn written(row: &Row) -> Result<Vec<u8>, Error> {
 }
 
 /// A row that was kept, whosever it is.
-pub(super) fn row_of(bytes: &[u8]) -> Result<Row, postcard::Error> {
+pub(super) fn row_of(bytes: &[u8]) -> Result<Row, call::Error> {
     Finished::read(bytes).map(|found| found.row)
 }

@@ -57,6 +57,7 @@ fn row(call: u64, attempt: u32) -> Row {
         ingress_call_id: "a@x".into(),
         egress_call_id: "b@y".into(),
         deal: None,
+        extension: call::record::Extension::default(),
     }
 }
 
@@ -407,16 +408,6 @@ fn an_outbox_of_the_first_release_is_read_whole() {
             ["7.1.5-1", "true", "lon-1", "3001", "bye", "200", "alpha"],
         ]
     );
-}
-
-/// How a row may grow: what stands behind the origin is passed over.
-#[test]
-fn a_row_with_columns_of_a_later_release_is_read() {
-    let origin = Origin { node: "lon-1".into(), site: "lon".into() };
-    let bytes = Finished::bytes(&row(1, 1), Some(&origin)).expect("written");
-    let later = [&bytes[..], &[3, b'n', b'e', b'w']].concat();
-    let found = Finished::read(&later).expect("reads");
-    assert_eq!((found.row, found.origin), (row(1, 1), Some(origin)));
 }
 
 #[test]

@@ -51,6 +51,7 @@ fn row(call: u64, answered: bool) -> Box<Row> {
         ingress_call_id: "a".into(),
         egress_call_id: "b".into(),
         deal: None,
+        extension: call::record::Extension::default(),
     })
 }
 

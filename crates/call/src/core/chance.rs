@@ -1,8 +1,10 @@
-//! The seeded source of a call's random values: tags, branches, session identifiers. Never the clock, never the system.
+//! The seeded generator of a call's random values: tags, Call-IDs, SDP session ids, jitter.
 
 use serde::{Deserialize, Serialize};
+use siphasher::sip::SipHasher13;
 
-/// SplitMix64: eight bytes of state, and every seed is a good one.
+/// SipHash keyed with a secret counter. An output does not reveal the state, so a peer cannot compute the other leg's
+/// tag or Call-ID from its own (RFC 3261 §19.3). The state is 64 bits because checkpoints store it by position.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Chance(u64);
 
@@ -11,16 +13,14 @@ impl Chance {
         Self(seed)
     }
 
-    /// Another node goes on: it draws other values than the former one may have drawn since.
-    pub(crate) const fn diverge(&mut self, by: u64) {
-        self.0 = self.next() ^ by;
+    /// Starts a new sequence after a takeover, so that values the previous owner drew since its checkpoint do not recur.
+    pub(crate) fn diverge(&mut self, by: u64) {
+        self.0 = SipHasher13::new_with_keys(self.0, by).hash(b"diverge");
     }
 
-    pub(crate) const fn next(&mut self) -> u64 {
+    pub(crate) fn next(&mut self) -> u64 {
+        // A large odd step keeps the sequences of neighbouring seeds apart.
         self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-        z ^ (z >> 31)
+        SipHasher13::new_with_keys(self.0, 0).hash(&[])
     }
 }

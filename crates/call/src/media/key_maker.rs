@@ -1,5 +1,5 @@
-//! Where the keys of ours come from: a secret of the node, by HKDF (RFC 5869). Nobody may foretell a key (RFC 4568 §6.1), and whoever has
-//! seen the tags of a call can foretell its other chance.
+//! Where the keys of ours come from: a secret of the node, by HKDF (RFC 5869). Keys must be unpredictable (RFC 4568 §6.1), and the
+//! 64-bit state of the call's own generator is too small for that.
 
 use crate::id::CallId;
 use crate::settings::KeySecret;

@@ -215,6 +215,7 @@ pub(crate) fn row(
         ingress_call_id: payer.call_id,
         egress_call_id: callee.call_id.clone(),
         deal: callee.deal.clone(),
+        extension: crate::record::Extension::default(),
     }
 }
 

@@ -12,6 +12,7 @@ use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::Meter;
 use crate::state::State;
+use crate::takeover::extension::Extension;
 use crate::takeover::format::{
     AnswerPart, AttemptPart, CallerPart, Held, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
     TransferPart, TryPart, VERSION,
@@ -150,6 +151,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         deals,
         security,
         reserved,
+        extension: Extension::default(),
     })
 }
 

@@ -11,12 +11,14 @@ use crate::id::CallId;
 use crate::input::Hop;
 use crate::media::{Media, Security};
 use crate::records::charging::Callee;
+use crate::tail::{Tail, write_block};
+use crate::takeover::extension::Extension;
 use bytes::Bytes;
 use clock::Wall;
 use credit::Money;
 use model::{E164, Prefix};
 use rating::Deal;
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 use sip::Flow;
 use sip::dialog::Dialog;
 use std::sync::Arc;
@@ -37,35 +39,45 @@ pub(crate) struct Snapshot {
     /// INVITEs that are out without a final response: that of the attempt under way, and those that were given up.
     pub(crate) invites: Vec<Out>,
     pub(crate) progress: Progress,
-    /// Those of the route. Nodes of before read no further than the above, and write no more.
-    #[serde(deserialize_with = "or_default")]
+    // The remaining fields were appended to version 3 one by one. A checkpoint of an older release ends before any of
+    // them, which serde cannot tell from corruption, so `Snapshot::read` decodes them.
+    /// Identity signatures of the route.
+    #[serde(skip_deserializing)]
     pub(crate) signatures: Vec<Signature>,
-    /// The call can go on without the re-INVITE of [`Held::reinvite`].
-    #[serde(deserialize_with = "or_default")]
+    /// The call can continue without the re-INVITE of [`Held::reinvite`].
+    #[serde(skip_deserializing)]
     pub(crate) is_reinvite_news: bool,
-    /// The prices of an answered call: of its row, and of the other one if there is one. Empty from a node of an older release.
-    #[serde(deserialize_with = "or_default")]
+    /// Prices of an answered call, one entry per open CDR. Empty in a checkpoint of an older release.
+    #[serde(skip_deserializing)]
     pub(crate) deals: Vec<Option<Arc<Deal>>>,
-    /// How the media of an answered call is encrypted; absent where keys pass from end to end.
-    #[serde(deserialize_with = "or_default")]
+    /// SRTP state of an answered call; absent if keys pass end to end.
+    #[serde(skip_deserializing)]
     pub(crate) security: Option<Box<Security>>,
-    /// What is reserved for the same rows; empty where nothing is.
-    #[serde(deserialize_with = "or_default")]
+    /// Credit reserved for the same CDRs; empty if none is.
+    #[serde(skip_deserializing)]
     pub(crate) reserved: Vec<Money>,
-}
-
-fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
-    Ok(T::deserialize(from).unwrap_or_default())
+    /// Always last. New fields go in here.
+    #[serde(skip_deserializing, serialize_with = "write_block")]
+    pub(crate) extension: Extension,
 }
 
 impl Snapshot {
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, Error> {
-        // The version stands first: a later format need not be readable beyond it.
+        // The version comes first: a later format need not be readable beyond it.
         let (version, _) = postcard::take_from_bytes::<u16>(bytes)?;
         if version != VERSION {
             return Err(Error::Version(version));
         }
-        Ok(postcard::from_bytes(bytes)?)
+        let (fixed, mut tail) = Tail::after::<Self>(bytes)?;
+        Ok(Self {
+            signatures: tail.field()?.unwrap_or_default(),
+            is_reinvite_news: tail.field()?.unwrap_or_default(),
+            deals: tail.field()?.unwrap_or_default(),
+            security: tail.field()?.unwrap_or_default(),
+            reserved: tail.field()?.unwrap_or_default(),
+            extension: tail.block()?,
+            ..fixed
+        })
     }
 }
 

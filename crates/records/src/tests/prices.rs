@@ -103,3 +103,19 @@ fn prices_stand_where_older_releases_do_not_look() {
         postcard::take_from_bytes::<Origin>(rest).expect("then whose it is");
     }
 }
+
+#[test]
+fn extension_block_of_a_later_release_is_skipped_and_a_corrupt_one_is_an_error() {
+    let stored = Finished { is_booked: true, ..Finished::own(priced(1)) };
+    let with_block = |block: &[u8]| Finished::read(&[&stored.written().expect("encodes")[..], block].concat());
+    // Three bytes: tag 2000 as a varint with the value 1.
+    assert_eq!(with_block(&[3, 0x80, 0x7d, 1]).expect("decodes"), stored);
+    assert!(matches!(with_block(&[3, 0x80, 0x7d]), Err(call::Error::Malformed(_))));
+    assert!(matches!(with_block(&[1, 0xff]), Err(call::Error::Extension(_))));
+}
+
+#[test]
+fn truncated_prices_are_an_error_and_not_a_free_call() {
+    let bytes = Finished::bytes(&priced(1), None).expect("encodes");
+    assert!(Finished::read(&bytes[..bytes.len() - 2]).is_err());
+}
