@@ -148,13 +148,16 @@ impl Gateway {
         }
         match outcome {
             Outcome::Response => self.succeed(now),
+            // Without Retry-After a 503 may concern one destination (RFC 3261 §21.5.4): the next ping decides.
+            Outcome::Unavailable { retry_after: None } if self.state != State::Down => {
+                self.next_ping = self.next_ping.map(|planned| planned.min(now + RECHECK));
+            }
             Outcome::Unavailable { .. } | Outcome::Silence
                 if self.row.ping_seconds > 0 && self.state != State::Down =>
             {
                 self.fail();
                 self.next_ping = self.next_ping.map(|planned| planned.min(now + RECHECK));
             }
-            // A 503 alone may speak of one destination: carriers write it where they have no route.
             Outcome::Silence if self.row.ping_seconds == 0 => {
                 self.failures = self.failures.saturating_add(1);
                 if self.failures >= FAILURES {

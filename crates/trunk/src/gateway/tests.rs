@@ -83,6 +83,16 @@ fn a_503_counts_as_a_failure_and_its_retry_after_as_a_pause() {
 }
 
 #[test]
+fn calls_rejected_with_a_bare_503_do_not_take_a_pinged_gateway_down() {
+    let mut gateway = Gateway::new(row("a", 1, 1, 60), ZERO, 1);
+    run(&mut gateway, ZERO + seconds(5), Some(200));
+    let now = ZERO + seconds(10);
+    (0..2 * FAILURES).for_each(|_| gateway.handle_call(now, Outcome::of(503, None)));
+    assert!(gateway.is_usable(now));
+    assert_eq!(gateway.poll_timeout(), Some(now + RECHECK));
+}
+
+#[test]
 fn calls_tell_as_well_and_bring_the_ping_forward() {
     let mut gateway = Gateway::new(row("a", 1, 1, 60), ZERO, 1);
     run(&mut gateway, ZERO + seconds(5), Some(200));
