@@ -125,6 +125,8 @@ pub struct SessionTimer {
     we_refresh: bool,
     /// When we refresh next; `None` once it was sent, or where the other side does it.
     refresh_at: Option<Instant>,
+    /// The end of the grace period, once it has begun.
+    overdue_until: Option<Instant>,
 }
 
 impl SessionTimer {
@@ -132,7 +134,7 @@ impl SessionTimer {
     #[must_use]
     pub fn new(now: Instant, seconds: u32, we_refresh: bool) -> Self {
         let half = now + Duration::from_millis(u64::from(seconds) * 500);
-        Self { started: now, seconds, we_refresh, refresh_at: we_refresh.then_some(half) }
+        Self { started: now, seconds, we_refresh, refresh_at: we_refresh.then_some(half), overdue_until: None }
     }
 
     /// The interval, in seconds.
@@ -171,10 +173,20 @@ impl SessionTimer {
         self.refresh_at = Some(now + wait);
     }
 
-    /// RFC 4028 §10: the BYE goes out the lesser of 32 s and a third of the interval before the end.
+    /// After [`Expiry::Expired`], allows the rest of the interval for one last refresh of ours. Returns `false` if that
+    /// time was already used.
+    pub fn allow_grace(&mut self, now: Instant) -> bool {
+        self.we_refresh = true;
+        self.overdue_until.replace(now + self.margin()).is_none()
+    }
+
     fn expires_at(&self) -> Instant {
-        let total = u64::from(self.seconds) * 1_000;
-        self.started + Duration::from_millis(total - (total / 3).min(32_000))
+        self.overdue_until.unwrap_or(self.started + (Duration::from_secs(self.seconds.into()) - self.margin()))
+    }
+
+    /// RFC 4028 §10: the BYE is due the lesser of 32 s and a third of the interval before its end.
+    fn margin(&self) -> Duration {
+        Duration::from_millis((u64::from(self.seconds) * 1_000 / 3).min(32_000))
     }
 }
 

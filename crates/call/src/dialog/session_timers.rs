@@ -32,10 +32,12 @@ pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
         match timer.handle_timeout(env.now.mono) {
             Expiry::Expired if timer.we_refresh() && leg.unanswered > 0 => return Some(side),
             Expiry::Expired => {
-                // The other side was to refresh it, and may have forgotten that: it is asked before it counts as gone. Of a short session
-                // our own refresh may still be out.
-                let (is_asked, seconds) = (timer.we_refresh(), timer.seconds());
-                leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, seconds, true)));
+                // The peer may have forgotten its refresh, or in a short session ours may still be pending. Either way
+                // the call ends with the full interval at the latest (RFC 4028 §10).
+                let is_asked = timer.we_refresh();
+                if !timer.allow_grace(env.now.mono) {
+                    return Some(side);
+                }
                 if !is_asked {
                     refresh(core, env, side);
                 }

@@ -344,6 +344,18 @@ fn a_short_session_lasts_until_our_own_refresh_is_lost() {
 }
 
 #[test]
+fn call_ends_with_its_session_interval_when_a_peer_has_vanished() {
+    for refresher in ["uac", "uas"] {
+        let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", format!("90;refresher={refresher}"))];
+        let mut world = talking(Script::default(), Script { headers, ..Script::default() });
+        world.agents[1].script.deaf = true;
+        world.run_for(SECOND * 200);
+        let row = &world.node.rows[0];
+        assert!((60_000..=90_000).contains(&row.duration_ms), "{refresher}: {row:?}");
+    }
+}
+
+#[test]
 fn a_bye_passes_with_its_reasons_and_what_the_telephone_network_says() {
     for who in [0, 1] {
         let mut world = talking(Script::default(), Script::default());
