@@ -86,9 +86,19 @@ pub(crate) fn wants_privacy(message: &Message) -> bool {
     let by_party = |address: NameAddr<'_>| {
         address.params.get("privacy").is_some_and(|value| value.split(['-', ',']).next().is_some_and(asks))
     };
-    // Some carriers leave out the number, and say why in the name alone.
     let by_name = |from: NameAddr<'_>| {
-        from.parsed_uri().is_some_and(|uri| uri.user.is_none()) && trunk::caller::is_anonymous(&from.display_text())
+        let Some(uri) = from.parsed_uri() else { return false };
+        let name = from.display_text();
+        match uri.user {
+            _ if uri.host.eq_ignore_ascii_case("anonymous.invalid") => true,
+            // Some carriers leave out the number and give the reason in the display name.
+            None => trunk::caller::is_anonymous(&name),
+            // Asterisk with `from_user` keeps its account name there (RFC 3323 §4.1.1.3 defines the display name).
+            Some(user) => {
+                let user = user.split(';').next().unwrap_or(user);
+                name.eq_ignore_ascii_case("anonymous") && user.bytes().any(|byte| byte.is_ascii_alphabetic())
+            }
+        }
     };
     by_header
         || remote_party(message).is_some_and(by_party)
@@ -193,6 +203,11 @@ pub(crate) fn at_host(address: &NameAddr<'_>, to: &Retold<'_>) -> Option<String>
     let name = name_before(address.display);
     let params = address.params.as_str();
     // What stands for nobody stands for nobody here as well.
+    if uri.scheme == Scheme::Tel && uri.user.is_some_and(|number| !number.starts_with('+')) {
+        // A local number means nothing outside its sender's network (RFC 3966 §5.1.5).
+        let user = to.user(&uri.number()?);
+        return Some([&name, "<sip:", &escaped(&user), "@", to.host, phone_mark(&user), ">", params].concat());
+    }
     if uri.scheme == Scheme::Tel || uri.host.ends_with(".invalid") {
         return Some([&name, "<", address.uri, ">", params].concat());
     }
@@ -261,6 +276,8 @@ mod tests {
             wants_privacy(&Message::parse(Bytes::from(text)).expect("valid"))
         };
         assert!(hides("\"Anonymous\" <sip:@h>") && hides("\"anonymous\" <sip:h>"));
+        assert!(hides("\"Anonymous\" <sip:office-pbx@h>") && hides("<sip:+4420@anonymous.invalid>"));
+        assert!(!hides("\"Unknown\" <sip:office-pbx@h>"));
         assert!(!hides("\"PBX\" <sip:h>") && !hides("\"Anonymous\" <sip:+4420@h>"));
     }
 

@@ -59,7 +59,10 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
     let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.number()).unwrap_or_default();
     let notation = notation(env, source);
     let asserted = asserted_number(invite, &notation);
-    let privacy = wants_privacy(invite);
+    // An account name may be all digits, which `wants_privacy` cannot tell from a number.
+    let is_account = source.trunk().and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()) == Some(&*from);
+    let is_anonymous = || invite.from().is_some_and(|from| from.display_text().eq_ignore_ascii_case("anonymous"));
+    let privacy = wants_privacy(invite) || is_account && is_anonymous();
     let presented = Presented { from: &from, asserted: asserted.as_deref(), privacy, notation };
     let identity = trunk::caller::of_origin(env.view, origin(source), &presented);
     (asserted.filter(|_| from.is_empty()).unwrap_or(from), identity)
