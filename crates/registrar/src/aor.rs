@@ -96,9 +96,28 @@ impl Aor {
         contacts
     }
 
-    /// A connection is gone. Phones behind TCP or TLS may be called over a new one; a browser cannot be called at all.
-    pub fn handle_closed(&mut self, connection: u64) {
-        self.close(|flow| flow.connection == connection);
+    /// [`Self::contacts`], with each device only once, at its newest Contact. Asterisk registers a new Contact after each
+    /// restart and would answer every INVITE. A flow for which `is_usable` fails does not hide an older one.
+    #[must_use]
+    pub fn targets(&self, now: Instant, is_usable: impl Fn(&Flow) -> bool) -> Vec<&Binding> {
+        let mut targets: Vec<&Binding> = Vec::new();
+        for binding in self.contacts(now) {
+            match targets.iter_mut().find(|newer| newer.is_same_device(binding)) {
+                Some(newer) if !is_usable(&newer.flow) && is_usable(&binding.flow) => *newer = binding,
+                Some(_) => {}
+                None => targets.push(binding),
+            }
+        }
+        targets
+    }
+
+    /// A connection of the node `edge` has closed. WebSocket bindings go with it, since nothing else can reach them
+    /// (RFC 5626 §7); TCP and TLS bindings stay for a new connection. Returns whether any binding used it.
+    pub fn handle_closed(&mut self, edge: u64, connection: u64) -> bool {
+        let is_closed = |flow: &Flow| flow.edge == edge && flow.connection == connection;
+        let was_used = self.bindings.iter().any(|binding| is_closed(&binding.flow));
+        self.close(is_closed);
+        was_used
     }
 
     /// A new process has taken the place of the one that held the connections of the node `edge`.
@@ -261,8 +280,15 @@ fn check_lengths(request: &Register<'_>, contacts: &[Contact<'_>]) -> Result<(),
     Ok(())
 }
 
+/// Evicts one binding: first those of closed connections and of restarted devices, then the oldest.
 fn drop_oldest(bindings: &mut Bindings) {
-    let oldest = bindings.iter().enumerate().min_by_key(|(_, binding)| binding.refreshed_at).map(|(index, _)| index);
+    let is_stale = |binding: &Binding| {
+        let is_closed = binding.flow.transport.is_reliable() && binding.flow.connection == 0;
+        is_closed
+            || bindings.iter().any(|other| other.refreshed_at > binding.refreshed_at && other.is_same_device(binding))
+    };
+    let oldest = bindings.iter().enumerate().min_by_key(|(_, binding)| (!is_stale(binding), binding.refreshed_at));
+    let oldest = oldest.map(|(index, _)| index);
     if let Some(oldest) = oldest {
         bindings.remove(oldest);
     }

@@ -5,6 +5,7 @@ use crate::same::same_uri;
 use crate::{MAX_USER_AGENT_BYTES, row};
 use clock::{Instant, Now, Wall};
 use sip::Flow;
+use sip::uri::Uri;
 use std::fmt;
 use std::time::Duration;
 
@@ -76,6 +77,18 @@ impl Binding {
             && self.reg_id == contact.reg_id
             && self.instance.as_deref() == contact.instance;
         outbound || same_uri(&self.contact, contact.uri)
+    }
+
+    /// Whether both bindings reach the same user agent: same source, and Contacts that differ only in parameters. The
+    /// source port of a connection changes with every reconnect, so it counts only for UDP.
+    pub(crate) fn is_same_device(&self, other: &Self) -> bool {
+        let source = |flow: &Flow| {
+            (flow.transport, flow.remote.ip(), (!flow.transport.is_reliable()).then_some(flow.remote.port()))
+        };
+        let (Some(one), Some(another)) = (Uri::parse(&self.contact), Uri::parse(&other.contact)) else { return false };
+        source(&self.flow) == source(&other.flow)
+            && (&self.path, &self.instance, self.reg_id) == (&other.path, &other.instance, other.reg_id)
+            && (one.user, one.host, one.port) == (another.user, another.host, another.port)
     }
 
     /// True if this request has made the binding.

@@ -5,6 +5,7 @@
 //! owns them.
 
 mod aor_actor;
+mod connections;
 mod contacts;
 mod disk;
 mod grant;
@@ -84,13 +85,14 @@ pub struct Registrations {
     doors: Arc<Vec<(Door<Ask>, Arc<AtomicUsize>)>>,
     keeper: Arc<Keeper>,
     waiting: Arc<Waiting>,
+    connections: Arc<connections::Connections>,
 }
 
 impl Registrations {
     /// In front of the shards.
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
         let doors = Arc::new((0..SHARDS).map(|_| Default::default()).collect());
-        Self { registrar, doors, keeper: Arc::default(), waiting: Arc::default() }
+        Self { registrar, doors, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
     }
 
     /// Takes a checked REGISTER to the node that owns its address of record.
@@ -100,7 +102,35 @@ impl Registrations {
             let response = Builder::response(&request, 400, Some("To names no user"), "").finish();
             return self.registrar.outlet.send_back(response, &request, &flow);
         };
+        if flow.connection != 0 && flow.edge == 0 {
+            self.connections.add(flow.connection, &aor);
+        }
         self.place(Pending { aor, request, flow, at: supervise::now().mono, with: None, is_carried: false });
+    }
+
+    /// Reports a closed connection to the owners of the addresses that registered over it. If a report is lost, the
+    /// binding expires as usual.
+    pub(crate) fn closed(&self, flow: Flow) {
+        let cluster = &self.registrar.cluster;
+        for aor in self.connections.remove(flow.connection) {
+            match cluster.whose(shard_of(&aor), supervise::now().mono) {
+                Whose::Ours => self.take_closed(aor, cluster.me(), flow.connection),
+                Whose::Of(owner) if cluster.replicated().member(owner).is_some_and(|owner| owner.protocol >= 8) => {
+                    cluster.tell(
+                        owner,
+                        Kind::Registration,
+                        wire::Message::Closed((&*aor).into(), flow.connection).encode(),
+                    );
+                }
+                Whose::Of(_) | Whose::Nobody => {}
+            }
+        }
+    }
+
+    fn take_closed(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
+        if self.registrar.cluster.whose(shard_of(&aor), supervise::now().mono) == Whose::Ours {
+            self.doors[usize::from(shard_of(&aor)) % SHARDS].0.tell(Ask::Closed(aor, edge, connection));
+        }
     }
 
     /// Takes it to whoever acts for its address.
@@ -155,11 +185,12 @@ impl Registrations {
     }
 
     /// What another node says about registrations; `false` if it cannot be read.
-    pub(crate) fn receive(&self, _: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
+    pub(crate) fn receive(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         let Some(message) = wire::Message::decode(body) else { return false };
         let (contacts, now) = (&self.registrar.contacts, supervise::now());
         match (message, reply) {
             (wire::Message::Register(carried), _) => return self.carried(carried),
+            (wire::Message::Closed(aor, connection), _) => self.take_closed(aor.into(), from, connection),
             (wire::Message::Copy(copies), Some(reply)) => {
                 self.keeper.expect(&copies, self.registrar.cluster.me());
                 if let Ok(news) = contacts.adopt(&copies, now) {

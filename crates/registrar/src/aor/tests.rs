@@ -215,11 +215,41 @@ fn a_closed_connection_is_forgotten_and_a_browser_with_it() {
     let browser = [contact("sip:b@x.invalid")];
     let ws = Flow { transport: Transport::Wss, ..flow(4001, 9) };
     aor.register(at(0), &Register { flow: ws, ..request(&browser, "two", 1) }, &LIMITS).unwrap();
-    aor.handle_closed(8);
+    assert!(!aor.handle_closed(0, 8) && !aor.handle_closed(1, 9));
     assert_eq!(uris(&aor, at(0)).len(), 2);
-    aor.handle_closed(9);
+    assert!(aor.handle_closed(0, 9));
     assert_eq!(uris(&aor, at(0)), ["sip:a@h"]);
     assert_eq!(aor.contacts(at(0).mono)[0].flow.connection, 0);
+}
+
+#[test]
+fn restarted_pbx_is_called_once_at_its_newest_usable_contact() {
+    let mut aor = alice();
+    for (second, uri, edge) in [(0, "sip:s@h;line=a", 1), (1, "sip:desk@h", 1), (2, "sip:s@h;line=b", 2)] {
+        let (contacts, flow) = ([contact(uri)], Flow { edge, ..flow(4000, 0) });
+        aor.register(at(second), &Register { flow, ..request(&contacts, uri, 1) }, &LIMITS).unwrap();
+    }
+    let targets = |dead| {
+        let targets = aor.targets(at(3).mono, |flow| flow.edge != dead);
+        targets.iter().map(|binding| &*binding.contact).collect::<Vec<_>>()
+    };
+    assert_eq!(targets(0), ["sip:s@h;line=b", "sip:desk@h"]);
+    assert_eq!(targets(2), ["sip:s@h;line=a", "sip:desk@h"]);
+}
+
+#[test]
+fn closed_connections_and_restarts_do_not_evict_a_live_phone() {
+    for is_restart in [false, true] {
+        let (mut aor, limits) = (alice(), Limits { overflow: Overflow::ReplaceOldest, ..LIMITS });
+        aor.register(at(0), &request(&[contact("sip:desk@h")], "desk", 1), &limits).unwrap();
+        for round in 1..10 {
+            let uri = if is_restart { format!("sip:s@h;line={round}") } else { format!("sip:app{round}@h") };
+            let (contacts, flow) = ([contact(&uri)], flow(5000, if is_restart { 0 } else { round }));
+            aor.register(at(round), &Register { flow, ..request(&contacts, &uri, 1) }, &limits).unwrap();
+            aor.handle_closed(0, round);
+        }
+        assert!(aor.contacts(at(10).mono).iter().any(|binding| &*binding.contact == "sip:desk@h"), "{is_restart}");
+    }
 }
 
 #[test]

@@ -21,6 +21,8 @@ pub(super) struct AorActor;
 
 pub(super) enum Act {
     Register(Box<Registering>),
+    /// This connection of this node has closed.
+    Closed(placement::NodeId, u64),
     /// Nothing has come.
     Sleep,
 }
@@ -50,6 +52,10 @@ impl Actor for AorActor {
         match act {
             Act::Register(registering) => {
                 state.register(&registering).await;
+                state.rest(&myself);
+            }
+            Act::Closed(edge, connection) => {
+                state.closed(edge, connection);
                 state.rest(&myself);
             }
             Act::Sleep => {
@@ -102,6 +108,18 @@ impl State {
             }
         };
         self.registrar.outlet.send_back(response, request, flow);
+    }
+
+    fn closed(&mut self, edge: placement::NodeId, connection: u64) {
+        let (registrar, now) = (&self.registrar, supervise::now());
+        self.aor = registrar.contacts.wake(self.aor.name(), now);
+        let before = placed::edges(&self.aor);
+        if self.aor.handle_closed(edge, connection) {
+            // Storing fails only for a new row.
+            let _ = registrar.contacts.store(&self.aor, placed::turn(&registrar.cluster, self.aor.name()), now);
+            registrar.contacts.lacks_copy(self.aor.name());
+            placed::tell_edges(registrar, &self.aor, &before);
+        }
     }
 
     /// Sleeps unless something comes within [`IDLE`].

@@ -155,7 +155,7 @@ impl Contacts {
     /// Where calls to `aor` go, preferred contacts first; empty if nothing is registered here.
     #[must_use]
     pub fn hops(&self, aor: &str, now: Now) -> Hops {
-        self.find(aor, now).map_or_else(Hops::new, |aor| hops_of(&aor, now))
+        self.find(aor, now).map_or_else(Hops::new, |aor| hops_of(&aor, now, |_| true))
     }
 
     /// What is here of an address.
@@ -428,8 +428,8 @@ pub(super) fn is_over(me: NodeId, name: &str, row: &Row, now: Now) -> bool {
 }
 
 /// Where calls to an address go.
-pub(super) fn hops_of(aor: &Aor, now: Now) -> Hops {
-    aor.contacts(now.mono).into_iter().filter_map(hop).collect()
+pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> bool) -> Hops {
+    aor.targets(now.mono, is_usable).into_iter().filter_map(hop).collect()
 }
 
 fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {

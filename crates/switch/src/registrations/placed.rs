@@ -104,7 +104,7 @@ fn allowed(registrar: &Registrar, aor: Option<Aor>) -> Option<Aor> {
 /// If the node is gone that a phone registered over, this one tries the address itself.
 fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
     let Some(aor) = allowed(registrar, aor) else { return Hops::new() };
-    let mut hops = hops_of(&aor, supervise::now());
+    let mut hops = hops_of(&aor, supervise::now(), |flow| way(&registrar.cluster, *flow).is_some());
     hops.iter_mut().for_each(|hop| hop.flow = hop.flow.and_then(|flow| way(&registrar.cluster, flow)));
     hops
 }

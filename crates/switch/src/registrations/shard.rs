@@ -36,6 +36,8 @@ pub(crate) struct Registering {
 /// What a shard is asked.
 pub(crate) enum Ask {
     Register(Box<Registering>),
+    /// A connection has closed: address of record, its node, and the connection.
+    Closed(Arc<str>, placement::NodeId, u64),
     /// Expire what has run out, and keep NATs open.
     Sweep,
 }
@@ -86,7 +88,10 @@ impl Actor for Shard {
                 keepalive::send(&state.registrar, state.index, state.round);
                 state.round += 1;
             }
-            Ask::Register(registering) => state.register(&myself, registering)?,
+            Ask::Register(registering) => {
+                state.deliver(&myself, Arc::clone(&registering.aor), Act::Register(registering))?
+            }
+            Ask::Closed(aor, edge, connection) => state.deliver(&myself, aor, Act::Closed(edge, connection))?,
         }
         Ok(())
     }
@@ -140,9 +145,7 @@ impl State {
         }
     }
 
-    fn register(&mut self, myself: &ActorRef<Ask>, registering: Box<Registering>) -> Result<(), ActorProcessingErr> {
-        let name = Arc::clone(&registering.aor);
-        let mut act = Act::Register(registering);
+    fn deliver(&mut self, myself: &ActorRef<Ask>, name: Arc<str>, mut act: Act) -> Result<(), ActorProcessingErr> {
         if let Some(awake) = self.awake.get(&name) {
             // An actor that has just gone back to sleep refuses; another is woken.
             match awake.send_message(act) {

@@ -32,6 +32,8 @@ pub(super) enum Message {
     Lookup(Box<str>),
     /// Asks what the other node itself has of an address of record: by an owner that looks for it. The answer has one copy.
     Held(Box<str>),
+    /// A connection of the sender, over which this address of record registered, has closed. Since protocol 8.
+    Closed(Box<str>, u64),
 }
 
 /// Addresses of record with their rows. The times in a row are of the sender's clock.
@@ -63,7 +65,9 @@ impl Message {
     pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
         match body::decode(bytes)? {
             Self::Copy(copies) => Some(Self::Copy(copies.complete())),
-            message @ (Self::Register(_) | Self::Fetch { .. } | Self::Lookup(_) | Self::Held(_)) => Some(message),
+            message @ (Self::Register(_) | Self::Fetch { .. } | Self::Lookup(_) | Self::Held(_) | Self::Closed(..)) => {
+                Some(message)
+            }
         }
     }
 }

@@ -1,0 +1,28 @@
+//! Which addresses of record registered over which connection of this node, so that a closed connection takes its
+//! bindings with it (RFC 5626 §7).
+
+use parking_lot::Mutex;
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+use std::sync::Arc;
+
+/// Addresses tracked per connection. A proxy has more; their bindings expire as usual.
+const PER_CONNECTION: usize = 16;
+
+/// See the module. It has at most one entry per open connection.
+#[derive(Default)]
+pub(super) struct Connections(Mutex<FxHashMap<u64, SmallVec<[Arc<str>; 1]>>>);
+
+impl Connections {
+    pub(super) fn add(&self, connection: u64, aor: &Arc<str>) {
+        let mut connections = self.0.lock();
+        let aors = connections.entry(connection).or_default();
+        if aors.len() < PER_CONNECTION && !aors.contains(aor) {
+            aors.push(Arc::clone(aor));
+        }
+    }
+
+    pub(super) fn remove(&self, connection: u64) -> SmallVec<[Arc<str>; 1]> {
+        self.0.lock().remove(&connection).unwrap_or_default()
+    }
+}
