@@ -74,6 +74,7 @@ impl Call {
                 core.resources.admitted(result.is_ok());
                 Some(Event::Admitted(result))
             }
+            Input::DeliveryChecked(original) => self.on_delivery_checked(original),
             Input::Seized { attempt, result } => {
                 core.resources.seized(&mut core.out, attempt, result.is_ok());
                 Some(Event::Seized { attempt, result })
@@ -95,12 +96,7 @@ impl Call {
                 self.count_unheard(heard);
                 None
             }
-            Input::MediaUnreadable(side) => {
-                self.count_unheard(Some(side.other()));
-                // Who needs help is served better by half a call than by none.
-                let is_emergency = self.core.caller.as_ref().is_some_and(|caller| caller.emergency);
-                (!is_emergency).then_some(Event::Hangup { reason: UNREADABLE })
-            }
+            Input::MediaUnreadable(side) => self.on_undecryptable(side),
             Input::MediaSilent => Some(Event::MediaSilent),
             Input::MediaFreed(stats) => {
                 core.resources.freed();
@@ -131,6 +127,22 @@ impl Call {
             Input::Hangup { reason } => Some(Event::Hangup { reason }),
         };
         self.run(&env, event);
+    }
+
+    fn on_delivery_checked(&mut self, original: Option<model::E164>) -> Option<Event> {
+        let is_awaited = matches!(&self.state, State::Admitting(state) if state.is_checking_delivery);
+        let caller = self.core.caller.as_deref_mut().filter(|_| is_awaited)?;
+        if let Some(original) = original {
+            crate::core::forwarded::show(caller, original);
+        }
+        Some(Event::Admitted(Ok(())))
+    }
+
+    fn on_undecryptable(&mut self, side: MediaSide) -> Option<Event> {
+        self.count_unheard(Some(side.other()));
+        // For an emergency call one-way audio is better than none.
+        let is_emergency = self.core.caller.as_ref().is_some_and(|caller| caller.emergency);
+        (!is_emergency).then_some(Event::Hangup { reason: UNREADABLE })
     }
 
     /// Time has come. Harmless when nothing is due.

@@ -7,6 +7,7 @@ pub(crate) mod chance;
 pub(crate) mod credentials;
 pub(crate) mod encryption;
 pub(crate) mod event;
+pub(crate) mod forwarded;
 pub(crate) mod leg;
 pub(crate) mod pending;
 pub(crate) mod resources;

@@ -36,6 +36,11 @@ pub enum Effect {
         /// The trunk or the line.
         from: Target,
     },
+    /// Remember that a call was offered to a customer's PBX, which may forward it.
+    Delivered(Delivery),
+    /// Find out whether any node recently reported this [`Effect::Delivered`]. Answered by
+    /// [`crate::Input::DeliveryChecked`].
+    CheckDelivery(Delivery),
     /// Take a channel at the target of an attempt and say where it can be sent. Answered by [`crate::Input::Seized`].
     Seize {
         /// Which attempt.
@@ -271,6 +276,15 @@ pub struct Payload {
     pub clock_rate: u32,
     /// RFC 4733 events rather than audio.
     pub is_event: bool,
+}
+
+/// A caller whose call was offered to an account.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Delivery {
+    /// The called account.
+    pub account: Arc<str>,
+    /// The caller ID that it was shown.
+    pub caller: model::E164,
 }
 
 /// What became of a request to a gateway.

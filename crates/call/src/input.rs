@@ -22,6 +22,8 @@ pub enum Input {
     },
     /// Answers [`crate::Effect::Admit`].
     Admitted(Result<(), Refused>),
+    /// Answers [`crate::Effect::CheckDelivery`] with the caller, if the delivery is confirmed.
+    DeliveryChecked(Option<model::E164>),
     /// Answers [`crate::Effect::Seize`].
     Seized {
         /// Which attempt.

@@ -251,6 +251,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "questions",
             "records",
             "records_kept",
+            "deliveries",
             "registrations",
             "relay",
             "tables",

@@ -29,7 +29,7 @@ pub enum Kind {
     Trunk = 3,
     /// To the actor of a registration.
     Registration = 4,
-    /// To the actor of a call.
+    /// A query about recent calls.
     Call = 5,
     /// A question about what the other node has: its calls, its state.
     Query = 6,

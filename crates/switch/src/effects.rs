@@ -8,6 +8,7 @@ use crate::calls::place::CallRef;
 use crate::calls::slot::CallSlot;
 use crate::cdr;
 use crate::credit::Credit;
+use crate::deliveries::{self, Deliveries};
 use crate::hops::{self, Hops};
 use crate::media::Media;
 use crate::outlet::Outlet;
@@ -15,6 +16,7 @@ use crate::pools::Refusal;
 use crate::registrations::{self, Registrar, trunk_aor, user_aor};
 use crate::transport::{Sender, Sent};
 use crate::trunks::{self, Acquired, Trunks, Waiter};
+use ::call::effect::Delivery;
 use ::call::effect::{Absent, Direction, Event, Reservation, Urge};
 use ::call::input::Refused;
 use ::call::record::Record;
@@ -39,6 +41,7 @@ pub(crate) struct CallEffects {
     pub(crate) media: Media,
     pub(crate) credit: Arc<Credit>,
     pub(crate) records: cdr::Handle,
+    pub(crate) deliveries: Deliveries,
     /// What explains calls afterwards.
     pub(crate) traces: Arc<Traces>,
 }
@@ -145,6 +148,8 @@ impl CallEffects {
                 Some(me) => self.seize(&me, now, Purpose::Seize { attempt, target, seed, urge, wants }),
                 None => Performed::Answer(Input::Seized { attempt, result: Err(Refused::Gone) }),
             },
+            Effect::Delivered(delivery) => self.done(|| self.deliveries.remember(now.mono, delivery)),
+            Effect::CheckDelivery(delivery) => self.check_delivery(me(slot, actor), now, delivery),
             Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
             Effect::Seek(absent) => self.done(|| {
                 if let Some(me) = me(slot, actor) {
@@ -226,6 +231,19 @@ impl CallEffects {
             Sent::Handed => Performed::Done,
             Sent::Unreachable => Performed::Answer(Input::Unreachable { mark }),
         }
+    }
+
+    fn check_delivery(&self, me: Option<CallRef>, now: Now, delivery: Delivery) -> Performed {
+        if self.deliveries.contains(now.mono, &delivery) {
+            return Performed::Answer(Input::DeliveryChecked(Some(delivery.caller)));
+        }
+        let Some(me) = me else { return Performed::Answer(Input::DeliveryChecked(None)) };
+        let cluster = Arc::clone(&self.outlet.cluster);
+        tokio::spawn(async move {
+            let original = deliveries::query_peers(cluster, &delivery).await.then_some(delivery.caller);
+            me.tell(CallMessage::Input(Box::new(Input::DeliveryChecked(original))));
+        });
+        Performed::Done
     }
 
     fn admit(self: &Arc<Self>, me: &CallRef, from: &Target, now: Now) -> Performed {

@@ -13,6 +13,7 @@ mod contexts;
 mod counters;
 pub mod credit;
 mod data_dir;
+mod deliveries;
 mod dialog_events;
 mod dispatch;
 mod effects;

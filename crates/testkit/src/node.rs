@@ -69,6 +69,10 @@ pub struct Policy {
     pub unreachable: Vec<SocketAddr>,
     /// Where whoever has lost its connection has registered again.
     pub returned: Option<SocketAddr>,
+    /// Calls that the cluster has delivered to customers.
+    pub deliveries: Vec<call::effect::Delivery>,
+    /// The transport that incoming messages arrive over, if not UDP.
+    pub arrives_over: Option<Transport>,
 }
 
 /// A BYE as it came.
@@ -222,7 +226,11 @@ impl Node {
             self.byes.push(Bye { from, at: now.wall, is_first });
         }
         let is_inside = from == self.address;
-        let flow = if is_inside { Flow::between_calls() } else { Flow::new(Transport::Udp, self.address, from) };
+        let flow = if is_inside {
+            Flow::between_calls()
+        } else {
+            Flow::new(self.policy.arrives_over.unwrap_or(Transport::Udp), self.address, from)
+        };
         let message = if message.is_request() {
             message.from_source(flow.remote).proven_by(self.proven.clone())
         } else {
@@ -376,18 +384,7 @@ impl Node {
 
     fn perform_one(&mut self, now: Now, net: &mut Net, effect: Effect, ended: &mut bool) -> Option<Input> {
         match effect {
-            Effect::Send { bytes, to, mark, outline } => {
-                let is_cut = to.edge != 0 && self.policy.is_edge_down;
-                if is_cut || self.policy.unreachable.contains(&to.remote) {
-                    return Some(Input::Unreachable { mark });
-                }
-                self.note_final(&bytes);
-                self.note(&bytes, outline);
-                self.through += u64::from(to.edge != 0);
-                let remote = if to.is_between_calls() { self.address } else { to.remote };
-                net.send(now.mono, self.address, remote, bytes);
-                None
-            }
+            Effect::Send { bytes, to, mark, outline } => self.transmit(now, net, (bytes, outline), to, mark),
             Effect::Admit { .. } => Some(Input::Admitted(match self.policy.admit {
                 Some(refused) => Err(refused),
                 None => {
@@ -437,12 +434,39 @@ impl Node {
                 self.count(event);
                 None
             }
+            Effect::Delivered(delivery) => {
+                self.policy.deliveries.push(delivery);
+                None
+            }
+            Effect::CheckDelivery(claim) => {
+                Some(Input::DeliveryChecked(self.policy.deliveries.contains(&claim).then_some(claim.caller)))
+            }
             Effect::Checkpoint(_) | Effect::Note(_) => None,
             Effect::Ended => {
                 *ended = true;
                 None
             }
         }
+    }
+
+    fn transmit(
+        &mut self,
+        now: Now,
+        net: &mut Net,
+        (bytes, outline): (Bytes, Outline),
+        to: Flow,
+        mark: u32,
+    ) -> Option<Input> {
+        let is_cut = to.edge != 0 && self.policy.is_edge_down;
+        if is_cut || self.policy.unreachable.contains(&to.remote) {
+            return Some(Input::Unreachable { mark, tls: None });
+        }
+        self.note_final(&bytes);
+        self.note(&bytes, outline);
+        self.through += u64::from(to.edge != 0);
+        let remote = if to.is_between_calls() { self.address } else { to.remote };
+        net.send(now.mono, self.address, remote, bytes);
+        None
     }
 
     fn returned(&self, mark: u32) -> Option<Input> {

@@ -29,6 +29,8 @@ impl Core {
         let number = self.attempts;
         let seed = self.chance.next();
         self.note(Note::attempt(number, &plan));
+        let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
+        self.out.extend(delivery.map(crate::effect::Effect::Delivered));
         let wants = paying::wanted(self, env, payer, &plan);
         self.resources.seize(&mut self.out, number, plan.target.clone(), (seed, urge, wants));
         Some(Try { urge, ..Try::new(number, plan, env.now, since) })

@@ -1,8 +1,9 @@
-//! A channel of the ingress trunk, or of the line that calls, was asked for.
+//! Waiting for a channel of the ingress trunk or calling user, and before that for the check of a forwarded caller ID.
 
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::Event;
+use crate::effect::{Delivery, Effect};
 use crate::record::EndedBy;
 use crate::state::{Clearing, Seizing, State};
 use clock::Instant;
@@ -13,12 +14,33 @@ pub(crate) struct Admitting {
     /// Since when the caller waits.
     since: Instant,
     pub(crate) until: Instant,
+    /// The channel has not been requested yet.
+    pub(crate) is_checking_delivery: bool,
 }
 
 impl Admitting {
     /// Of a caller that waits since `since`.
     pub(crate) fn new(env: &Env<'_>, since: Instant) -> Self {
-        Self { since, until: env.now.mono + env.settings.max_wait }
+        Self { since, until: env.now.mono + env.settings.max_wait, is_checking_delivery: false }
+    }
+
+    /// Requests the caller's channel, or routes the call at once if it needs none.
+    pub(super) fn enter(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
+        // Emergency calls never wait for a channel.
+        let caller = core.caller.as_ref().filter(|caller| !env.view.is_emergency(&caller.called));
+        match caller.and_then(|caller| caller.source.place(env.view)) {
+            Some(place) => {
+                core.resources.admit(&mut core.out, place);
+                State::Admitting(Self::new(env, since))
+            }
+            None => Seizing::plan(core, env, Ok(()), since),
+        }
+    }
+
+    /// Checks a forwarded caller ID first.
+    pub(super) fn check_delivery(core: &mut Core, env: &Env<'_>, claim: Delivery) -> State {
+        core.out.push_back(Effect::CheckDelivery(claim));
+        State::Admitting(Self { is_checking_delivery: true, ..Self::new(env, env.now.mono) })
     }
 
     pub(crate) const fn since(&self) -> Instant {
@@ -27,6 +49,7 @@ impl Admitting {
 
     pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         match event {
+            Event::Admitted(_) if self.is_checking_delivery => Self::enter(core, env, self.since),
             Event::Admitted(result) => Seizing::plan(core, env, result, self.since),
             Event::Cancelled { .. } => Clearing::cancelled(core, env),
             Event::Hangup { reason } => Clearing::ended_early(core, env, 503, 41, EndedBy::Switch, reason),

@@ -6,12 +6,13 @@ use crate::core::Core;
 use crate::core::caller::{self, Caller};
 use crate::core::encryption::Unfit;
 use crate::core::event::Event;
+use crate::core::forwarded;
 use crate::effect::{Direction, Effect, Event as Count, MediaSide};
 use crate::identity::authentication::{self, Verdicted};
 use crate::media::is_keyed;
 use crate::note::Note;
 use crate::settings::UnknownSource;
-use crate::state::{Admitting, Clearing, Paging, Seizing, State};
+use crate::state::{Admitting, Clearing, Paging, State};
 use model::Srtp;
 use sip::session_timer::Policy;
 use sip::{Flow, Message, Method, Name};
@@ -71,20 +72,16 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
     let tag = core.tag(MediaSide::A);
     let caller = Caller::of_invite(env, source, server, invite, flow, tag);
     let metric = caller.source.metric();
-    // Nobody who calls for help waits for a channel.
-    let place = caller.source.place(env.view).filter(|_| !env.view.is_emergency(&caller.called));
+    let claim = forwarded::claim(env, &caller, invite);
     core.caller = Some(Box::new(caller));
     core.invite = Some(invite.clone());
     core.out.push_back(Effect::Event(Count::Attempt { trunk: metric, direction: Direction::Ingress }));
     if let Some(state) = refuse_unfit(core, env, invite) {
         return state;
     }
-    match place {
-        Some(place) => {
-            core.resources.admit(&mut core.out, place);
-            State::Admitting(Admitting::new(env, env.now.mono))
-        }
-        None => Seizing::plan(core, env, Ok(()), env.now.mono),
+    match claim {
+        Some(claim) => Admitting::check_delivery(core, env, claim),
+        None => Admitting::enter(core, env, env.now.mono),
     }
 }
 

@@ -379,3 +379,51 @@ fn a_text_message_names_its_sender_as_a_call_does() {
     assert!(message.get(Name::From).is_some_and(|value| value.starts_with(from)), "{}", text(message));
     assert_eq!(message.get(Name::To), Some("<sip:+442071230007@192.0.2.100;user=phone>"));
 }
+
+#[test]
+fn forwarded_call_shows_the_original_caller_only_after_a_real_delivery() {
+    // The test agent's From has this number, which is not acme's.
+    let original = invited(unchanged, &[], "442071230000");
+    let original = original.from().and_then(|from| from.parsed_uri()?.number()).expect("a number");
+    let from = |diversion: &str, delivered_to: &str| {
+        let caller = Script { headers: headers(&[("Diversion", diversion)]), ..Script::hanging_up(500) };
+        let mut world = World::new(5, Faults::default(), caller, vec![Script::default()]);
+        world.node.view = view(&owned([PARTNERS, NUMBERS].concat()));
+        let caller = original.parse().expect("E.164");
+        world.node.policy.deliveries = vec![call::effect::Delivery { account: delivered_to.into(), caller }];
+        world.call("442071230000");
+        world.run_for(MINUTE);
+        world.assert_settled();
+        let invite = world.agents[1].seen.invite.clone().expect("an INVITE");
+        invite.from().and_then(|from| from.parsed_uri()?.number()).expect("a number")
+    };
+    assert_eq!(from("<sip:+442071230008@192.0.2.1>;reason=no-answer", "acme"), original);
+    assert_eq!(from("<sip:+442071230008@192.0.2.1>;reason=no-answer", "another"), "+442071230007");
+    assert_eq!(from("<sip:+33700000000@192.0.2.1>;reason=no-answer", "acme"), "+442071230007");
+}
+
+#[test]
+fn call_to_a_pbx_with_owned_caller_ids_is_remembered() {
+    let restricted = |toml: String| toml.replace("registers = true", "registers = true\ncaller_policy = \"owned\"");
+    let deliveries = |world: World| world.node.policy.deliveries.len();
+    assert_eq!(deliveries(play(restricted, Script::hanging_up(500), vec![Script::default()], "442071230011")), 1);
+    assert_eq!(deliveries(play(unchanged, Script::hanging_up(500), vec![Script::default()], "442071230011")), 0);
+}
+
+#[test]
+fn local_tel_uri_in_diversion_is_converted_for_the_next_hop() {
+    let british = |toml: String| toml.replacen("channels = 10", "channels = 10\nnumbering = { country = \"GB\" }", 1);
+    let invite = invited(british, &[("Diversion", "<tel:020-7123-0008>;reason=no-answer")], "+442071230000");
+    assert_eq!(invite.get(Name::Diversion), Some("<sip:+442071230008@192.0.2.100;user=phone>;reason=no-answer"));
+}
+
+#[test]
+fn websocket_is_not_trusted_by_its_source_address() {
+    for transport in [sip::Transport::Ws, sip::Transport::Wss] {
+        let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
+        world.node.policy.arrives_over = Some(transport);
+        world.call("442071230000");
+        world.run_for(MINUTE);
+        assert!(world.agents[1].seen.invite.is_none() && world.node.rows.is_empty(), "{}", world.trace());
+    }
+}

@@ -395,6 +395,8 @@ impl Turn<'_> {
                 }
                 other @ (Effect::Send { .. }
                 | Effect::Admit { .. }
+                | Effect::Delivered(_)
+                | Effect::CheckDelivery(_)
                 | Effect::Seize { .. }
                 | Effect::Reserve { .. }
                 | Effect::Seek(_)

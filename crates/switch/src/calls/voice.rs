@@ -55,6 +55,8 @@ fn is_curbed(effect: &Effect, asked: bool) -> bool {
         Effect::Record(Record::Close(row)) => row.is_final && row.answered.is_some(),
         Effect::Record(Record::Open(_) | Record::End(_))
         | Effect::Admit { .. }
+        | Effect::Delivered(_)
+        | Effect::CheckDelivery(_)
         | Effect::Seize { .. }
         | Effect::Reserve { .. }
         | Effect::Seek(_)

@@ -61,8 +61,7 @@ impl Receiver for ParcelReceiver {
                 inside.calls.effects.records.receive(&*inside.calls, from, &parcel.body, |answer| reply.send(answer))
             }),
             Kind::Lines => inside.dispatcher.events.answer(&parcel.body, reply),
-            // Nothing is said to a call of another node but SIP.
-            Kind::Call => false,
+            Kind::Call => inside.calls.effects.deliveries.answer(&parcel.body, reply),
         };
         if !read {
             metrics::counter!("tandem_parcels_refused_total").increment(1);
