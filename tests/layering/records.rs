@@ -9,9 +9,11 @@ use crate::syntax::tokens_with_texts;
 
 const PAGE: &str = "docs/reference/records.md";
 /// Where calls are refused and ended, and the words for that are chosen.
-const ENDINGS: [&str; 4] = ["call/src", "routing/src/plan.rs", "switch/src/media.rs", "trunk/src/cause.rs"];
+const ENDINGS: [&str; 5] =
+    ["call/src", "routing/src/plan.rs", "sip/src/tls_fault.rs", "switch/src/media.rs", "trunk/src/cause.rs"];
 /// All who write reasons, those of one word too.
-const WRITERS: [&str; 6] = ["call/src", "records/src", "routing/src", "switch/src", "tandem/src", "trunk/src"];
+const WRITERS: [&str; 7] =
+    ["call/src", "records/src", "routing/src", "sip/src", "switch/src", "tandem/src", "trunk/src"];
 /// In a statement with one of these a text is for whoever reads the code or the log.
 const ASIDE: [&str; 6] = ["allow", "assert", "debug_assert", "expect", "tracing", "write_str"];
 

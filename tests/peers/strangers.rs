@@ -79,13 +79,17 @@ fn no_call_goes_to_a_gateway_that_is_not_the_one_of_the_tables() {
     let tables = trunks.iter().fold(tables, |tables, (name, gateway)| tables.egress(name, lab.host(*gateway), "tls"));
     let node = certificates::start(&lab, &tables.plan("retail", &trunks.map(|(name, _)| name)));
     Sipp::new(&lab, CALLER, "caller_refused").set("code", "503").call(&node.sip(), "441234").done();
-    for (gateway, why) in
-        [(GATEWAY, "certificate expired"), (SECOND_GATEWAY, "not valid for name"), (THIRD_GATEWAY, "UnknownIssuer")]
-    {
-        assert_told(&node, lab.host(gateway), why, "tls_handshake");
-    }
+    let causes = [
+        (GATEWAY, "TLS certificate expired or not yet valid"),
+        (SECOND_GATEWAY, "TLS certificate is for another name"),
+        (THIRD_GATEWAY, "TLS certificate not trusted"),
+    ];
     let rows = node.wait_cdrs(1);
-    assert!(rows.len() == 3 && rows.iter().all(|row| row.reason == "the carrier could not be reached"), "{rows:#?}");
+    assert_eq!(rows.len(), 3, "{rows:#?}");
+    for (gateway, cause) in causes {
+        assert_told(&node, lab.host(gateway), cause, "tls_handshake");
+        assert!(rows.iter().any(|row| row.reason == cause), "{cause}: {rows:#?}");
+    }
     node.wait_idle();
 }
 
@@ -106,7 +110,7 @@ fn a_customer_whose_certificate_has_ended_is_nobody() {
     wait_until("it is refused", LIMIT, || customer.told("CALL_CLOSED", "403") == 1);
     wait_until("the log says why", LIMIT, || {
         let log = node.log();
-        log.lines().any(|line| line.contains("names nobody that we know") && line.contains("Expired"))
+        log.lines().any(|line| line.contains("ignored a client certificate") && line.contains("Expired"))
     });
     node.wait_metric("tandem_sip_rejected_total", "reason=\"certificate\"", |count| count >= 1.0);
     // The authorities of partners end when they will.

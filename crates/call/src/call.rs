@@ -116,8 +116,8 @@ impl Call {
                 }
                 None
             }
-            Input::Unreachable { mark } => {
-                receive::unreachable(core, &env, mark);
+            Input::Unreachable { mark, tls } => {
+                receive::unreachable(core, &env, mark, tls);
                 None
             }
             Input::Returned { mark, flow } => {

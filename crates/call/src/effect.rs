@@ -298,6 +298,8 @@ pub enum Outcome {
     Timeout,
     /// The network refused.
     Unreachable,
+    /// TLS failed.
+    Tls(sip::TlsFault),
 }
 
 /// The moments at which the state of a call is worth protecting.

@@ -91,6 +91,8 @@ pub enum Input {
     Unreachable {
         /// The mark of its [`crate::Effect::Send`].
         mark: u32,
+        /// The cause, if TLS failed.
+        tls: Option<sip::TlsFault>,
     },
     /// Answers [`crate::Effect::Seek`].
     Returned {

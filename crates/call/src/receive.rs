@@ -195,7 +195,7 @@ pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
 }
 
 /// A message of ours could not be sent.
-pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32) {
+pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32, tls: Option<sip::TlsFault>) {
     // After a response the peer is there; the transaction's own timers then decide.
     if core.tx.client(mark).is_none_or(|client| !client.is_calling()) || core.seek(mark) {
         return;
@@ -203,7 +203,7 @@ pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32) {
     if let Some(client) = core.tx.client(mark) {
         client.abandon();
     }
-    lost(core, env, mark, Loss::Unreachable);
+    lost(core, env, mark, Loss::Unreachable(tls));
     core.tx.sweep();
 }
 

@@ -371,10 +371,14 @@ impl Inbox for Dispatcher {
         Box::pin(async move { hops::names_of(&trunks, &self.calls.effects.media.resolver, peer).await })
     }
 
-    fn unreachable(&self, Sender { who, mark }: Sender) {
+    fn closed(&self, flow: Flow) {
+        self.registrations.closed(flow);
+    }
+
+    fn unreachable(&self, Sender { who, mark }: Sender, tls: Option<sip::TlsFault>) {
         let id = CallId::of_bits(who);
         if let Some(call) = self.calls.directory.find(id) {
-            let message = CallMessage::Input(Box::new(Input::Unreachable { mark }));
+            let message = CallMessage::Input(Box::new(Input::Unreachable { mark, tls }));
             call.hand(&self.calls, id, message, Handling::Queued);
         }
     }

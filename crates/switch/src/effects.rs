@@ -229,7 +229,7 @@ impl CallEffects {
         }
         match sent {
             Sent::Handed => Performed::Done,
-            Sent::Unreachable => Performed::Answer(Input::Unreachable { mark }),
+            Sent::Unreachable => Performed::Answer(Input::Unreachable { mark, tls: None }),
         }
     }
 

@@ -253,7 +253,7 @@ impl Trunks {
             Outcome::Unavailable(seconds) => {
                 gateway::Outcome::Unavailable { retry_after: seconds.map(|s| Duration::from_secs(s.into())) }
             }
-            Outcome::Timeout | Outcome::Unreachable => gateway::Outcome::Silence,
+            Outcome::Timeout | Outcome::Unreachable | Outcome::Tls(_) => gateway::Outcome::Silence,
         };
         let mut gateways = gate.gateways.lock();
         let Some(index) = gateways.gateways().iter().position(|g| &*g.row().address == gateway) else { return };

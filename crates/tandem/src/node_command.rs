@@ -170,6 +170,9 @@ fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, tr
         cert: tls.cert.clone(),
         key: tls.key.clone(),
         client_ca: tls.client_ca.clone(),
+        gateway_ca: tls.gateway_ca.clone(),
+        pinned: tls.pinned.clone(),
+        request_certificate: tls.request_certificate.clone(),
         name: tls.name.clone(),
     };
     Ok(transport::Options {

@@ -38,7 +38,7 @@ struct Certificates {
     /// Those that hold certificates first, the key last.
     files: Vec<PathBuf>,
     /// Authorities of others, which are read with them. Of a bundle like the system's some have always ended, and nobody here can renew one.
-    partners: Option<PathBuf>,
+    partners: Vec<PathBuf>,
     renew: Box<dyn Fn() -> anyhow::Result<()> + Send>,
     /// As they were when they were taken, and at the last look.
     taken: Marks,
@@ -54,7 +54,7 @@ impl Certificates {
     /// Those that the node has just read.
     fn new(
         files: Vec<PathBuf>,
-        partners: Option<PathBuf>,
+        partners: Vec<PathBuf>,
         renew: impl Fn() -> anyhow::Result<()> + Send + 'static,
     ) -> Self {
         let seen = marks(files.iter().chain(&partners));
@@ -109,17 +109,21 @@ impl Renewal {
         if let (Some(files), Some(cluster)) = (&config.cluster.tls, cluster) {
             let renew = move || Ok(cluster.renew()?);
             let files = vec![files.ca.clone(), files.cert.clone(), files.key.clone()];
-            certificates.push(Certificates::new(files, None, renew));
+            certificates.push(Certificates::new(files, Vec::new(), renew));
         }
         if let Some(files) = &config.http.tls {
             let access = access.clone();
             let renew = move || Ok(access.renew_certificate()?);
-            certificates.push(Certificates::new(vec![files.cert.clone(), files.key.clone()], None, renew));
+            certificates.push(Certificates::new(vec![files.cert.clone(), files.key.clone()], Vec::new(), renew));
         }
         if let (Some(files), Some(sip)) = (config.sip.tls.table(), options.sip.certificates.clone()) {
             let renew = move || Ok(sip.renew()?);
             let own = vec![files.cert.clone(), files.key.clone()];
-            certificates.push(Certificates::new(own, files.client_ca.clone(), renew));
+            certificates.push(Certificates::new(
+                own,
+                files.trusted_files().map(|(_, path)| path.clone()).collect(),
+                renew,
+            ));
         }
         certificates.iter().for_each(|one| one.tell(&machine));
         let table = config::read(path)?.parse().unwrap_or_default();
@@ -285,7 +289,7 @@ mod tests {
         write("one");
         let (times, is_good) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicBool::new(true)));
         let (counted, good) = (Arc::clone(&times), Arc::clone(&is_good));
-        let mut certificates = Certificates::new(files.clone(), None, move || {
+        let mut certificates = Certificates::new(files.clone(), Vec::new(), move || {
             counted.fetch_add(1, Ordering::Relaxed);
             if good.load(Ordering::Relaxed) { Ok(()) } else { Err(anyhow!("a.pem: is for another node")) }
         });
@@ -318,7 +322,7 @@ mod tests {
             path
         };
         let (own, partners) = (write("sip.pem"), write("partners.pem"));
-        let mut certificates = Certificates::new(vec![own], Some(partners.clone()), || Ok(()));
+        let mut certificates = Certificates::new(vec![own], vec![partners.clone()], || Ok(()));
         let bundle = fs::read_to_string(&partners).expect("written");
         fs::write(&partners, bundle.repeat(2)).expect("written");
         assert!(certificates.look(true), "one more is there");

@@ -139,6 +139,8 @@ pub enum Fault {
     Silent,
     /// The network refuses.
     Unreachable,
+    /// TLS fails.
+    Tls(sip::TlsFault),
 }
 
 impl Fault {
@@ -149,6 +151,7 @@ impl Fault {
             Outcome::Unavailable(seconds) => Some(Self::Unavailable(seconds)),
             Outcome::Timeout => Some(Self::Silent),
             Outcome::Unreachable => Some(Self::Unreachable),
+            Outcome::Tls(fault) => Some(Self::Tls(fault)),
         }
     }
 }

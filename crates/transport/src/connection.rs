@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, MessagingErr};
 use rustc_hash::FxHashMap;
 use sip::frame::{Frame, FrameError, Framer};
-use sip::{Flow, Transport};
+use sip::{Flow, TlsFault, Transport};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -37,6 +37,8 @@ pub(super) struct Patience {
     pub(super) answer: Duration,
     /// To agree on TLS.
     pub(super) handshake: Duration,
+    /// An idle WebSocket is pinged this often (RFC 7118 §6); reverse proxies close it after 30 to 60 s.
+    pub(super) ping: Duration,
 }
 
 impl Default for Patience {
@@ -46,6 +48,7 @@ impl Default for Patience {
             idle: Duration::from_secs(3600),
             answer: Duration::from_secs(32),
             handshake: Duration::from_secs(5),
+            ping: Duration::from_secs(25),
         }
     }
 }
@@ -195,6 +198,8 @@ pub(super) enum Act {
     Write(Outgoing, Permit),
     /// Answer a keep-alive (RFC 5626 §4.4.1).
     Pong,
+    /// Ping an idle WebSocket.
+    Ping,
     /// Tell a peer that begins with TLS that it is not spoken here.
     Alert,
     /// Reading has ended.
@@ -215,6 +220,8 @@ pub(super) struct State {
     shared: Shared,
     writer: Option<Writer>,
     reading: Option<Task>,
+    /// Why the connection could not be opened, for the messages that were queued for it.
+    tls_fault: Option<TlsFault>,
     /// See [`Pongs`].
     pong_waits: Arc<AtomicBool>,
 }
@@ -244,21 +251,40 @@ impl Actor for Connection {
 
     async fn pre_start(&self, _: ActorRef<Act>, arguments: Arguments) -> Result<State, ActorProcessingErr> {
         let Arguments { flow, transports, inbox, shared } = arguments;
-        Ok(State { flow, transports, inbox, shared, writer: None, reading: None, pong_waits: Arc::default() })
+        Ok(State {
+            flow,
+            transports,
+            inbox,
+            shared,
+            writer: None,
+            reading: None,
+            tls_fault: None,
+            pong_waits: Arc::default(),
+        })
+    }
+
+    async fn post_stop(&self, _: ActorRef<Act>, state: &mut State) -> Result<(), ActorProcessingErr> {
+        if state.reading.take().is_some() {
+            state.inbox.closed(state.flow);
+        }
+        Ok(())
     }
 
     async fn handle(&self, myself: ActorRef<Act>, act: Act, state: &mut State) -> Result<(), ActorProcessingErr> {
         match act {
             Act::Begin(link) => match state.transports.open(link, state.flow, state.inbox.as_ref()).await {
-                Some(open) => state.begin(&myself, open),
-                // Whoever waits to be sent is told.
-                None => myself.drain()?,
+                Ok(open) => state.begin(&myself, open),
+                Err(fault) => {
+                    // Draining fails the queued writes, which notifies their senders.
+                    state.tls_fault = fault;
+                    myself.drain()?;
+                }
             },
             Act::Write(outgoing, _permit) => {
                 state.shared.silence.asks(&outgoing.bytes, outgoing.sender);
                 if !state.write(&outgoing.bytes).await {
                     if let Some(sender) = outgoing.sender {
-                        state.inbox.unreachable(sender);
+                        state.inbox.unreachable(sender, state.tls_fault);
                     }
                     state.give_up(&myself)?;
                 }
@@ -267,6 +293,13 @@ impl Actor for Connection {
                 // What comes from now on has an answer of its own.
                 state.pong_waits.store(false, Ordering::Release);
                 if !state.write(&Bytes::from_static(b"\r\n")).await {
+                    state.give_up(&myself)?;
+                }
+            }
+            Act::Ping => {
+                if let Some(writer) = state.writer.as_mut()
+                    && !matches!(timeout(STALL, writer.ping()).await, Ok(Ok(())))
+                {
                     state.give_up(&myself)?;
                 }
             }
@@ -308,7 +341,7 @@ impl State {
 
     /// The peer takes nothing any more: whoever waits for it is told.
     fn give_up(&mut self, myself: &ActorRef<Act>) -> Result<(), ActorProcessingErr> {
-        self.shared.silence.fail(self.inbox.as_ref());
+        self.shared.silence.fail(self.inbox.as_ref(), self.tls_fault);
         self.writer = None;
         myself.drain()?;
         Ok(())
@@ -330,10 +363,7 @@ async fn read(
     loop {
         let length = match timeout_at(deadline, reader.read(&mut buffer)).await {
             Ok(Ok(0)) => return,
-            Ok(Err(error)) => {
-                transports.broken(flow, &error);
-                return silence.fail(inbox);
-            }
+            Ok(Err(error)) => return silence.fail(inbox, transports.broken(flow, &error)),
             Ok(Ok(length)) => length,
             Err(_) if partial => return reject("unfinished"),
             Err(_) => return,
@@ -364,8 +394,9 @@ async fn listen(
     silence: &Silence,
     pongs: &Pongs,
 ) {
+    let (patience, mut heard) = (transports.patience, Instant::now());
     loop {
-        let message = match timeout(transports.patience.idle, reader.next()).await {
+        let message = match timeout(patience.ping.min(patience.idle), reader.next()).await {
             Ok(Ok(Some(message))) => message,
             Ok(Err(error)) => {
                 if let web::Error::Io(error) = &error {
@@ -374,10 +405,15 @@ async fn listen(
                     // What it says is no WebSocket, or too long.
                     reject("framing");
                 }
-                return silence.fail(inbox);
+                return silence.fail(inbox, None);
+            }
+            Err(_) if heard.elapsed() < patience.idle => {
+                let _ = pongs.actor.cast(Act::Ping);
+                continue;
             }
             Ok(Ok(None)) | Err(_) => return,
         };
+        heard = Instant::now();
         silence.is_broken();
         if message[..] == *b"\r\n\r\n" {
             pongs.ask();

@@ -28,7 +28,7 @@ pub use error::Error;
 use gate::Gate;
 use notices::Notices;
 use ractor::Actor;
-use sip::{Flow, Transport};
+use sip::{Flow, TlsFault, Transport};
 pub use socket::may_be_cut;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
@@ -36,7 +36,7 @@ use std::sync::Arc;
 use supervise::{Child, Door, Plan, Strategy};
 pub use system::System;
 use tls::{Certificates, Names};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, broadcast};
 
 /// What may wait to be sent on one connection.
 const WRITES: usize = 1024;
@@ -59,8 +59,10 @@ impl Default for Limits {
 pub trait Inbox: Send + Sync + 'static {
     /// One datagram or one message of a stream. Called from a reading loop: it must not wait.
     fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling);
-    /// A message could not be delivered.
-    fn unreachable(&self, sender: Sender);
+    /// A message could not be delivered; `tls` is the cause if TLS failed.
+    fn unreachable(&self, sender: Sender, tls: Option<TlsFault>);
+    /// A connection that delivered messages to [`Inbox::receive`] has closed.
+    fn closed(&self, _: Flow) {}
     /// The names by which the tables know a peer that we connect to over TLS: its certificate has to have one of them.
     fn names_of(&self, peer: SocketAddr) -> Pin<Box<dyn Future<Output = Vec<Box<str>>> + Send + '_>>;
 }
@@ -123,6 +125,8 @@ pub struct Transports {
     /// Whoever signs one holds a place: one for every two workers.
     signing: Semaphore,
     notices: Notices,
+    /// TLS failures by peer, for requests that have no [`Sender`]. A subscriber that lags waits for its own timeout.
+    tls_faults: broadcast::Sender<(SocketAddr, TlsFault)>,
     options: Options,
     limits: Limits,
     patience: Patience,
@@ -156,6 +160,7 @@ impl Transports {
             handshakes: Gate::default(),
             signing: Semaphore::new((options.workers / 2).max(1)),
             notices: Notices::default(),
+            tls_faults: broadcast::Sender::new(256),
             options,
             limits: Limits::default(),
             patience: Patience::default(),

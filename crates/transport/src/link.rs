@@ -1,16 +1,17 @@
 //! How a connection comes to be: over TCP, and behind the handshakes of TLS and WebSocket where they are spoken.
 
 use crate::notices::Trouble;
-use crate::tls::{Names, Tls};
+use crate::tls::{Names, Tls, fault};
 use crate::web::{self, Carrier};
 use crate::{Inbox, Transports, socket};
 use bytes::Bytes;
-use sip::{Builder, Flow, Message, Method, Transport};
+use sip::{Builder, Flow, Message, Method, TlsFault, Transport};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
+use tokio::sync::broadcast::error::RecvError;
 use tokio::time::timeout;
 
 /// How long connecting may take; the call's own timers are longer (timer B).
@@ -65,6 +66,14 @@ impl Writer {
         }
     }
 
+    /// Sends a WebSocket ping; does nothing on other connections.
+    pub(crate) async fn ping(&mut self) -> io::Result<()> {
+        match self {
+            Self::Stream(_) => Ok(()),
+            Self::Web(writer) => writer.ping().await,
+        }
+    }
+
     pub(crate) async fn close(&mut self) -> io::Result<()> {
         match self {
             Self::Stream(writer) => writer.shutdown().await,
@@ -87,8 +96,11 @@ impl Open {
 }
 
 impl Transports {
-    /// Opens a connection; nothing if it comes to none. What somebody has to mend is said.
-    pub(crate) async fn open(&self, link: Link, flow: Flow, inbox: &dyn Inbox) -> Option<Open> {
+    /// Opens a connection.
+    ///
+    /// # Errors
+    /// It failed; with the cause if that was TLS, which is also logged.
+    pub(crate) async fn open(&self, link: Link, flow: Flow, inbox: &dyn Inbox) -> Result<Open, Option<TlsFault>> {
         let shaking = async {
             match link {
                 Link::Accepted(stream) if flow.transport == Transport::Tcp => Ok(Some(Open::plain(stream))),
@@ -99,12 +111,9 @@ impl Transports {
         };
         // Whoever only connects has a limit of its own.
         let patience = if flow.transport == Transport::Tcp { 2 * CONNECT } else { self.patience.handshake };
-        match timeout(patience, shaking).await.unwrap_or_else(|_| Err(io::Error::other("it takes too long"))) {
-            Ok(open) => open,
-            Err(error) => {
-                self.broken(flow, &error);
-                None
-            }
+        match timeout(patience, shaking).await.unwrap_or_else(|_| Err(io::Error::other("timed out"))) {
+            Ok(open) => open.ok_or(None),
+            Err(error) => Err(self.broken(flow, &error)),
         }
     }
 
@@ -121,7 +130,10 @@ impl Transports {
             return Ok(Some(Open::encrypted(stream, names)));
         }
         match web::accept(stream).await {
-            Ok((reader, writer)) => Ok(Some(Open { reader: Reader::Web(reader), writer: Writer::Web(writer), names })),
+            Ok(Some((reader, writer))) => {
+                Ok(Some(Open { reader: Reader::Web(reader), writer: Writer::Web(writer), names }))
+            }
+            Ok(None) => Ok(None),
             Err(error) => {
                 self.notices.tell(flow.remote.ip(), Trouble::Upgrade, &error);
                 Ok(None)
@@ -140,9 +152,9 @@ impl Transports {
             refuse(stream).await?;
             return Ok(None);
         }
-        let accepted = tls.accept(stream, &self.signing).await?;
+        let accepted = tls.accept(stream, &flow, &self.signing).await?;
         let names = tls.names(accepted.get_ref().1.peer_certificates()).unwrap_or_else(|why| {
-            self.notices.tell(flow.remote.ip(), Trouble::Stranger, &why);
+            self.notices.tell(flow.remote.ip(), Trouble::Stranger, &fault::explain(fault::classify(&why), &why));
             Names::default()
         });
         Ok(Some((Box::new(accepted), names)))
@@ -155,16 +167,35 @@ impl Transports {
         };
         let names = inbox.names_of(flow.remote).await;
         let tls = certificates.now();
-        let opened = tls.connect(connect(flow).await?, &names).await?;
+        // A host that is down is no TLS failure.
+        let Ok(Ok(stream)) = timeout(self.patience.handshake.mul_f32(0.9), connect(flow)).await else {
+            return Ok(None);
+        };
+        let opened = tls.connect(stream, &names).await?;
         let names = tls.names(opened.get_ref().1.peer_certificates()).unwrap_or_default();
         Ok(Some(Open::encrypted(Box::new(opened), names)))
     }
 
-    /// Says what broke a connection of TLS, unless it was the network or the peer's own wish. With TLS 1.3 a peer refuses our
-    /// certificate after the handshake.
-    pub(crate) fn broken(&self, flow: Flow, error: &io::Error) {
-        if is_secure(flow.transport) && matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::Other) {
-            self.notices.tell(flow.remote.ip(), Trouble::Handshake, error);
+    /// Returns, logs and publishes the cause if TLS broke a connection. With TLS 1.3 a peer rejects our certificate only
+    /// after the handshake, so read errors come here too.
+    pub(crate) fn broken(&self, flow: Flow, error: &io::Error) -> Option<TlsFault> {
+        let fault = fault::of(error).filter(|_| is_secure(flow.transport))?;
+        self.notices.tell(flow.remote.ip(), Trouble::Handshake, &fault::explain(fault, error));
+        let _ = self.tls_faults.send((flow.remote, fault));
+        Some(fault)
+    }
+
+    /// Completes when TLS to `peer` next fails, counted from this call.
+    pub fn tls_fault(&self, peer: SocketAddr) -> impl Future<Output = TlsFault> + use<> {
+        let mut faults = self.tls_faults.subscribe();
+        async move {
+            loop {
+                match faults.recv().await {
+                    Ok((remote, fault)) if remote == peer => return fault,
+                    Ok(_) | Err(RecvError::Lagged(_)) => {}
+                    Err(RecvError::Closed) => std::future::pending().await,
+                }
+            }
         }
     }
 }

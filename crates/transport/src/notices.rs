@@ -47,8 +47,8 @@ impl Trouble {
         match self {
             Self::Plain => "a peer speaks without TLS on the port for TLS",
             Self::Encrypted => "a peer speaks TLS on a port without it",
-            Self::Handshake => "no TLS with a peer",
-            Self::Stranger => "the certificate of a peer names nobody that we know",
+            Self::Handshake => "no TLS with a peer: the handshake failed",
+            Self::Stranger => "ignored a client certificate; the peer must authenticate by address or password",
             Self::Upgrade => "no WebSocket with a peer",
             Self::Readable => "keys of encrypted audio are sent without TLS, to this peer and perhaps to others",
         }

@@ -3,6 +3,7 @@
 
 use super::{Inbox, Sender};
 use parking_lot::Mutex;
+use sip::TlsFault;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -54,8 +55,8 @@ impl Silence {
     }
 
     /// The connection has failed: whoever still waits is told, and may go elsewhere.
-    pub(super) fn fail(&self, inbox: &dyn Inbox) {
+    pub(super) fn fail(&self, inbox: &dyn Inbox, tls: Option<TlsFault>) {
         let senders = std::mem::take(&mut self.asked.lock().senders);
-        senders.into_iter().for_each(|sender| inbox.unreachable(sender));
+        senders.into_iter().for_each(|sender| inbox.unreachable(sender, tls));
     }
 }

@@ -150,7 +150,7 @@ impl State {
 
     fn undelivered(&self, message: Option<Outgoing>) {
         if let Some(sender) = message.and_then(|outgoing| outgoing.sender) {
-            self.inbox.unreachable(sender);
+            self.inbox.unreachable(sender, None);
         }
     }
 }

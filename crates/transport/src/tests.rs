@@ -1,6 +1,7 @@
 //! Real sockets on the loopback, and an inbox that remembers.
 
 mod secure;
+mod trust;
 mod web;
 
 use super::*;
@@ -26,7 +27,7 @@ impl Inbox for Memory {
         let _ = self.received.send((Bytes::copy_from_slice(bytes), flow));
     }
 
-    fn unreachable(&self, sender: Sender) {
+    fn unreachable(&self, sender: Sender, _: Option<TlsFault>) {
         let _ = self.unreachable.send(sender);
     }
 

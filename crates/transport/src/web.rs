@@ -6,14 +6,14 @@ use futures_util::stream::{SplitSink, SplitStream};
 use futures_util::{SinkExt as _, StreamExt as _};
 use sip::frame::MAX_MESSAGE;
 use std::io;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 pub(crate) use tokio_tungstenite::tungstenite::Error;
 use tokio_tungstenite::tungstenite::error::ProtocolError;
 use tokio_tungstenite::tungstenite::handshake::server::{ErrorResponse, Request, Response};
 use tokio_tungstenite::tungstenite::http::{HeaderValue, StatusCode};
-use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
-use tokio_tungstenite::{WebSocketStream, accept_hdr_async_with_config};
+use tokio_tungstenite::{WebSocketStream, accept_hdr_async};
 
 /// What a client asks for, and is told.
 const PROTOCOL: &str = "Sec-WebSocket-Protocol";
@@ -35,16 +35,35 @@ pub(crate) struct Reader(SplitStream<Socket>);
 /// Where messages go.
 pub(crate) struct Writer(SplitSink<Socket, Message>);
 
-/// Agrees on WebSocket with a client.
-pub(crate) async fn accept(carrier: Box<dyn Carrier>) -> io::Result<(Reader, Writer)> {
+/// The response to a plain HTTP request, as sent by load balancers and by people who test the certificate in a browser.
+const UPGRADE_REQUIRED: &[u8] =
+    b"HTTP/1.1 426 Upgrade Required\r\nUpgrade: websocket\r\nConnection: Upgrade, close\r\n\
+    Content-Type: text/plain\r\nContent-Length: 37\r\n\r\nThis port serves SIP over WebSocket.\n";
+
+/// Performs the server side of the WebSocket handshake; `None` after answering a plain HTTP request.
+pub(crate) async fn accept(mut carrier: Box<dyn Carrier>) -> io::Result<Option<(Reader, Writer)>> {
+    // Only borrowed, so that it can still be answered if this fails. The handshake reads nothing past the request.
+    match accept_hdr_async(&mut carrier, agree).await.map(drop) {
+        Ok(()) => {}
+        Err(Error::Protocol(
+            ProtocolError::MissingConnectionUpgradeHeader
+            | ProtocolError::MissingUpgradeWebSocketHeader
+            | ProtocolError::WrongHttpMethod
+            | ProtocolError::WrongHttpVersion,
+        )) => {
+            carrier.write_all(UPGRADE_REQUIRED).await?;
+            carrier.shutdown().await?;
+            return Ok(None);
+        }
+        Err(error) => return Err(io::Error::other(error)),
+    }
     let config = WebSocketConfig::default()
         .read_buffer_size(BUFFER)
         .max_write_buffer_size(UNSENT)
         .max_message_size(Some(MAX_MESSAGE))
         .max_frame_size(Some(MAX_MESSAGE));
-    let socket = accept_hdr_async_with_config(carrier, agree, Some(config)).await.map_err(io::Error::other)?;
-    let (writer, reader) = socket.split();
-    Ok((Reader(reader), Writer(writer)))
+    let (writer, reader) = WebSocketStream::from_raw_socket(carrier, Role::Server, Some(config)).await.split();
+    Ok(Some((Reader(reader), Writer(writer))))
 }
 
 /// SIP has to be among what the client speaks (RFC 7118 §4.1).
@@ -84,6 +103,10 @@ impl Writer {
         let text = Utf8Bytes::try_from(message.clone());
         let message = text.map_or_else(|_| Message::Binary(message.clone()), Message::Text);
         self.0.send(message).await.map_err(io::Error::other)
+    }
+
+    pub(crate) async fn ping(&mut self) -> io::Result<()> {
+        self.0.send(Message::Ping(Bytes::new())).await.map_err(io::Error::other)
     }
 
     pub(crate) async fn close(&mut self) -> io::Result<()> {

@@ -24,6 +24,8 @@ pub enum Failure {
     Timeout,
     /// Nothing could be sent: the name does not resolve, the connection is refused, the socket failed.
     Transport,
+    /// TLS to the gateway failed, for this reason.
+    Tls(&'static str),
     /// The trunk has no free channel or is over its rate; nothing was sent.
     Capacity,
     /// The offer has no codec that the trunk allows; nothing was sent.
@@ -39,7 +41,7 @@ impl Failure {
         match self {
             Self::Response { code, .. } => code,
             Self::Timeout => 408,
-            Self::Transport | Self::Capacity => 503,
+            Self::Transport | Self::Tls(_) | Self::Capacity => 503,
             Self::Unfit => 488,
             Self::Absent => 480,
         }
@@ -52,7 +54,7 @@ impl Failure {
             Self::Response { q850: Some(cause), .. } => cause,
             Self::Response { code, q850: None } => q850_of_sip(code),
             Self::Timeout => 102,
-            Self::Transport => 38,
+            Self::Transport | Self::Tls(_) => 38,
             Self::Capacity => 34,
             Self::Unfit => 65,
             Self::Absent => 20,
@@ -68,6 +70,7 @@ impl Failure {
             Self::Response { code, .. } => (code, "the carrier refused the call"),
             Self::Timeout => (408, "the carrier did not answer"),
             Self::Transport => (503, "the carrier could not be reached"),
+            Self::Tls(reason) => (503, reason),
             Self::Capacity => (503, "no channel free on the carrier's trunk"),
             Self::Unfit => (488, "no codec in common"),
             Self::Absent => (480, "not registered"),
@@ -80,7 +83,7 @@ impl Failure {
     pub const fn outcome(self, retry_after: Option<Duration>) -> Option<Outcome> {
         match self {
             Self::Response { code, .. } => Some(Outcome::of(code, retry_after)),
-            Self::Timeout | Self::Transport => Some(Outcome::Silence),
+            Self::Timeout | Self::Transport | Self::Tls(_) => Some(Outcome::Silence),
             Self::Capacity | Self::Unfit | Self::Absent => None,
         }
     }
@@ -91,7 +94,7 @@ impl Failure {
     #[must_use]
     pub fn reroutes(self, reroute: &[u16], rang: bool) -> bool {
         match self {
-            Self::Timeout | Self::Transport | Self::Capacity | Self::Unfit | Self::Absent => true,
+            Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => true,
             Self::Response { code: 401 | 407, .. } => true,
             Self::Response { code, q850 } => meant(code, q850, rang).is_some_and(|code| reroute.contains(&code)),
         }
@@ -111,7 +114,7 @@ impl Failure {
             Self::Response { code, q850 } => {
                 meant(code, q850, false).is_none_or(|code| matches!(code, 402..=406 | 409..=481 | 483..=499 | 600..))
             }
-            Self::Timeout | Self::Transport | Self::Capacity | Self::Unfit | Self::Absent => false,
+            Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => false,
         }
     }
 
@@ -119,7 +122,9 @@ impl Failure {
     #[must_use]
     pub fn missed(self, rang: bool) -> Option<Missed> {
         match self {
-            Self::Timeout | Self::Transport | Self::Capacity | Self::Unfit | Self::Absent => Some(Missed::Unreachable),
+            Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => {
+                Some(Missed::Unreachable)
+            }
             // Subscriber absent.
             Self::Response { q850: Some(20), .. } => Some(Missed::Unreachable),
             Self::Response { code, q850 } => match meant(code, q850, rang) {

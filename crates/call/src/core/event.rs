@@ -20,7 +20,8 @@ pub(crate) struct About {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Loss {
     Timeout,
-    Unreachable,
+    /// With the cause, if TLS failed.
+    Unreachable(Option<sip::TlsFault>),
 }
 
 /// One thing that happened.

@@ -10,7 +10,7 @@ use crate::note::By;
 use model::Trunk;
 use routing::View;
 use sip::digest::{Algorithm, Credentials, Ha1, Verdict};
-use sip::{Flow, Message};
+use sip::{Flow, Message, Transport};
 use std::borrow::Cow;
 use std::sync::Arc;
 use trunk::translate;
@@ -77,7 +77,10 @@ fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [A
         return Cow::Owned(named);
     }
     let trunks = env.view.trunks_from(flow.remote.ip());
-    let is_proven = |trunk: &&Arc<Trunk>| has_certificate(trunk, invite.proven());
+    // Any web page can make a browser open a WebSocket from a customer's address (RFC 6455 §10.2).
+    let is_web = matches!(flow.transport, Transport::Ws | Transport::Wss);
+    let has_password = |trunk: &Trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_some());
+    let is_proven = |trunk: &&Arc<Trunk>| has_certificate(trunk, invite.proven()) && (!is_web || has_password(trunk));
     if trunks.iter().all(|trunk| is_proven(&trunk)) {
         return Cow::Borrowed(trunks);
     }

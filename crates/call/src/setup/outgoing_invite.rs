@@ -401,7 +401,8 @@ impl OutgoingInvite {
         }
         let (outcome, failure) = match loss {
             Loss::Timeout => (Outcome::Timeout, Failure::Timeout),
-            Loss::Unreachable => (Outcome::Unreachable, Failure::Transport),
+            Loss::Unreachable(None) => (Outcome::Unreachable, Failure::Transport),
+            Loss::Unreachable(Some(fault)) => (Outcome::Tls(fault), Failure::Tls(fault.reason())),
         };
         report(core, self.attempt(), outcome);
         self.on_silence(core, env, failure)

@@ -104,6 +104,11 @@ impl Seizing {
     ) -> State {
         let reason = match (failure, core.unfit) {
             (Failure::Unfit, Some(unfit)) => unfit.reason(),
+            (Failure::Response { code: 401 | 407, .. }, _)
+                if attempt.egress().is_none_or(|egress| egress.register.is_none()) =>
+            {
+                "challenged but no credentials are configured"
+            }
             _ => failure.reject().reason,
         };
         let ending = Ending::new(failure.code(), u16::from(failure.q850()), EndedBy::Callee, reason);

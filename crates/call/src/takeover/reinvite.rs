@@ -279,9 +279,9 @@ impl TakeoverReinvite {
 
     /// The re-INVITE that is out got no answer.
     pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: Loss) -> Step {
-        self.unreachable += u8::from(loss == Loss::Unreachable);
+        self.unreachable += u8::from(loss != Loss::Timeout);
         let detours = core.paths.first().is_some_and(|path| path.leg(self.side).flow.edge != 0);
-        if loss == Loss::Unreachable && !detours && self.unreachable < MAX_UNREACHABLE {
+        if loss != Loss::Timeout && !detours && self.unreachable < MAX_UNREACHABLE {
             self.stage = Stage::Due(env.now.mono + PAUSE);
             return Step::Wait;
         }

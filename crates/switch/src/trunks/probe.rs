@@ -82,7 +82,10 @@ impl Prober {
         let mut asked = JoinSet::new();
         for way in hops.iter().filter_map(|hop| self.way(hop.transport, hop.remote)) {
             let (prober, gateway) = (self.clone(), gateway.clone());
-            asked.spawn(async move { prober.ping_target(&gateway, way).await });
+            asked.spawn(async move {
+                let shown = prober.unless_tls_fails(way.flow, prober.ping_target(&gateway, way)).await;
+                shown.unwrap_or_else(|trouble| (Outcome::Silence, Some(trouble)))
+            });
         }
         let silent = (Outcome::Silence, Some(Trouble::Silent));
         let mut shown = silent;
@@ -90,10 +93,21 @@ impl Prober {
             match answered.unwrap_or(silent) {
                 well @ (Outcome::Response, _) => return well,
                 unavailable @ (Outcome::Unavailable { .. }, _) => shown = unavailable,
+                failed @ (Outcome::Silence, Some(Trouble::Tls(_))) if shown == silent => shown = failed,
                 (Outcome::Silence, _) => {}
             }
         }
         shown
+    }
+
+    /// Runs a request, or returns as soon as TLS to its target fails.
+    async fn unless_tls_fails<T>(&self, to: Flow, request: impl Future<Output = T>) -> Result<T, Trouble> {
+        let fault = self.clients.outlet.transports.tls_fault(to.remote);
+        tokio::select! {
+            biased;
+            result = request => Ok(result),
+            fault = fault, if to.transport == Transport::Tls => Err(Trouble::Tls(fault)),
+        }
     }
 
     async fn ping_target(&self, gateway: &Gateway, way: Way) -> Shown {
@@ -138,8 +152,14 @@ impl Prober {
             Err(why) => return (Answer::Silence, Trouble::Unresolved(why)),
         };
         for way in targets.iter().filter_map(|target| self.way(target.transport, target.address)) {
-            let asked =
-                tokio::time::timeout(PATIENCE, self.register_at(&trunk.name, row, credentials, expires, &way)).await;
+            let asked = tokio::time::timeout(PATIENCE, self.register_at(&trunk.name, row, credentials, expires, &way));
+            let asked = match self.unless_tls_fails(way.flow, asked).await {
+                Ok(asked) => asked,
+                Err(trouble) => {
+                    last = (Answer::Silence, trouble);
+                    continue;
+                }
+            };
             let (answer, code) = asked.unwrap_or((Answer::Silence, 0));
             last = (answer, if code == 0 { Trouble::Silent } else { Trouble::Answers(code) });
             if answer != Answer::Silence && code != 503 {

@@ -18,6 +18,8 @@ pub enum Trouble {
     Silent,
     /// Nothing can be sent there.
     Unreachable,
+    /// TLS fails.
+    Tls(sip::TlsFault),
 }
 
 impl Trouble {
@@ -28,6 +30,7 @@ impl Trouble {
             Outcome::Unavailable(_) => Some(Self::Answers(503)),
             Outcome::Timeout => Some(Self::Silent),
             Outcome::Unreachable => Some(Self::Unreachable),
+            Outcome::Tls(fault) => Some(Self::Tls(fault)),
         }
     }
 
@@ -36,7 +39,9 @@ impl Trouble {
     pub fn of_registration(self) -> String {
         match self {
             Self::Answers(code) => format!("registration refused: {code}"),
-            Self::Unresolved(_) | Self::Silent | Self::Unreachable => format!("registration failed: {self}"),
+            Self::Unresolved(_) | Self::Silent | Self::Unreachable | Self::Tls(_) => {
+                format!("registration failed: {self}")
+            }
         }
     }
 }
@@ -48,6 +53,7 @@ impl fmt::Display for Trouble {
             Self::Answers(code) => write!(f, "answers {code}"),
             Self::Silent => f.write_str("does not answer"),
             Self::Unreachable => f.write_str("cannot be reached"),
+            Self::Tls(fault) => f.write_str(fault.reason()),
         }
     }
 }

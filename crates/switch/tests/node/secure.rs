@@ -22,7 +22,7 @@ fn certificates<const N: usize>(folder: &Path, names: [&str; N]) -> [Certificate
         let [cert, secret] = ["pem", "key"].map(|end| folder.join(format!("{name}.{end}")));
         std::fs::write(&cert, certificate.pem()).expect("writes");
         std::fs::write(&secret, key.serialize_pem()).expect("writes");
-        Certificates::load(Files { cert, key: secret, client_ca: Some(ca.clone()), name: None }).expect("loads")
+        Certificates::load(Files { cert, key: secret, client_ca: Some(ca.clone()), ..Files::default() }).expect("loads")
     })
 }
 

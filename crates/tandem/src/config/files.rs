@@ -28,17 +28,15 @@ impl Config {
     fn unfit(&self) -> Vec<Unfit> {
         let (cluster, http, sip) = (self.cluster.tls.as_ref(), self.http.tls.as_ref(), self.sip.tls.table());
         let named = |section, key, path| Named { section, key, path };
-        let authorities = [
-            cluster.map(|tls| named("cluster.tls", "ca", &tls.ca)),
-            sip.and_then(|tls| Some(named("sip.tls", "client_ca", tls.client_ca.as_deref()?))),
-        ];
+        let trusted =
+            sip.into_iter().flat_map(|tls| tls.trusted_files()).map(|(key, path)| named("sip.tls", key, path));
+        let authorities = cluster.map(|tls| named("cluster.tls", "ca", &tls.ca)).into_iter().chain(trusted);
         let own = [
             cluster.map(|tls| ("cluster.tls", &tls.cert, &tls.key)),
             http.map(|tls| ("http.tls", &tls.cert, &tls.key)),
             sip.map(|tls| ("sip.tls", &tls.cert, &tls.key)),
         ];
-        let mut unfit: Vec<Unfit> =
-            authorities.into_iter().flatten().filter_map(|file| file.authorities().err()).collect();
+        let mut unfit: Vec<Unfit> = authorities.filter_map(|file| file.authorities().err()).collect();
         for (section, cert, key) in own.into_iter().flatten() {
             let [cert, key] = [named(section, "cert", cert), named(section, "key", key)];
             let unread: Vec<Unfit> = [cert, key].into_iter().filter_map(|file| file.read().err()).collect();

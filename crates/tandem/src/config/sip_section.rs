@@ -3,7 +3,7 @@
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -47,7 +47,7 @@ pub(crate) enum ListOf {
     /// `tls = ["127.0.1.1:5061"]`
     Addresses(Vec<SocketAddr>),
     /// `[sip.tls]`
-    Table(Tls),
+    Table(Box<Tls>),
 }
 
 /// `[sip.tls]`
@@ -63,8 +63,39 @@ pub(crate) struct Tls {
     pub key: PathBuf,
     /// Authorities of partners who are known by their certificates, PEM.
     pub client_ca: Option<PathBuf>,
+    /// CAs that are trusted only for gateways that this node connects to, PEM.
+    pub gateway_ca: Option<PathBuf>,
+    /// For a host name or address, the only certificates that it may present, PEM.
+    #[serde(default)]
+    pub pinned: BTreeMap<String, PathBuf>,
+    /// The listeners that request a client certificate.
+    pub request_certificate: Option<Vec<SocketAddr>>,
     /// The host that peers are told over TLS, in place of an address.
     pub name: Option<String>,
+}
+
+impl Tls {
+    /// The files with other parties' certificates.
+    pub(crate) fn trusted_files(&self) -> impl Iterator<Item = (&'static str, &PathBuf)> {
+        let cas = [("client_ca", &self.client_ca), ("gateway_ca", &self.gateway_ca)];
+        let cas = cas.into_iter().filter_map(|(key, path)| Some((key, path.as_ref()?)));
+        cas.chain(self.pinned.values().map(|path| ("pinned", path)))
+    }
+
+    fn check(&self, wss: &[SocketAddr]) -> Result<(), (&'static str, String)> {
+        let mut requesting = self.request_certificate.iter().flatten();
+        if let Some(stray) = requesting.find(|at| !self.listen.contains(at) && !wss.contains(at)) {
+            let text = format!("{stray} is not a TLS listener; use addresses from sip.tls.listen or sip.wss");
+            return Err(("sip.tls.request_certificate", text));
+        }
+        let is_host = |host: &str| rustls::pki_types::ServerName::try_from(host.trim_matches(['[', ']'])).is_ok();
+        match self.pinned.keys().find(|host| !is_host(host)) {
+            Some(host) => {
+                Err(("sip.tls.pinned", format!("`{host}` is not a host name or address; write it without a port")))
+            }
+            None => Ok(()),
+        }
+    }
 }
 
 impl<'de> Deserialize<'de> for ListOf {
@@ -82,7 +113,7 @@ impl<'de> Deserialize<'de> for ListOf {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, keys: A) -> Result<ListOf, A::Error> {
-                Tls::deserialize(MapAccessDeserializer::new(keys)).map(ListOf::Table)
+                Box::deserialize(MapAccessDeserializer::new(keys)).map(ListOf::Table)
             }
         }
         deserializer.deserialize_any(Either)
@@ -98,7 +129,7 @@ impl Default for ListOf {
 impl ListOf {
     /// With a certificate; without one nobody can listen.
     #[must_use]
-    pub(crate) const fn table(&self) -> Option<&Tls> {
+    pub(crate) fn table(&self) -> Option<&Tls> {
         match self {
             Self::Addresses(_) => None,
             Self::Table(tls) => Some(tls),
@@ -129,6 +160,7 @@ impl Sip {
         if self.udp.is_empty() && self.tcp.is_empty() {
             return Err(("sip.udp", "name at least one UDP or TCP address to listen on".to_owned()));
         }
+        self.tls.table().map_or(Ok(()), |tls| tls.check(&self.wss))?;
         let secure = self.tls.table().map(|tls| ("sip.tls.listen", &*tls.listen));
         let web = [("sip.ws", &*self.ws), ("sip.wss", self.opened_wss())];
         let open = [("sip.udp", &*self.udp), ("sip.tcp", &*self.tcp)].into_iter().chain(web);

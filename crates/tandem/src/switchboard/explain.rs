@@ -310,6 +310,7 @@ fn fault_words(fault: Fault) -> String {
         Fault::Unavailable(None) => "is unavailable".to_owned(),
         Fault::Silent => "says nothing".to_owned(),
         Fault::Unreachable => "cannot be reached".to_owned(),
+        Fault::Tls(fault) => format!("cannot be reached: {}", fault.reason()),
     }
 }
 

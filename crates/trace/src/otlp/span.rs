@@ -244,7 +244,7 @@ const fn fault_of(fault: Fault) -> &'static str {
     match fault {
         Fault::Unavailable(_) => "unavailable",
         Fault::Silent => "silent",
-        Fault::Unreachable => "unreachable",
+        Fault::Unreachable | Fault::Tls(_) => "unreachable",
     }
 }
 

@@ -25,12 +25,12 @@ impl Authority {
         Self { folder, issuer: Issuer::new(parameters, key) }
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub(super) fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
     /// A certificate as public authorities sign them: for servers alone.
-    fn sign(&self, holder: &str, name: &str) -> Files {
+    pub(super) fn sign(&self, holder: &str, name: &str) -> Files {
         let key = KeyPair::generate().expect("a key");
         let mut parameters = CertificateParams::new(vec![name.to_owned()]).expect("a name");
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -38,7 +38,7 @@ impl Authority {
         let [cert, own] = ["pem", "key"].map(|end| self.file(&format!("{holder}.{end}")));
         std::fs::write(&cert, certificate.pem()).expect("writes");
         std::fs::write(&own, key.serialize_pem()).expect("writes");
-        Files { cert, key: own, client_ca: Some(self.file("ca.pem")), name: None }
+        Files { cert, key: own, client_ca: Some(self.file("ca.pem")), ..Files::default() }
     }
 
     pub(super) fn certificates(&self, holder: &str, name: &str) -> Certificates {
@@ -60,7 +60,7 @@ impl Authority {
 }
 
 /// An edge that speaks nothing but TLS, and knows whoever it connects to by this name.
-async fn edge(at: &str, certificates: Certificates, peer: &str) -> Bench {
+pub(super) async fn edge(at: &str, certificates: Certificates, peer: &str) -> Bench {
     let (tls, certificates) = (vec![at.parse().expect("an address")], Some(certificates));
     edge_of(Options { tls, certificates, ..Options::default() }, peer).await
 }
@@ -71,11 +71,11 @@ pub(super) async fn edge_of(options: Options, peer: &str) -> Bench {
     Bench::with(options, Limits::default(), patience, names.into_iter().collect()).await
 }
 
-fn between(from: &Bench, to: &Bench) -> Flow {
+pub(super) fn between(from: &Bench, to: &Bench) -> Flow {
     Flow::new(Transport::Tls, from.local(Transport::Tls), to.local(Transport::Tls))
 }
 
-fn names(bench: &Bench, flow: &Flow) -> String {
+pub(super) fn names(bench: &Bench, flow: &Flow) -> String {
     bench.transports.names(flow).map(|names| names.join(" ")).unwrap_or_default()
 }
 

@@ -128,3 +128,22 @@ async fn who_vanishes_or_says_too_much_had_agreed_on_tls() {
     assert!(peer.is_some_and(is_news), "that is no trouble with TLS");
     bench.stop().await;
 }
+
+#[tokio::test]
+async fn idle_websocket_is_pinged_and_plain_http_gets_426() {
+    let options = Options { ws: vec!["127.0.61.50:0".parse().expect("an address")], ..Options::default() };
+    let patience = Patience { ping: Duration::from_millis(50), ..Patience::default() };
+    let bench = Bench::with(options, Limits::default(), patience, Vec::new()).await;
+    let connect = || TcpStream::connect(bench.local(Transport::Ws));
+    let mut browser = client(connect().await.expect("connects"), "sip").await.expect("upgrades");
+    for _ in 0..2 {
+        let frame = timeout(PATIENCE, browser.next()).await.expect("in time").expect("open").expect("reads");
+        assert!(frame.is_ping(), "{frame:?}");
+    }
+    let (mut checker, mut response) = (connect().await.expect("connects"), String::new());
+    checker.write_all(b"GET / HTTP/1.1\r\nHost: node.test\r\n\r\n").await.expect("writes");
+    timeout(PATIENCE, checker.read_to_string(&mut response)).await.expect("in time").expect("reads");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a whole response");
+    assert!(head.starts_with("HTTP/1.1 426 ") && head.ends_with(&format!("Content-Length: {}", body.len())), "{head}");
+    bench.stop().await;
+}

@@ -1,0 +1,104 @@
+//! Connects [`Trust`] to the TLS library's handshake callbacks.
+
+use super::trust::Trust;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+use std::sync::Arc;
+
+type Signature = Result<HandshakeSignatureValid, Error>;
+
+/// Requests a client certificate and accepts any or none: phones present factory certificates that nobody trusts, and
+/// then log in by password. [`Trust::peer_names`] decides after the handshake what the certificate is worth.
+#[derive(Debug)]
+pub(super) struct ClientVerifier(pub(super) Arc<Trust>);
+
+impl ClientCertVerifier for ClientVerifier {
+    fn client_auth_mandatory(&self) -> bool {
+        false
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        // The list could be the whole system bundle, and it would hide pinned certificates from their owners.
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Signature {
+        if self.0.is_verifiable(own) { self.0.verify_tls12(message, own, signed) } else { Ok(anonymous()) }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Signature {
+        if self.0.is_verifiable(own) { self.0.verify_tls13(message, own, signed) } else { Ok(anonymous()) }
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.schemes()
+    }
+}
+
+/// Accepts a signature unchecked. Safe only for a certificate that [`Trust::peer_names`] rejects.
+fn anonymous() -> HandshakeSignatureValid {
+    HandshakeSignatureValid::assertion()
+}
+
+/// Accepts a gateway whose certificate is valid for one of `names`.
+#[derive(Debug)]
+pub(super) struct GatewayVerifier {
+    pub(super) trust: Arc<Trust>,
+    pub(super) names: Vec<ServerName<'static>>,
+}
+
+impl ServerCertVerifier for GatewayVerifier {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        self.trust.verify_gateway(own, intermediates, &self.names, now).map(|()| ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Signature {
+        self.trust.verify_tls12(message, own, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        own: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Signature {
+        self.trust.verify_tls13(message, own, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.trust.schemes()
+    }
+}
