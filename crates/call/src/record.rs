@@ -1,7 +1,10 @@
 //! Call records: one row an attempt, exactly one row of a call with `is_final`.
 
+mod extension;
+
+pub use extension::Extension;
+
 use crate::id::CallId;
-pub use crate::records::extension::Extension;
 use clock::Wall;
 use rating::{Bill, Deal};
 use serde::de::{Deserializer, Error, Visitor};

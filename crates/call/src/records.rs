@@ -3,6 +3,5 @@
 
 pub(crate) mod answered;
 pub(crate) mod charging;
-pub(crate) mod extension;
 pub(crate) mod meter;
 pub(crate) mod paying;

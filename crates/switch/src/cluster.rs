@@ -6,6 +6,7 @@
 mod absence;
 pub(crate) mod body;
 pub(crate) mod carried;
+pub(crate) mod deliveries;
 mod follower;
 mod minting;
 mod parcel_receiver;

@@ -13,7 +13,6 @@ mod contexts;
 mod counters;
 pub mod credit;
 mod data_dir;
-mod deliveries;
 mod dialog_events;
 mod dispatch;
 mod effects;

@@ -380,7 +380,7 @@ fn assemble(
         media: Media { relay: relay.clone(), resolver, clear_keys: options.clear_keys },
         credit: Arc::clone(&credit),
         records: cdr.clone(),
-        deliveries: crate::deliveries::Deliveries::default(),
+        deliveries: crate::cluster::deliveries::Deliveries::default(),
         traces: Arc::clone(&traces),
     };
     let stall = Arc::new(Stall::default());
