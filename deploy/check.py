@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""What no tool of others checks in deploy/: that alerts, dashboards and runbooks name only what is there.
+"""Project-specific checks for deploy/: alerts and dashboards may refer only to metrics and runbooks that exist.
 
-Run by scripts/check-deploy. Prints one line a mistake and exits with 1 if there is any.
+Run by scripts/check-deploy. Prints one line per error, and exits with 1 if there are any.
 """
 
 import json
@@ -14,9 +14,9 @@ import yaml
 
 HERE = pathlib.Path(__file__).resolve().parent
 ROOT = HERE.parent
-# Prometheus makes these itself.
+# Series that Prometheus generates itself.
 OF_PROMETHEUS = {"up", "ALERTS"}
-# What they tell of belongs to no partner and no site.
+# Cluster-wide alerts, which have no trunk or site label.
 OF_ALL = {"RaftNoLeader", "CallsStopped", "CallsFail", "PhonesGone"}
 mistakes = []
 
@@ -35,7 +35,7 @@ def metrics_of_the_code():
 
 
 def names_in(expr):
-    """The metrics of a query."""
+    """The metric names used in a query."""
     text = re.sub(r"\{[^}]*\}", "", re.sub(r'"[^"]*"', '""', expr))
     recorded = set(re.findall(r"\b[a-z_]+:tandem_[a-z0-9_]+:[a-z0-9_]+\b", text))
     for name in recorded:
@@ -59,7 +59,7 @@ def rules():
 
 
 def anchors(path):
-    """The anchors of the headings of a page, as web pages make them."""
+    """The anchors of a page's headings, as GitHub generates them."""
     headings = re.findall(r"^#+ (.+)$", path.read_text(), re.MULTILINE)
     return {re.sub(r"[^a-z0-9 -]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
@@ -126,7 +126,7 @@ def check_dashboards(known):
 
 
 def check_nodes_of_compose():
-    """The nodes of compose.yaml are those of cluster/three-sites, but for data_dir."""
+    """The nodes of compose.yaml must match cluster/three-sites, except for data_dir."""
     for path in sorted((HERE / "container/nodes").glob("*.toml")):
         here = tomllib.loads(path.read_text())
         there = tomllib.loads((ROOT / "cluster/three-sites/nodes" / path.name).read_text())

@@ -1,10 +1,10 @@
-# Three sites on one machine, with Prometheus and Grafana: to look at and to try, not to run calls of others.
+# Three sites with Prometheus and Grafana on one machine. For evaluation, not for production traffic.
 #
 #   podman build -f deploy/container/Containerfile -t tandem .
 #   docker compose -f deploy/container/compose.yaml up        (or podman-compose)
 #
-# Every container has the network of the host, for a range of thousands of media ports cannot be published one by one; every
-# address is loopback, so nobody outside reaches anything. Grafana: http://127.0.0.1:3000. Kill a site and look:
+# All containers use host networking, because publishing thousands of media ports is impractical. All addresses are
+# loopback, so nothing is reachable from outside. Grafana is at http://127.0.0.1:3000. To simulate a site failure:
 #   docker compose -f deploy/container/compose.yaml kill lon-1
 
 x-node: &node
@@ -30,12 +30,12 @@ services:
     <<: *node
     volumes: ["./nodes/ams-1.toml:/etc/tandem/node.toml:ro", "ams-1:/var/lib/tandem"]
 
-  # Sample tables, once; it tries again until a node takes them, and ends.
+  # Applies the sample tables, retrying until a node accepts them, and then exits.
   tables:
     image: tandem
     network_mode: host
     restart: on-failure
-    # As process 1 a command hears no signal.
+    # A command that runs as PID 1 ignores signals, so use an init process.
     init: true
     read_only: true
     depends_on: [fra-1, lon-1, ams-1]
@@ -62,7 +62,7 @@ services:
     environment:
       GF_SERVER_HTTP_ADDR: 127.0.0.1
       GF_SERVER_HTTP_PORT: "3000"
-      # Whoever is on this machine may look; nobody may change.
+      # Anonymous read-only access for local users.
       GF_AUTH_ANONYMOUS_ENABLED: "true"
       GF_AUTH_ANONYMOUS_ORG_ROLE: Viewer
       GF_AUTH_DISABLE_LOGIN_FORM: "true"

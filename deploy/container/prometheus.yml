@@ -1,4 +1,4 @@
-# Prometheus of compose.yaml: the three nodes on loopback, the same rules as everywhere.
+# Prometheus configuration for compose.yaml: scrapes the three loopback nodes and loads the standard rules.
 global:
   scrape_interval: 10s
   scrape_timeout: 5s

@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Writes dashboards/*.json. Change this file, never those; `generate.py --check` fails when they are stale.
+"""Generates dashboards/*.json. Edit this file, not the JSON; `generate.py --check` fails if the JSON is out of date.
 
-A panel has a title, a unit, a description and queries with a legend: `panel` asks for all of them. Every query is at
-panels[].targets[].expr. To run one outside Grafana, put `.*` where $site, $node, $trunk or $direction stands; nothing else is
-Grafana's. Queries use metrics of the nodes and series that deploy/prometheus/rules/recording.yml records. Where nothing may have
-happened yet, a query answers 0 with the label `none` rather than nothing, so that an empty panel always means that something
-is broken.
+Every panel needs a title, a unit, a description and queries with legends. The queries are at panels[].targets[].expr.
+To run one outside Grafana, replace $site, $node, $trunk and $direction with `.*`. Queries use the nodes' metrics and
+the series from deploy/prometheus/rules/recording.yml. A query for events that may not have happened yet returns 0 with
+the label `none`, so an empty panel indicates a fault.
 """
 
 import json
@@ -25,19 +24,19 @@ def or_none(expr, label):
 
 
 def quantile(share, metric, by="", match=ON_NODE, window="[1m]"):
-    """Of a histogram; without a window over all that the processes have seen."""
+    """Histogram quantile. Without a window, it covers everything since the processes started."""
     inner = f"{metric}_bucket{{{match}}}{window}"
     inner = f"rate({inner})" if window else inner
     return f"histogram_quantile({share}, sum by (le{', ' + by if by else ''}) ({inner}))"
 
 
 def steps(*pairs):
-    """Thresholds: the colour from each value on."""
+    """Thresholds: each colour applies from its value upwards."""
     return {"mode": "absolute", "steps": [{"color": colour, "value": value} for value, colour in pairs]}
 
 
 def panel(kind, title, unit, description, *queries, width=8, height=8, **more):
-    """A panel; a query is (legend, expr)."""
+    """Builds a panel. Each query is a (legend, expr) pair."""
     assert title and unit and description and queries, title
     instant = kind in ("stat", "table", "gauge")
     targets = []
@@ -82,7 +81,7 @@ def number(title, unit, description, query, thresholds=None, name=False, **more)
 
 
 def timeline(title, description, *queries, words=("down", "up"), colours=(RED, GREEN), **more):
-    """Bands of colour over time: two states."""
+    """A state timeline with two states."""
     mapping = {str(value): {"text": words[value], "color": colours[value], "index": value} for value in (0, 1)}
     defaults = {
         "mappings": [{"type": "value", "options": mapping}],
@@ -127,11 +126,11 @@ NODE = variable("node", "Node", 'label_values(up{job="tandem", site=~"$site"}, n
 TRUNK = variable("trunk", "Trunk", "label_values(tandem_call_attempts_total, trunk)")
 DIRECTION = variable("direction", "Direction", "label_values(tandem_call_attempts_total, direction)")
 
-# What shows the death of a site at a glance; on top of two dashboards.
+# Panels that show a site failure at a glance, shared by the Cluster and Failover dashboards.
 NODES_ALIVE = timeline(
-    "Nodes, as the others hear them",
-    "A band a node: up while any other node hears it. A site that dies is a band that turns red; a band that is red for some and "
-    "not for others is a cut link, see dashboard Failover.",
+    "Node liveness",
+    "One band per node, up while any other node can reach it. A site failure turns its nodes red. If only some nodes "
+    "see a node as down, it is a partition; see the Failover dashboard.",
     ("{{peer}}", "max by (peer) (tandem_node_up)"),
     width=24,
     height=6,
@@ -139,35 +138,36 @@ NODES_ALIVE = timeline(
 CALLS_BY_SITE = lines(
     "Calls by site",
     "short",
-    "Answered calls that are up, stacked: when a site dies its colour ends and the others grow by as much. A notch in the outline is "
-    "calls that were lost, or wait to be taken over.",
+    "Active answered calls, stacked. When a site fails, its calls move to the other sites. A dip in the total shows "
+    "calls that were lost or are waiting for takeover.",
     ("{{site}}", f"sum by (site) (tandem_calls_active{{direction=\"ingress\", {AT_SITE}}})"),
     stack=True,
     low=0,
     width=12,
 )
 TAKEOVERS = lines(
-    "Calls taken over, since the nodes started",
+    "Takeovers by result",
     "short",
-    "By result. kept: both parties followed. ringing: it was not answered yet. ended: the party said that the call was over. silent: it did not answer. ended_elsewhere, "
-    "stale: there was nothing to take any more. refused, unreadable: it could not be taken.",
+    "Totals since the nodes started. kept: both parties moved. ringing: not answered yet. ended: a party reported "
+    "that the call was over. silent: a party did not respond. ended_elsewhere, stale: the call had already ended. "
+    "refused, unreadable: the takeover failed.",
     ("{{site}} {{result}}", or_none(f"sum by (site, result) (tandem_takeover_calls_total{{{AT_SITE}}})", "result")),
     low=0,
     width=12,
 )
 GAPS = lines(
-    "Silence that takeovers made",
+    "Audio gap at takeover",
     "s",
-    "Quantiles of the gap on each leg, over all takeovers since the nodes started. No line: no call was taken over yet.",
+    "Quantiles of the audio gap per leg, over all takeovers since the nodes started. Empty until the first takeover.",
     ("median", quantile(0.5, "tandem_media_gap_seconds", match=AT_SITE, window="")),
     ("95th percentile", quantile(0.95, "tandem_media_gap_seconds", match=AT_SITE, window="")),
     ("99th percentile", quantile(0.99, "tandem_media_gap_seconds", match=AT_SITE, window="")),
     low=0,
 )
 UNPROTECTED = lines(
-    "Calls without a copy in another site",
+    "Unreplicated calls by site",
     "short",
-    "They would end if their site died now. A short peak after a death is usual, a plateau is not.",
+    "Calls that would be lost if their site failed now. A short peak after a failure is normal; a plateau is not.",
     ("{{site}}", f"sum by (site) (tandem_calls_unprotected{{{AT_SITE}}})"),
     low=0,
 )
@@ -175,36 +175,42 @@ UNPROTECTED = lines(
 
 def cluster():
     return [
-        number("Nodes down", "short", "Nodes that neither Prometheus nor another node hears.",
+        number("Nodes down", "short", "Nodes that neither Prometheus nor any other node can reach.",
                ("down", "count(node:tandem_down:bool) or vector(0)"), steps((None, GREEN), (1, RED))),
-        number("Alerts", "short", "Alerts that fire now; Prometheus lists them under Alerts.",
+        number("Alerts", "short", "Number of firing alerts. See the Alerts page in Prometheus for details.",
                ("firing", 'count(ALERTS{alertstate="firing"}) or vector(0)'), steps((None, GREEN), (1, ORANGE), (5, RED))),
-        number("Calls up", "short", "Answered calls of the whole cluster.",
+        number("Active calls", "short", "Answered calls across the cluster.",
                ("calls", 'sum(tandem_calls_active{direction="ingress"})')),
-        number("Calls a second", "cps", "Calls that came in during the last minute.",
+        number("Calls per second", "cps", "Inbound call attempts per second, over the last minute.",
                ("attempts/s", 'sum(trunk_direction_site:tandem_call_attempts:rate1m{direction="ingress"})')),
-        number("Unprotected", "short", "Calls without a copy in another site.",
-               ("unprotected", "sum(tandem_calls_unprotected)"), steps((None, GREEN), (10, ORANGE), (100, RED))),
-        number("Leader of the tables", "short", "The node that leads; red: nobody, so no change can be made.",
-               ("{{node}}", '(max by (node) (tandem_raft_leader) == 1) or on () label_replace(vector(0), "node", "nobody", "", "")'),
+        number("Unreplicated calls", "short", "Calls that are not replicated to another site.",
+               ("unreplicated", "sum(tandem_calls_unprotected)"), steps((None, GREEN), (10, ORANGE), (100, RED))),
+        number("Raft leader", "short",
+               "The current Raft leader. Red means that there is none, so the configuration cannot be changed.",
+               ("{{node}}", '(max by (node) (tandem_raft_leader) == 1) or on () label_replace(vector(0), "node", "none", "", "")'),
                steps((None, RED), (1, GREEN)), name=True),
         NODES_ALIVE,
         CALLS_BY_SITE,
-        lines("Calls a second by site", "cps", "Calls that came in, stacked.",
+        lines("Calls per second by site", "cps", "Inbound call attempts per second, stacked.",
               ("{{site}}", f'sum by (site) (trunk_direction_site:tandem_call_attempts:rate1m{{direction="ingress", {AT_SITE}}})'),
               stack=True, low=0, width=12),
-        lines("NER and ASR of all calls that came in", "percentunit", "By site. NER is what was delivered, ASR what was answered; the definitions are in recording.yml.",
+        lines("Inbound NER and ASR", "percentunit",
+              "By site. NER is the share of calls delivered, and ASR the share answered. See recording.yml for the "
+              "definitions.",
               ("{{site}} NER", f'sum by (site) (trunk_direction_site:tandem_calls_delivered:rate5m{{direction="ingress", {AT_SITE}}}) / (sum by (site) (trunk_direction_site:tandem_call_attempts:rate5m{{direction="ingress", {AT_SITE}}}) > 0)'),
               ("{{site}} ASR", f'sum by (site) (trunk_direction_site:tandem_calls_answered:rate5m{{direction="ingress", {AT_SITE}}}) / (sum by (site) (trunk_direction_site:tandem_call_attempts:rate5m{{direction="ingress", {AT_SITE}}}) > 0)'),
               low=0, high=1),
         UNPROTECTED,
-        lines("Refused before a call saw it", "cps", "SIP messages that were dropped or refused, by reason. source_rate and unknown_source are the internet's noise; overload and stalled are ours.",
+        lines("Rejected SIP messages", "cps",
+              "SIP messages dropped or rejected before call processing, by reason. source_rate and unknown_source are "
+              "usually internet noise; overload and stalled indicate a problem on the node.",
               ("{{reason}}", or_none(f"sum by (reason) (rate(tandem_sip_rejected_total{{{AT_SITE}}}[1m]))", "reason")), low=0),
-        lines("Registrations", "short", "Contacts that are registered, by site.",
+        lines("Registrations", "short", "Registered contacts, by site.",
               ("{{site}}", f"sum by (site) (tandem_registrations{{{AT_SITE}}})"), low=0),
-        lines("Round trip between nodes", "s", "As each node measures it to each other one.",
+        lines("Inter-node round-trip time", "s", "Measured by each node to each other node.",
               ("{{node}} to {{peer}}", f"tandem_mesh_round_trip_seconds{{{AT_SITE}}}"), low=0),
-        lines("Revision of the tables", "short", "All lines together: everybody routes by the same tables.",
+        lines("Configuration revision", "short",
+              "When all lines overlap, every node is routing with the same configuration.",
               ("{{node}}", f"tandem_table_revision{{{AT_SITE}}}")),
     ]
 
@@ -213,7 +219,8 @@ def trunks():
     both = "trunk, direction"
     table = panel(
         "table", "Trunks, last five minutes", "short",
-        "A row a trunk and direction. Attempts and ratios of five minutes, call duration of fifteen; channels of the whole cluster.",
+        "One row per trunk and direction. Attempts and ratios cover five minutes, and call duration fifteen. Active "
+        "calls are cluster-wide.",
         ("attempts/s", f"sum by ({both}) (trunk_direction_site:tandem_call_attempts:rate5m{{{OF_TRUNK}}})"),
         ("ASR", f"trunk_direction:tandem_asr:ratio5m{{{OF_TRUNK}}}"),
         ("NER", f"trunk_direction:tandem_ner:ratio5m{{{OF_TRUNK}}}"),
@@ -237,25 +244,36 @@ def trunks():
     )
     return [
         table,
-        lines("NER", "percentunit", "What the network delivered of the attempts, a minute at a time: the first line that falls names the partner.",
+        lines("NER", "percentunit",
+              "Network effectiveness ratio: the share of attempts that were delivered, per minute. The first line to "
+              "fall identifies the faulty trunk.",
               ("{{trunk}} {{direction}}", f"trunk_direction:tandem_ner:ratio1m{{{OF_TRUNK}}}"), low=0, high=1, width=12),
-        lines("ASR", "percentunit", "What was answered of the attempts, a minute at a time.",
+        lines("ASR", "percentunit", "Answer-seizure ratio: the share of attempts that were answered, per minute.",
               ("{{trunk}} {{direction}}", f"trunk_direction:tandem_asr:ratio1m{{{OF_TRUNK}}}"), low=0, high=1, width=12),
-        lines("Failures by SIP code", "cps", "Attempts that ended without an answer. 486, 480, 487, 600, 603 and 607 are people; all others are networks. 408: the gateway said nothing.",
+        lines("Failures by SIP code", "cps",
+              "Unanswered attempts. 486, 480, 487, 600, 603 and 607 reflect user behaviour, and all other codes are "
+              "network failures. 408 means that the gateway did not respond.",
               ("{{trunk}} {{sip_code}}", or_none(f"sum by (trunk, sip_code) (rate(tandem_call_failures_total{{{OF_TRUNK}, {AT_SITE}}}[1m]))", "sip_code")),
               stack=True, low=0, width=12),
-        lines("Attempts a second", "cps", "Calls from the trunk (ingress) and attempts to it (egress).",
+        lines("Call attempts per second", "cps", "Calls from the trunk (ingress) and attempts to it (egress).",
               ("{{trunk}} {{direction}}", f"sum by ({both}) (trunk_direction_site:tandem_call_attempts:rate1m{{{OF_TRUNK}, {AT_SITE}}})"), low=0, width=12),
-        lines("Channels in use", "percentunit", "Calls up over the whole cluster / the limit of the trunk; trunks without a limit have no line.",
+        lines("Channels in use", "percentunit",
+              "Active calls across the cluster, as a share of the trunk's limit. Trunks without a limit are not "
+              "shown.",
               ("{{trunk}}", 'trunk:tandem_channels_used:ratio{trunk=~"$trunk"} or on () label_replace(vector(0), "trunk", "no trunk with a limit", "", "")'),
               low=0, high=1),
-        timeline("Gateways by site", "Whether each gateway answers our OPTIONS, as each site sees it. Red at one site only: the way from there.",
+        timeline("Gateways by site",
+                 "Whether each gateway answers OPTIONS pings from each site. Red at only one site indicates a problem "
+                 "on the path from that site.",
                  ("{{trunk}} {{gateway}} from {{site}}", f'max by (trunk, gateway, site) (tandem_gateway_up{{trunk=~"$trunk", {AT_SITE}}})'), width=16),
-        lines("NER by site", "percentunit", "One site below the others: the way from that site to the partner.",
+        lines("NER by site", "percentunit",
+              "If one site is below the others, check the path from that site to the peer.",
               ("{{trunk}} {{direction}} {{site}}", f"trunk_direction_site:tandem_ner:ratio5m{{{OF_TRUNK}, {AT_SITE}}}"), low=0, high=1),
-        lines("Post-dial delay, 95th percentile", "s", "From the INVITE to ringing.",
+        lines("Post-dial delay, 95th percentile", "s", "Time from the INVITE to ringing.",
               ("{{trunk}}", f"trunk_direction:tandem_post_dial_delay_seconds:p95_5m{{trunk=~\"$trunk\"}}"), low=0),
-        lines("Average call duration", "s", "Of the calls that ended in fifteen minutes. A sudden fall to a few seconds: false answers, or no audio.",
+        lines("Average call duration", "s",
+              "ACD of the calls that ended in the last fifteen minutes. A sudden fall to a few seconds suggests false "
+              "answer supervision or missing audio.",
               ("{{trunk}} {{direction}}", f"trunk_direction:tandem_call_duration_seconds:avg_15m{{{OF_TRUNK}}}"), low=0),
     ]
 
@@ -263,29 +281,38 @@ def trunks():
 def quality():
     trunk = 'trunk=~"$trunk"'
     return [
-        lines("MOS, worst tenth", "none", "The 10th percentile: a tenth of the calls that ended in five minutes sounded worse. 4.4 is the best that G.711 can have; below 3.6 people complain.",
+        lines("MOS, 10th percentile", "none",
+              "One tenth of the calls that ended in the last five minutes scored lower. G.711 reaches at most 4.4, "
+              "and users complain below 3.6.",
               ("{{trunk}}", f"trunk_direction:tandem_mos:p10_5m{{{trunk}}}"), low=1, high=4.5, width=12),
-        lines("MOS, median by site", "none", "One site below the others: our uplink there. All sites: the partner's network.",
+        lines("MOS, median by site", "none",
+              "If one site is low, check that site's uplink. If all sites are low, the problem is in the peer's "
+              "network.",
               ("{{trunk}} {{site}}", f"trunk_direction_site:tandem_mos:p50_5m{{{trunk}, {AT_SITE}}}"), low=1, high=4.5, width=12),
-        lines("MOS, average", "none", "Of the calls that ended in five minutes.",
+        lines("MOS, average", "none", "Average of the calls that ended in the last five minutes.",
               ("{{trunk}}", f"trunk_direction:tandem_mos:avg_5m{{{trunk}}}"), low=1, high=4.5),
-        lines("One-way audio", "cps", "Answered calls in which this trunk sent nothing while the other side spoke.",
+        lines("One-way audio", "cps", "Answered calls in which this trunk sent no RTP while the other party did.",
               ("{{trunk}} {{direction}}", or_none(f"sum by (trunk, direction) (rate(tandem_media_one_way_total{{{OF_TRUNK}, {AT_SITE}}}[1m]))", "trunk")), low=0),
-        lines("No audio", "cps", "Answered calls in which nobody sent anything.",
+        lines("No audio", "cps", "Answered calls in which neither party sent RTP.",
               ("{{trunk}} {{direction}}", or_none(f"sum by (trunk, direction) (rate(tandem_media_silent_total{{{OF_TRUNK}, {AT_SITE}}}[1m]))", "trunk")), low=0),
         lines("Post-dial delay", "s", "Median and 95th percentile, over five minutes.",
               ("{{trunk}} median", f"trunk_direction:tandem_post_dial_delay_seconds:p50_5m{{{trunk}}}"),
               ("{{trunk}} 95th percentile", f"trunk_direction:tandem_post_dial_delay_seconds:p95_5m{{{trunk}}}"), low=0, width=12),
-        lines("RTP packets lost", "percentunit", "By their sequence numbers, of all that came or should have.",
+        lines("RTP packets lost", "percentunit",
+              "Share of expected packets that did not arrive, based on sequence numbers.",
               ("{{site}}", f"sum by (site) (rate(tandem_rtp_lost_packets_total{{{AT_SITE}}}[1m])) / (sum by (site) (rate(tandem_rtp_packets_total{{{AT_SITE}}}[1m]) + rate(tandem_rtp_lost_packets_total{{{AT_SITE}}}[1m])) > 0)"),
               low=0, width=12),
-        lines("RTP packets relayed", "pps", "Fifty a second for each direction of each call, with the usual 20 ms.",
+        lines("RTP packets relayed", "pps",
+              "Each call has 50 packets per second per direction at the usual 20 ms packetisation.",
               ("{{site}}", f"sum by (site) (rate(tandem_rtp_packets_total{{{AT_SITE}}}[1m]))"), stack=True, low=0),
-        lines("RTP packets dropped", "pps", "By reason. source: from an address that nobody signalled. payload: not negotiated. held: on hold. no_remote: nobody knows yet where to.",
+        lines("RTP packets dropped", "pps",
+              "By reason. source: unexpected source address. payload: not negotiated. held: call on hold. no_remote: "
+              "destination not known yet.",
               ("{{reason}}", or_none(f"sum by (reason) (rate(tandem_rtp_dropped_total{{{AT_SITE}}}[1m]))", "reason")), low=0),
-        heat("MOS, all calls", "none", "How many calls ended with which MOS; a second band below is one partner or one site.",
+        heat("MOS distribution", "none",
+             "Number of ended calls by MOS. A second, lower band points to one trunk or site.",
              f"sum by (le) (increase(tandem_mos_bucket{{{trunk}, {AT_SITE}}}[5m]))"),
-        heat("Post-dial delay, all calls", "s", "How many calls rang after how long.",
+        heat("Post-dial delay distribution", "s", "Number of calls by post-dial delay.",
              f"sum by (le) (increase(tandem_post_dial_delay_seconds_bucket{{{trunk}, {AT_SITE}}}[5m]))", width=24),
     ]
 
@@ -297,81 +324,102 @@ def failover():
         TAKEOVERS,
         GAPS,
         UNPROTECTED,
-        lines("Calls that wait to be taken over", "short", "They are ours and wait for their turn; it must fall to none within seconds.",
+        lines("Takeover queue", "short",
+              "Calls queued for takeover on each node. This should fall to zero within seconds.",
               ("{{node}}", f"tandem_takeover_waiting{{{AT_SITE}}}"), low=0),
-        timeline("Who hears whom", "A band for each pair. Red in one direction or between two nodes only: a cut link.",
-                 ("{{node}} hears {{peer}}", f"max by (node, peer) (tandem_node_up{{{AT_SITE}}})"), width=12, height=10),
-        timeline("Scrapes of Prometheus", "Whether Prometheus itself reaches each node.",
+        timeline("Peer connectivity",
+                 "One band per pair of nodes. Red in one direction, or between only two nodes, indicates a network "
+                 "partition.",
+                 ("{{node}} to {{peer}}", f"max by (node, peer) (tandem_node_up{{{AT_SITE}}})"), width=12, height=10),
+        timeline("Prometheus scrapes", "Whether Prometheus can reach each node.",
                  ("{{site}} {{node}}", f'up{{job="tandem", {AT_SITE}}}'), width=12, height=10),
-        timeline("Leader of the tables", "Green: this node leads. Nobody green: no change of the tables, and no takeover.",
-                 ("{{node}}", f"max by (node) (tandem_raft_leader{{{AT_SITE}}})"), words=("follows", "leads"), colours=(GREY, GREEN), width=12),
-        lines("Lease left", "s", "A lease lasts 1 s and is renewed every 0.2 s. At 0 the node may not act for its calls.",
+        timeline("Raft leader",
+                 "Green marks the Raft leader. Without a leader, there are no configuration changes and no takeovers.",
+                 ("{{node}}", f"max by (node) (tandem_raft_leader{{{AT_SITE}}})"), words=("follower", "leader"), colours=(GREY, GREEN), width=12),
+        lines("Lease remaining", "s",
+              "A lease lasts 1 s and is renewed every 0.2 s. At 0, the node may not act as the owner of its calls.",
               ("{{node}}", f"tandem_lease_remaining_seconds{{{AT_SITE}}}"), low=0, width=12),
-        lines("Time until a call was ours", "s", "From the loss of a node until a call of it was taken over; of all takeovers since the nodes started.",
+        lines("Takeover time", "s",
+              "Time from a node failure until each of its calls was taken over, for all takeovers since the nodes "
+              "started.",
               ("median", quantile(0.5, "tandem_takeover_seconds", match=AT_SITE, window="")),
               ("95th percentile", quantile(0.95, "tandem_takeover_seconds", match=AT_SITE, window="")), low=0),
-        lines("Lag of the copies, 99th percentile", "s", "Until the backup confirmed the state of a call. Above the round trip and 10 ms a call goes on without waiting.",
+        lines("Checkpoint lag, 99th percentile", "s",
+              "Time until the standby node acknowledges a call's checkpoint. A call stops waiting after the "
+              "round-trip time plus 10 ms.",
               ("{{site}}", quantile(0.99, "tandem_checkpoint_lag_seconds", by="site", match=AT_SITE)), low=0),
-        lines("Calls that went on without waiting", "cps", "Their copy was not confirmed in time.",
+        lines("Checkpoint timeouts", "cps",
+              "Calls that proceeded because their checkpoint was not acknowledged in time.",
               ("{{site}}", or_none(f"sum by (site) (rate(tandem_checkpoints_late_total{{{AT_SITE}}}[1m]))", "site")), low=0),
-        lines("Copies kept for others", "short", "Calls of other nodes whose state is kept here.",
+        lines("Checkpoints held for other nodes", "short", "Calls of other nodes that are replicated to this node.",
               ("{{node}}", f"tandem_checkpoints_kept{{{AT_SITE}}}"), low=0),
-        lines("Calls given up without a word", "short", "Because another node has them, since the nodes started. Usual after a node stood still or was cut off.",
+        lines("Calls ceded to other nodes", "short",
+              "Calls dropped locally because another node took them over, since the nodes started. Normal after a "
+              "stall or partition.",
               ("{{node}}", or_none(f"sum by (node) (tandem_calls_abandoned_total{{{AT_SITE}}})", "node")), low=0),
-        lines("Call records on their way", "short", "undecided: of calls that may go on elsewhere. without copy: on one disk only.",
+        lines("Undecided and unreplicated CDRs", "short",
+              "undecided: the call may have continued on another node. unreplicated: the CDR is on only one disk.",
               ("{{node}} undecided", or_none(f"sum by (node) (tandem_cdr_undecided{{{AT_SITE}}})", "node")),
-              ("{{node}} without copy", f"tandem_cdr_unreplicated{{{AT_SITE}}}"), low=0),
-        lines("Term of the tables", "short", "A step is an election; steps all the time are a network or a disk that is too slow.",
+              ("{{node}} unreplicated", f"tandem_cdr_unreplicated{{{AT_SITE}}}"), low=0),
+        lines("Raft term", "short", "Each step is an election. Frequent steps indicate a slow network or disk.",
               ("{{node}}", f"tandem_raft_term{{{AT_SITE}}}")),
     ]
 
 
 def node():
     return [
-        number("Up for", "s", "Since the process started; the youngest of those chosen.",
+        number("Uptime", "s", "Time since the most recent start among the selected nodes.",
                ("youngest", f"time() - max(process_start_time_seconds{{job=\"tandem\", {ON_NODE}}})")),
-        number("Calls", "short", "Answered calls that are up.", ("calls", f'sum(tandem_calls_active{{direction="ingress", {ON_NODE}}})')),
-        number("Media sessions", "short", "On the relay.", ("sessions", f"sum(tandem_relay_sessions{{{ON_NODE}}})")),
-        number("Free port pairs", "short", "Of the node that has the fewest; a call with audio takes two.",
+        number("Calls", "short", "Active answered calls.", ("calls", f'sum(tandem_calls_active{{direction="ingress", {ON_NODE}}})')),
+        number("Media sessions", "short", "Active sessions on the RTP relay.", ("sessions", f"sum(tandem_relay_sessions{{{ON_NODE}}})")),
+        number("Free port pairs", "short", "The minimum among the selected nodes. A call with audio uses two pairs.",
                ("fewest", f"min(tandem_relay_free_port_pairs{{{ON_NODE}}})"), steps((None, RED), (100, ORANGE), (500, GREEN))),
-        number("Disk left", "percentunit", "Of the fullest disk.",
+        number("Disk free", "percentunit", "Free space on the fullest disk.",
                ("least", f"min(tandem_disk_free_bytes{{{ON_NODE}}} / tandem_disk_size_bytes{{{ON_NODE}}})"), steps((None, RED), (0.05, ORANGE), (0.2, GREEN))),
-        number("Overload", "percentunit", "Share of new calls that is refused.",
+        number("Overload", "percentunit", "Share of new calls that are rejected.",
                ("most", f"max(tandem_overload_level{{{ON_NODE}}})"), steps((None, GREEN), (0.01, RED))),
-        lines("Processor", "percentunit", "1 is one core. The packet threads are shown apart, and are part of the whole.",
+        lines("CPU", "percentunit",
+              "100 % is one core. The media relay threads are shown separately and are included in the total.",
               ("{{node}}", f'rate(process_cpu_seconds_total{{job="tandem", {ON_NODE}}}[1m])'),
-              ("{{node}} packets", f"rate(tandem_relay_cpu_seconds_total{{{ON_NODE}}}[1m])"), low=0),
-        lines("Stood still", "percentunit", "Share of the time without a processor, in pauses of 0.1 s and more. People hear them.",
+              ("{{node}} relay", f"rate(tandem_relay_cpu_seconds_total{{{ON_NODE}}}[1m])"), low=0),
+        lines("Stalled time", "percentunit",
+              "Share of time in which the process was stalled for 0.1 s or more. These stalls are audible.",
               ("{{node}}", f"rate(tandem_stalled_seconds_total{{{ON_NODE}}}[1m])"), low=0),
-        lines("Memory", "bytes", "Resident.", ("{{node}}", f'process_resident_memory_bytes{{job="tandem", {ON_NODE}}}'), low=0),
-        lines("SIP requests", "reqps", "By method and way.",
+        lines("Memory", "bytes", "Resident memory of the process.", ("{{node}}", f'process_resident_memory_bytes{{job="tandem", {ON_NODE}}}'), low=0),
+        lines("SIP requests", "reqps", "By method and direction.",
               ("{{method}} {{way}}", f'sum by (method, way) (rate(tandem_sip_messages_total{{code="", {ON_NODE}}}[1m]))'), low=0, width=12),
-        lines("SIP responses", "reqps", "By code and way; many 408, 500 or 503 out are ours.",
+        lines("SIP responses", "reqps",
+              "By status code and direction. Many outgoing 408, 500 or 503 responses indicate a problem on this "
+              "switch.",
               ("{{code}} {{way}}", f'sum by (code, way) (rate(tandem_sip_messages_total{{code!="", {ON_NODE}}}[1m]))'), low=0, width=12),
-        lines("Refused", "cps", "SIP messages dropped or refused before a call saw them.",
+        lines("Rejected SIP messages", "cps", "SIP messages dropped or rejected before call processing.",
               ("{{node}} {{reason}}", or_none(f"sum by (node, reason) (rate(tandem_sip_rejected_total{{{ON_NODE}}}[1m]))", "reason")), low=0),
-        lines("Full queues", "cps", "What was dropped because a queue or a table was full.",
+        lines("Queue overflows", "cps", "Entries dropped because an internal queue or table was full.",
               ("{{node}} {{queue}}", or_none(f"sum by (node, queue) (rate(tandem_queue_full_total{{{ON_NODE}}}[1m]))", "queue")), low=0),
-        lines("Actors restarted", "short", "Since the process started; every one is a defect.",
+        lines("Actor restarts", "short", "Total since the process started. Each restart indicates a bug.",
               ("{{node}} {{actor}}", or_none(f"sum by (node, actor) (tandem_actor_restarts_total{{{ON_NODE}}})", "actor")), low=0),
-        lines("Open files", "percentunit", "Of the limit (LimitNOFILE). A call with audio needs four.",
+        lines("Open files", "percentunit",
+              "Share of the open file limit (LimitNOFILE) in use. A call with audio needs four.",
               ("{{node}}", f'process_open_fds{{job="tandem", {ON_NODE}}} / process_max_fds{{job="tandem", {ON_NODE}}}'), low=0, high=1),
-        lines("Media sessions and free ports", "short", "Pairs of ports.",
+        lines("Media sessions and free ports", "short", "Active relay sessions and free RTP/RTCP port pairs.",
               ("{{node}} sessions", f"tandem_relay_sessions{{{ON_NODE}}}"), ("{{node}} free pairs", f"tandem_relay_free_port_pairs{{{ON_NODE}}}"), low=0),
-        lines("Call records waiting", "short", "In the outbox, in no file yet. A saw of five seconds is usual.",
+        lines("CDRs pending export", "short", "CDRs that are not yet in a CSV file. A five-second sawtooth is normal.",
               ("{{node}}", f"tandem_cdr_pending{{{ON_NODE}}}"), low=0),
-        lines("Call records written", "cps", "Rows in closed files.",
+        lines("CDRs written", "cps", "Rows written to completed CSV files.",
               ("{{node}}", f"rate(tandem_cdr_written_total{{{ON_NODE}}}[1m])"), low=0),
-        lines("Free space", "bytes", "Where data_dir is.", ("{{node}} {{path}}", f"tandem_disk_free_bytes{{{ON_NODE}}}"), low=0),
-        lines("Certificates end in", "s", "Of [cluster.tls] and [http.tls]; no line: none is in use.",
+        lines("Free space", "bytes", "Free space on the disk that holds data_dir.", ("{{node}} {{path}}", f"tandem_disk_free_bytes{{{ON_NODE}}}"), low=0),
+        lines("Time to certificate expiry", "s",
+              "For the certificates in [cluster.tls] and [http.tls]. Empty if none is in use.",
               ("{{node}} {{file}}", f'tandem_certificate_expiry_timestamp_seconds{{{ON_NODE}}} - time() or on () label_replace(vector(0), "file", "none in use", "", "")')),
-        lines("Log of the tables not applied yet", "short", "Above 0 for long: the disk is too slow.",
+        lines("Raft apply lag", "short",
+              "Committed Raft entries that this node has not applied yet. A sustained value above 0 means that the "
+              "disk is too slow.",
               ("{{node}}", f"tandem_raft_log_lag{{{ON_NODE}}}"), low=0),
     ]
 
 
 def place(panels):
-    """Left to right, a new row when the width of 24 is full."""
+    """Lays out panels left to right, wrapping at the grid width of 24."""
     x = y = tallest = 0
     for number, made in enumerate(panels, 1):
         width, height = made.pop("size")

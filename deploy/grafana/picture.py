@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Draws the dashboards as pages without Grafana: the same panels, in the same places, by the same queries of a Prometheus.
+"""Renders the dashboards as static pages without Grafana, with the same panels, layout and Prometheus queries.
 
-    picture.py http://127.0.0.1:9090 --minutes 10 --to DIR     writes DIR/<dashboard>.html, one drawing (SVG) in each
+    picture.py http://127.0.0.1:9090 --minutes 10 --to DIR     writes DIR/<dashboard>.html, each with one SVG
 
-For a look at what a dashboard would have shown, of a test or of an incident, where there is no Grafana. It is no Grafana: no colours by
-choice, no tooltips, and all that may be chosen above a dashboard is chosen. Exit 1 with what and where if Prometheus refuses a query.
+Use it to review a test run or an incident when Grafana is not available. It has no custom colours or tooltips, and
+sets every dashboard variable to All. If Prometheus rejects a query, it prints the panel and error and exits with 1.
 """
 
 import argparse
@@ -20,12 +20,12 @@ import urllib.parse
 import urllib.request
 
 HERE = pathlib.Path(__file__).resolve().parent
-# A unit of Grafana's grid, in pixels; a picture is 24 columns wide.
+# Size of one Grafana grid unit in pixels. A page is 24 columns wide.
 COLUMN, ROW = 60, 32
 MARGIN = 10
 COLOURS = ("#73bf69", "#f2cc0c", "#5794f2", "#ff9830", "#f2495c", "#b877d9", "#37872d", "#fade2a", "#1f60c4", "#fa6400", "#c4162a", "#8f3bb8")
 GREEN, RED, GREY, INK, PAPER, PANEL = "#56a64b", "#e02f44", "#8e8e8e", "#d8d9da", "#111217", "#181b1f"
-# Points of a line, at most.
+# Maximum number of points per line.
 STEPS = 300
 LEGEND = 9
 
@@ -35,7 +35,7 @@ class Refused(Exception):
 
 
 class Prometheus:
-    """Asks one Prometheus for a span of time."""
+    """Queries one Prometheus server over a time range."""
 
     def __init__(self, url, start, end, step):
         self.url, self.start, self.end, self.step = url.rstrip("/"), start, end, step
@@ -62,7 +62,7 @@ class Prometheus:
 
 
 def filled(query, step):
-    """A query with everything chosen, and Grafana's own variables replaced."""
+    """A query with dashboard variables set to All, and Grafana's built-in variables substituted."""
     query = query.replace("$__rate_interval", f"{max(60, step * 4)}s").replace("$__interval", f"{step}s")
     return re.sub(r"\$(site|direction|trunk|node)\b", ".*", query)
 
@@ -73,7 +73,7 @@ def name_of(target, labels):
 
 
 def short(value, unit):
-    """A value as people read it."""
+    """Formats a value for display."""
     if math.isnan(value):
         return "–"
     if unit == "percentunit":
@@ -99,7 +99,7 @@ def text(x, y, words, size=11, colour=INK, anchor="start", weight="normal"):
 
 
 class Box:
-    """Where a panel draws: pixels, and the span of time from left to right."""
+    """A panel's drawing area in pixels, and its time range."""
 
     def __init__(self, x, y, width, height, start, end):
         self.x, self.y, self.width, self.height, self.start, self.end = x, y, width, height, start, end
@@ -158,7 +158,7 @@ def draw_lines(box, panel, lines, step):
             if not math.isfinite(value):
                 before = None
                 continue
-            # What was not scraped is a gap.
+            # Draw missing scrapes as gaps.
             path += f"{'L' if before is not None and at - before <= step * 2.5 else 'M'}{inner.at(at):.1f} {height(value):.1f} "
             before = at
         colour = COLOURS[number % len(COLOURS)]
@@ -174,7 +174,7 @@ def draw_lines(box, panel, lines, step):
 
 
 def draw_bands(box, panel, lines, step):
-    """A state-timeline: each value in the colour of its threshold, nothing where nobody knows."""
+    """A state-timeline: each value has the colour of its threshold, and missing data is blank."""
     lines, defaults = sorted(lines), panel["fieldConfig"]["defaults"]
     if not lines:
         return [text(box.x + box.width / 2, box.y + box.height / 2, "no data", 13, RED, "middle")]
@@ -209,7 +209,7 @@ def draw_number(box, panel, answers):
 
 
 def draw_table(box, panel, columns):
-    """Rows by trunk and direction, a column a query."""
+    """One row per trunk and direction, and one column per query."""
     rows = sorted({key for _, cells in columns for key in cells})
     overrides = [(one["matcher"]["options"], one["properties"]) for one in panel["fieldConfig"].get("overrides", [])]
     out, wide = [], box.width / (len(columns) + 1)
@@ -226,7 +226,7 @@ def draw_table(box, panel, columns):
 
 
 def draw_heat(box, panel, lines):
-    """Cumulative buckets, one row each; the darker the fewer."""
+    """One row per cumulative bucket. Darker cells have lower counts."""
     def bound(name):
         try:
             return float(name.replace("+Inf", "inf"))

@@ -1,5 +1,5 @@
-// Renders a chart as `helm template` does, as far as this chart goes: Go's templates with sprig, values merged, include,
-// required and toYaml. For checks where helm is not to be had.
+// Renders this chart like `helm template`, for checks on machines without Helm. Supports Go templates with sprig,
+// merged values, include, required and toYaml.
 //
 //	GO111MODULE=off GOPATH=/usr/share/gocode go run render.go RELEASE CHART [VALUES…]
 package main
@@ -31,7 +31,7 @@ func read(path string) map[string]interface{} {
 	return values
 }
 
-// merge puts what is in `from` over what is in `into`; maps are merged, all else is replaced.
+// merge overlays `from` on `into`. Maps are merged recursively, and other values are replaced.
 func merge(into, from map[string]interface{}) {
 	for key, value := range from {
 		below, isMap := value.(map[string]interface{})

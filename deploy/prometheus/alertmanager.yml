@@ -1,5 +1,5 @@
-# An example: pages at once, tickets gathered. Put your own receivers where the two empty ones are; their secrets go into files
-# of their own, never in here.
+# Example routing: pages are sent immediately, and tickets are grouped. Replace the two empty receivers with your own,
+# and keep their secrets in separate files.
 route:
   receiver: tickets
   group_by: [alertname, site, trunk]
@@ -14,11 +14,11 @@ route:
       repeat_interval: 1h
 
 inhibit_rules:
-  # What follows from a dead site is not told again for each node and gateway of it.
+  # When a site is down, suppress the alerts for its individual nodes and gateways.
   - source_matchers: ['alertname="SiteDown"']
     target_matchers: ['alertname=~"NodeDown|NodeNotScraped|NodeSeenByFew|CallsUnprotected|GatewayDownAtSite|LeaseLost|LeaseNearItsEnd"']
     equal: [site]
-  # Who waits for a node without its processor is not slow himself.
+  # A CPU-starved node makes other nodes look slow, so suppress those alerts.
   - source_matchers: ['alertname="NodeStarved"']
     target_matchers: ['alertname="CheckpointLagHigh"']
   - source_matchers: ['alertname="NodeStarved"']
@@ -27,7 +27,7 @@ inhibit_rules:
   - source_matchers: ['alertname="AccountSpendsFarMore"']
     target_matchers: ['alertname=~"AccountSpendsMore|AccountRunsLow"']
     equal: [account]
-  # A call that is not delivered is not answered either.
+  # A fall in NER also lowers ASR, so suppress the ASR alert.
   - source_matchers: ['alertname="TrunkNerFell"']
     target_matchers: ['alertname="TrunkAsrFell"']
     equal: [trunk, direction]

@@ -1,7 +1,7 @@
-# Prometheus for a cluster of three sites. Copy this folder to /etc/prometheus and name your nodes in targets/tandem.yml.
-# Better two of these, in two sites: one that dies with a site tells nobody of it.
+# Prometheus configuration for three sites. Copy this directory to /etc/prometheus and list your nodes in
+# targets/tandem.yml. Run two instances in different sites, so that a site failure cannot take down all alerting.
 global:
-  # The alerts count on this: their shortest window is one minute, and a rate needs a few samples in it.
+  # The alerts depend on this interval: their shortest window is one minute, and a rate needs several samples.
   scrape_interval: 10s
   scrape_timeout: 5s
   evaluation_interval: 10s
@@ -16,11 +16,11 @@ alerting:
 
 scrape_configs:
   - job_name: tandem
-    # A node says itself which node and site it is. The labels of the target are for what a dead node cannot say (`up`), and
-    # for `process_*`, which has none of its own.
+    # Nodes export their own node and site labels. The target labels apply to `up`, which exists for failed nodes too,
+    # and to `process_*`, which has no labels.
     honor_labels: true
-    # A token with the scope `metrics` ([http] tokens in node.toml). Never in this repository. A node that listens on
-    # loopback without tokens needs none: leave these two lines out there.
+    # A token with the `metrics` scope ([http] tokens in node.toml). Do not commit it. Omit these two lines for nodes
+    # that listen on loopback without tokens.
     authorization:
       credentials_file: /etc/prometheus/tandem-token
     file_sd_configs:

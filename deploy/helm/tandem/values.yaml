@@ -1,25 +1,25 @@
-# What the chart does not guess is empty here; ../values-example.yaml fills it in.
+# Values without a sensible default are empty. See ../values-example.yaml for a complete example.
 
 image:
   repository: tandem
-  tag: ""                   # the version of the chart
+  tag: ""                   # defaults to the chart's version
   pullPolicy: IfNotPresent
 
-# A site is a failure domain; each becomes a StatefulSet whose pods are nodes named RELEASE-SITE-0, -1, …
+# Each site is a failure domain and becomes a StatefulSet. Its pods are nodes named RELEASE-SITE-0, -1, …
 sites: []
 #  - name: fra
 #    nodes: 1
 #    nodeSelector: {topology.kubernetes.io/zone: fra}
 
-# The one pod that founds the cluster, by name, such as tandem-fra-0. Only for the first start: empty it when
-# `tandem cluster status` shows every node, or a founder that lost its disk would found a second cluster.
+# Name of the pod that creates the cluster, such as tandem-fra-0. Clear it once `tandem cluster status` shows every
+# node; otherwise that pod would create a second cluster if it lost its disk.
 founder: ""
-# Host addresses of nodes, with the port of the cluster: whom a new node asks to be let in. Addresses, not names; its own may be
-# among them.
+# Host IP addresses and cluster ports of the nodes that a new node contacts to join. Host names are not supported. The
+# list may include the node's own address.
 join: []
 
-# The address that partners know, of each pod where it is not the internal one of its machine: so in every cloud. Without it calls have
-# no audio there. Pin the sites to machines, for the address belongs to one of them.
+# Public address of each pod, if it differs from the host's internal address, as it does in a cloud. Without it, calls
+# have no audio there. Pin each site to specific machines, because the address belongs to a machine.
 advertise: {}
 #  tandem-fra-0: 203.0.113.11
 
@@ -29,27 +29,27 @@ ports:
   http: 8060
   media: [20000, 29999]
 
-# Secrets that you make; the chart holds none.
-# Files ca.pem, and NAME.pem and NAME.key of each pod: `tandem cluster certs tandem-fra-0 …`.
+# You must create the secrets yourself. This one holds ca.pem, and NAME.pem and NAME.key for each pod. Generate them
+# with `tandem cluster certs tandem-fra-0 …`.
 tlsSecret: ""
-# Keys `admin` and `metrics`: two tokens of 16 or more letters, digits, - and _.
+# API tokens under the keys `admin` and `metrics`. Each needs 16 or more letters, digits, - or _.
 tokenSecret: ""
 
-# Seconds that a pod may take to hand its calls on before it ends; 200 calls a second move.
+# Maximum time in seconds for a terminating pod to hand over its calls, at 200 calls per second.
 drainSeconds: 300
 
 storage:
   size: 20Gi
-  className: ""             # the cluster's default; a local disk is best, for the log of the tables is synced
+  className: ""             # empty uses the default; prefer a local disk, because the Raft log is synced
 
 resources:
   requests: {cpu: "2", memory: 2Gi}
-  limits: {memory: 8Gi}     # no limit of the processor: a node that is throttled loses its lease
+  limits: {memory: 8Gi}     # no CPU limit: a throttled node loses its lease
 
 tolerations: []
 priorityClassName: ""
 logLevel: info
 
-# For the operator of Prometheus, where it is installed.
+# Creates a PodMonitor for the Prometheus Operator.
 podMonitor:
   enabled: false

@@ -1,24 +1,24 @@
-# Accounts that spend far more than on other days. A price list (`sell_deck`) is all that they need.
+# Fraud alerts for accounts that spend far more than usual. They work for any account with a rate deck (`sell_deck`).
 #
-# spent      What the calls of an account cost: those that ended within the hour, and those that are up, for as long as they have lasted. In the
-#            account's currency.
+# spent      The cost of an account's calls that ended in the last hour, plus the cost so far of its active calls, in
+#            the account's currency.
 #
-# Who was not there four days ago has no usual hour yet, and is not compared.
+# Accounts with less than four days of history have no baseline and are skipped.
 groups:
   - name: tandem-accounts
     interval: 1m
     rules:
-      # Told by the node that leads the tables; when that is another one, it goes on where the last one was.
+      # Only the Raft leader exports this counter. After a leader change, the new leader continues from the same value.
       - record: account:tandem_account_charged:max
         expr: max by (account) (tandem_account_charged_total)
       - record: account:tandem_account_spent:sum1h
         expr: |
           increase(account:tandem_account_charged:max[1h])
             + (sum by (account) (tandem_account_unbilled) or account:tandem_account_charged:max * 0)
-      # The highest hour of a week, without the last day: who is robbed since yesterday is not used to it.
+      # The busiest hour of the past week. The last day is excluded, so that ongoing fraud does not become the baseline.
       - record: account:tandem_account_spent:highest1h
         expr: max_over_time(account:tandem_account_spent:sum1h[7d:30m] offset 1d)
-      # Somebody else's calls, most likely. Nobody is woken for less than 50 an hour: write more where a unit of your currency buys little.
+      # Most likely toll fraud. The minimum for a page is 50 currency units per hour; raise it for low-value currencies.
       - alert: AccountSpendsFarMore
         expr: |
           account:tandem_account_spent:sum1h > 50
@@ -27,10 +27,11 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.account }} has spent {{ $value | humanize }} within an hour, over five times its highest hour of a week"
+          summary: "Account {{ $labels.account }} spent {{ $value | humanize }} in one hour, over five times its weekly peak"
           description: >-
-            Most likely a stolen password, or a PBX that was broken into. `tandem cdr --account {{ $labels.account }}` shows where the calls go. Close
-            these destinations, end what is up, and set a `daily_spend_limit`; then call the customer.
+            This is most likely toll fraud through a stolen password or a compromised PBX. `tandem cdr --account
+            {{ $labels.account }}` shows the destinations. Block them, end the active calls and set a
+            `daily_spend_limit`, then contact the customer.
           runbook_url: docs/operate/alerts.md#accountspendsfarmore
       - alert: AccountSpendsMore
         expr: |
@@ -40,7 +41,8 @@ groups:
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.account }} has spent {{ $value | humanize }} within an hour, over twice its highest hour of a week"
+          summary: "Account {{ $labels.account }} spent {{ $value | humanize }} in one hour, over twice its weekly peak"
           description: >-
-            A campaign, or growth? Ask the customer whether it is wanted: `cps` and `channels` of the account slow it, `daily_spend_limit` ends it.
+            This may be a calling campaign or normal growth. Ask the customer whether it is intended. The account's
+            `cps` and `channels` throttle the traffic, and `daily_spend_limit` caps it.
           runbook_url: docs/operate/alerts.md#accountspendsmore

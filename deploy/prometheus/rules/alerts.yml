@@ -1,13 +1,13 @@
-# Alerts. severity: page (somebody gets up) or ticket (somebody looks in working hours). Each says what to do first; the
-# runbook, docs/operate/alerts.md, says the rest. `trunk` names the partner, `site` the site.
+# Alerts. The severity is page (act now) or ticket (act in working hours). Each description gives the first step, and
+# docs/operate/alerts.md has the full runbook. The labels `trunk` and `site` identify what is affected.
 #
-# runbook_url is a path in this repository; where people read it on a web page, put its address in front.
+# runbook_url is a path in this repository. Prefix it with a base URL if you publish the manual on the web.
 groups:
   - name: tandem-partners
     rules:
-      # One partner answers 503 for a minute: NER of the last minute against that of the hour before. Four conditions, all of them:
-      # it fell by 30 %; failures really came (traffic that grows in a step lowers NER for a moment and fails nobody); at
-      # least 30 attempts; and more than chance (four standard deviations of a share of so many attempts).
+      # Compares the last minute's NER with the previous hour's, to catch a carrier that starts answering 503. All four
+      # conditions must hold: NER fell by 30 %; failures rose (a sudden traffic increase lowers NER briefly without
+      # any); there were at least 30 attempts; and the fall exceeds four standard deviations for that sample size.
       - record: trunk_direction:tandem_ner_fell:ratio1m
         expr: |
           (
@@ -26,12 +26,13 @@ groups:
         for: 20s
         labels: {severity: page, window: 1m}
         annotations:
-          summary: "{{ $labels.trunk }} delivers {{ $value | humanizePercentage }} of our calls"
+          summary: "NER on trunk {{ $labels.trunk }} has fallen to {{ $value | humanizePercentage }}"
           description: >-
-            NER towards {{ $labels.trunk }} fell by more than 30 % against its own last hour. See which SIP code grows
-            (dashboard Trunks and partners), call the partner, and move its traffic to another trunk of the plan if it lasts.
+            NER on calls to {{ $labels.trunk }} is more than 30 % below its level of the last hour. Check which SIP code
+            is rising on the Trunks and partners dashboard and contact the carrier. If it persists, route the traffic to
+            another trunk.
           runbook_url: docs/operate/alerts.md#trunknerfell
-      # The same over five minutes, for partners with little traffic.
+      # The same check over five minutes, for trunks with little traffic.
       - alert: TrunkNerFell
         expr: |
           (
@@ -48,10 +49,11 @@ groups:
         for: 1m
         labels: {severity: page, window: 5m}
         annotations:
-          summary: "{{ $labels.trunk }} delivers {{ $value | humanizePercentage }} of our calls"
+          summary: "NER on trunk {{ $labels.trunk }} has fallen to {{ $value | humanizePercentage }}"
           description: >-
-            NER towards {{ $labels.trunk }} over five minutes fell by more than 30 % against its own last hour. See which SIP code
-            grows (dashboard Trunks and partners), call the partner, and move its traffic to another trunk if it lasts.
+            NER on calls to {{ $labels.trunk }} over five minutes is more than 30 % below its level of the last hour.
+            Check which SIP code is rising on the Trunks and partners dashboard and contact the carrier. If it persists,
+            route the traffic to another trunk.
           runbook_url: docs/operate/alerts.md#trunknerfell
       - alert: TrunkAsrFell
         expr: |
@@ -69,23 +71,25 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.trunk }} answers {{ $value | humanizePercentage }} of our calls"
+          summary: "ASR on trunk {{ $labels.trunk }} has fallen to {{ $value | humanizePercentage }}"
           description: >-
-            ASR towards {{ $labels.trunk }} fell by more than 30 % against its own last hour, while the calls may still be delivered.
-            Compare destinations in the call records (`tandem cdr --trunk {{ $labels.trunk }}`): one prefix, or all?
+            ASR on calls to {{ $labels.trunk }} is more than 30 % below its level of the last hour, although calls may
+            still be delivered. Check the CDRs (`tandem cdr --trunk {{ $labels.trunk }}`) to see whether one prefix or
+            all are affected.
           runbook_url: docs/operate/alerts.md#trunkasrfell
-      # Of calls that a partner sends us, more than before are not delivered: ours to explain, seldom the partner's.
+      # More calls from this trunk are failing than before. The cause is usually on this switch, not at the peer.
       - alert: TrunkIngressNerFell
         expr: trunk_direction:tandem_ner_fell:ratio1m{direction="ingress"}
         for: 20s
         labels: {severity: ticket}
         annotations:
-          summary: "Only {{ $value | humanizePercentage }} of the calls of {{ $labels.trunk }} are delivered"
+          summary: "Only {{ $value | humanizePercentage }} of calls from trunk {{ $labels.trunk }} are delivered"
           description: >-
-            NER of the calls from {{ $labels.trunk }} fell by more than 30 % against its own last hour. If an egress trunk fires too,
-            that is the cause. Else ask `tandem route {{ $labels.trunk }} NUMBER` why a number of today is refused.
+            NER on calls from {{ $labels.trunk }} is more than 30 % below its level of the last hour. If an egress trunk
+            is also alerting, that is the cause. Otherwise run `tandem route {{ $labels.trunk }} NUMBER` with a failed
+            number to see why it is rejected.
           runbook_url: docs/operate/alerts.md#trunkingressnerfell
-      # Without a past to compare with: a new trunk, or one that has failed for longer than an hour.
+      # Needs no baseline, so it covers new trunks and outages longer than an hour.
       - alert: TrunkDeliversNothing
         expr: |
           trunk_direction:tandem_ner:ratio5m{direction="egress", trunk!=""} == 0
@@ -94,12 +98,12 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.trunk }} delivers no call at all"
+          summary: "All calls to trunk {{ $labels.trunk }} are failing"
           description: >-
-            Every attempt towards {{ $labels.trunk }} of the last five minutes failed. Look at the SIP code and at its gateways
-            (`tandem trunks`), call the partner, and take the trunk out of the plan until it is mended.
+            Every attempt to {{ $labels.trunk }} in the last five minutes failed. Check the SIP codes and the gateway
+            status (`tandem trunks`), contact the carrier, and remove the trunk from the routing plan until it is fixed.
           runbook_url: docs/operate/alerts.md#trunkdeliversnothing
-      # ITU-T E.721 allows 11 s at the 95th percentile to another country; people hang up before.
+      # ITU-T E.721 allows 11 s at the 95th percentile for international calls, but callers give up sooner.
       - alert: TrunkPddHigh
         expr: |
           (
@@ -114,10 +118,11 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Callers to {{ $labels.trunk }} wait {{ $value | humanizeDuration }} for ringing"
+          summary: "Post-dial delay on trunk {{ $labels.trunk }} is {{ $value | humanizeDuration }}"
           description: >-
-            The 95th percentile of the post-dial delay of {{ $labels.trunk }} is above 11 s, or above 4 s and twice that of its own last
-            hour. Look for retransmissions to its gateways and for one slow gateway; then ask the partner.
+            The 95th percentile of post-dial delay on {{ $labels.trunk }} is above 11 s, or above 4 s and twice its
+            level of the last hour. Look for retransmissions to its gateways or for one slow gateway, then contact the
+            carrier.
           runbook_url: docs/operate/alerts.md#trunkpddhigh
       - alert: TrunkOneWayAudio
         expr: |
@@ -126,10 +131,11 @@ groups:
             > 0.05 * sum by (trunk, direction) (increase(tandem_calls_answered_total[2m]))
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.trunk }} sends no audio on {{ $value | humanize }} calls"
+          summary: "One-way audio on {{ $value | humanize }} calls: no RTP from trunk {{ $labels.trunk }}"
           description: >-
-            In two minutes, {{ $value | humanize }} answered calls had no audio from {{ $labels.trunk }} while the other side spoke. Look at
-            a call of it (`tandem calls show ID`): the address of the SDP, and whether packets are dropped (source, payload).
+            In two minutes, {{ $value | humanize }} answered calls had no audio from {{ $labels.trunk }} while the other
+            party was sending. Inspect one with `tandem calls show ID`. Check its SDP address and whether packets are
+            dropped (source, payload).
           runbook_url: docs/operate/alerts.md#trunkonewayaudio
       - alert: TrunkNoAudio
         expr: |
@@ -138,10 +144,11 @@ groups:
             > 0.05 * sum by (trunk, direction) (increase(tandem_calls_answered_total[2m]))
         labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanize }} calls of {{ $labels.trunk }} have no audio at all"
+          summary: "No audio on {{ $value | humanize }} calls of trunk {{ $labels.trunk }}"
           description: >-
-            In two minutes, {{ $value | humanize }} answered calls of {{ $labels.trunk }} had no audio from either side. If many trunks fire,
-            the relay or its addresses are at fault: check [media] advertise and the firewall of the site. If one, look at its SDP.
+            In two minutes, {{ $value | humanize }} answered calls of {{ $labels.trunk }} had no audio in either
+            direction. If many trunks are affected, check [media] advertise and the site's firewall. If only this one
+            is, check its SDP.
           runbook_url: docs/operate/alerts.md#trunknoaudio
       - alert: TrunkMosLow
         expr: |
@@ -150,26 +157,26 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Half of the calls of {{ $labels.trunk }} sound worse than {{ $value | humanize }}"
+          summary: "Median MOS on trunk {{ $labels.trunk }} is {{ $value | humanize }}"
           description: >-
-            The median MOS of {{ $labels.trunk }} is below 3.5. See in dashboard Quality whether one site or all are hit: one site means
-            our uplink there, all sites mean the partner's network.
+            The median MOS on {{ $labels.trunk }} is below 3.5. Check the Quality dashboard. If one site is affected,
+            the cause is that site's uplink. If all sites are, it is the peer's network.
           runbook_url: docs/operate/alerts.md#trunkmoslow
       - alert: TrunkChannelsNearLimit
-        # A trunk that refuses calls wavers below its limit: calls end, and new ones take their places.
+        # A saturated trunk fluctuates just below its limit as calls end and new ones start.
         expr: max_over_time(trunk:tandem_channels_used:ratio[1m]) > 0.9
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.trunk }} uses {{ $value | humanizePercentage }} of its channels"
+          summary: "Trunk {{ $labels.trunk }} is using {{ $value | humanizePercentage }} of its channels"
           description: >-
-            Calls beyond the limit are refused or go to the next trunk. Long calls that nobody ends (ACD of the trunk), or real
-            growth? For growth, agree on more channels with {{ $labels.trunk }}, then raise `channels`.
+            Calls above the limit are rejected or fail over to the next trunk. Check the trunk's ACD for stuck calls. If
+            traffic has really grown, agree on more channels with {{ $labels.trunk }} and raise `channels`.
           runbook_url: docs/operate/alerts.md#trunkchannelsnearlimit
-      # What the calls of an account that are up have cost so far is booked when they are over. Until then nobody has it any more, all the same.
+      # Active calls are charged only when they end, so subtract their cost so far from the remaining credit.
       - record: account:tandem_account_unbilled:sum
         expr: sum by (account) (tandem_account_unbilled) or max by (account) (tandem_account_charged_total) * 0
-      # Amounts are counted by the node that leads the tables, so all but one of the series of an account stand still.
+      # Only the Raft leader counts charges, so only one of an account's series changes at a time.
       - alert: AccountRunsLow
         expr: |
           max by (account) (tandem_account_left) - account:tandem_account_unbilled:sum
@@ -184,31 +191,32 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.account }} has money for less than four hours, or none for today"
+          summary: "Account {{ $labels.account }} has less than four hours of credit or is near its daily limit"
           description: >-
-            At the pace of its last hour the calls of {{ $labels.account }} are refused soon, or are already; or its limit of the day is
-            spent but for a twentieth. `tandem accounts` shows what it has; tell the customer, and book the payment when it comes.
+            At the last hour's rate, calls from {{ $labels.account }} will soon be rejected or already are, or it has
+            used 95 % of its daily limit. Check the balance with `tandem accounts`, notify the customer, and post the
+            payment when it arrives.
           runbook_url: docs/operate/alerts.md#accountrunslow
       - alert: TrunkUnreachable
         expr: max by (trunk) (trunk_gateway_site:tandem_gateway_up:max) == 0
         for: 20s
         labels: {severity: page}
         annotations:
-          summary: "No gateway of {{ $labels.trunk }} takes calls from any site"
+          summary: "All gateways of trunk {{ $labels.trunk }} are down"
           description: >-
-            Every gateway of {{ $labels.trunk }} is down as seen from every site. `tandem trunks` says why: silent, `answers 503`, or its name
-            does not resolve. Its calls go to the next trunk of the plan, where there is one.
+            Every gateway of {{ $labels.trunk }} is down as seen from every site. `tandem trunks` shows the reason: no
+            response, `answers 503`, or a DNS failure. Calls fail over to the next trunk of the route, if there is one.
           runbook_url: docs/operate/alerts.md#trunkunreachable
-      # One node registers for all; another one takes over within seconds.
+      # One node registers for the whole cluster, and another takes over within seconds if it fails.
       - alert: TrunkNotRegistered
         expr: max by (trunk) (tandem_trunk_registered) == 0
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.trunk }} does not register us, so its calls do not reach us"
+          summary: "Registration with carrier {{ $labels.trunk }} is failing, so inbound calls cannot arrive"
           description: >-
-            `tandem trunks` says why: `registration refused: 403` is a question of user and password, or the partner has closed the account;
-            else its registrar is silent or its name does not resolve.
+            `tandem trunks` shows the reason. `registration refused: 403` means wrong credentials or a closed account.
+            Otherwise the registrar is not responding or its name does not resolve.
           runbook_url: docs/operate/alerts.md#trunknotregistered
       - alert: GatewayDown
         expr: |
@@ -217,9 +225,10 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Gateway {{ $labels.gateway }} of {{ $labels.trunk }} answers no site"
+          summary: "Gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }} is down from all sites"
           description: >-
-            The other gateways of {{ $labels.trunk }} carry its calls. Tell the partner which address is silent.
+            The other gateways of {{ $labels.trunk }} are carrying its calls. Tell the carrier which address is not
+            responding.
           runbook_url: docs/operate/alerts.md#gatewaydown
       - alert: GatewayDownAtSite
         expr: |
@@ -228,10 +237,10 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Site {{ $labels.site }} does not reach gateway {{ $labels.gateway }} of {{ $labels.trunk }}"
+          summary: "Site {{ $labels.site }} cannot reach gateway {{ $labels.gateway }} of trunk {{ $labels.trunk }}"
           description: >-
-            Other sites reach it, so the way from {{ $labels.site }} is at fault: routing, a firewall, or an allow list of the partner
-            that lacks the addresses of {{ $labels.site }}.
+            Other sites can reach the gateway, so check the path from {{ $labels.site }}: IP routing, firewalls, and
+            whether the carrier's allowlist includes the addresses of {{ $labels.site }}.
           runbook_url: docs/operate/alerts.md#gatewaydownatsite
 
   - name: tandem-nodes
@@ -241,10 +250,11 @@ groups:
         for: 15s
         labels: {severity: page}
         annotations:
-          summary: "Site {{ $labels.site }} is down: {{ $value }} of its nodes, all of them"
+          summary: "Site {{ $labels.site }} is down: all of its nodes ({{ $value }}) are unreachable"
           description: >-
-            Nobody hears a node of {{ $labels.site }}. Its calls go on from the other sites by themselves: see in dashboard Failover that
-            takeovers end and unprotected calls fall. Then power, uplink, host of {{ $labels.site }}. Nothing needs to be promoted by hand.
+            No node in {{ $labels.site }} is reachable. Its calls fail over automatically, with no manual promotion. On
+            the Failover dashboard, check that takeovers complete and unreplicated calls fall. Then check the power,
+            uplink and hosts of {{ $labels.site }}.
           runbook_url: docs/operate/lose-a-site.md
       - alert: NodeDown
         expr: node:tandem_down:bool
@@ -253,58 +263,59 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} in {{ $labels.site }} is down"
           description: >-
-            Neither Prometheus nor another node hears {{ $labels.node }}. Its calls go on elsewhere by themselves. Look at the machine and at
-            `journalctl -u tandem`; exit code 2 in it means that node.toml is wrong.
+            Neither Prometheus nor any other node can reach {{ $labels.node }}. Its calls fail over automatically. Check
+            the machine and `journalctl -u tandem`. Exit code 2 means that node.toml is invalid.
           runbook_url: docs/operate/alerts.md#nodedown
-      # Restarts of an upgrade are one or two; a node that fails is back before NodeDown fires.
+      # An upgrade causes one or two restarts. A crashing node is back before NodeDown fires.
       - alert: NodeRestarts
         expr: changes(process_start_time_seconds{job="tandem"}[15m]) >= 3
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} was started {{ $value }} times in a quarter of an hour"
+          summary: "{{ $labels.node }} in {{ $labels.site }} has started {{ $value }} times in 15 minutes"
           description: >-
-            It ends by itself or is ended, and is started again. `journalctl -u tandem`, or the log of the former container, has the last words
-            of each life. Drain it, so that it loses no more calls.
+            The node keeps crashing or being killed. Read the last lines before each restart in `journalctl -u tandem`
+            or the previous container's log. Drain the node so that it loses no more calls.
           runbook_url: docs/operate/alerts.md#noderestarts
-      # A machine that takes the processor away for half a second each second: people hear it, and the neighbours look slow.
+      # Catches repeated short stalls, such as half of every second. They are audible and make other nodes look slow.
       - alert: NodeStarved
         expr: rate(tandem_stalled_seconds_total[1m]) > 0.1
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} stands still for {{ $value | humanizePercentage }} of the time"
+          summary: "{{ $labels.node }} in {{ $labels.site }} is stalled for {{ $value | humanizePercentage }} of the time"
           description: >-
-            It is not given its processor: a busy host, or a limit of its container. Audio of its calls has gaps, and calls of other sites
-            wait for it. Drain it, then look at its machine.
+            The node is starved of CPU by an overloaded host or a container CPU limit. Its calls have audio gaps, and it
+            delays calls at other sites. Drain it, then investigate the machine.
           runbook_url: docs/operate/alerts.md#nodestarved
       - alert: NodeStoodStill
         expr: increase(tandem_stalled_seconds_total[10m]) > 1
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} stood still for {{ $value | humanizeDuration }}"
+          summary: "{{ $labels.node }} in {{ $labels.site }} stalled for {{ $value | humanizeDuration }}"
           description: >-
-            Its machine was paused: a snapshot, a migration, a disk that hung. Beyond a second other nodes took its calls over; its log has the
-            moment.
+            The machine was paused, for example by a snapshot, a live migration or a hung disk. Other nodes took over
+            its calls if a pause exceeded one second. The node's log shows when it happened.
           runbook_url: docs/operate/alerts.md#nodestoodstill
       - alert: NameServersFail
         expr: increase(tandem_dns_failures_total[2m]) >= 5
         for: 30s
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} gets no answer from its name servers"
+          summary: "DNS lookups are failing on {{ $labels.node }} in {{ $labels.site }}"
           description: >-
-            Gateways that have names are called at their last known addresses, for up to three days; a node that starts now knows none. Its
-            log names the names: all of them mean the name servers, one alone means the partner's zone.
+            Gateways are being called at their cached addresses, for up to three days. A restart would lose that cache.
+            The log lists the failing names. If all names fail, check your DNS servers; if one does, check that
+            carrier's DNS zone.
           runbook_url: docs/operate/alerts.md#nameserversfail
       - alert: NodeNotScraped
         expr: up{job="tandem"} == 0 and on (node) node:tandem_node_up:max == 1
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Prometheus does not reach {{ $labels.node }} in {{ $labels.site }}, but other nodes do"
+          summary: "Prometheus cannot scrape {{ $labels.node }} in {{ $labels.site }}, but other nodes can reach it"
           description: >-
-            {{ $labels.node }} works; its figures are missing, and so are its alerts. Check the token (scope metrics), the firewall, and
-            how long a scrape takes.
+            {{ $labels.node }} is running, but its metrics and alerts are missing. Check the token (scope metrics), the
+            firewall and the scrape duration.
           runbook_url: docs/operate/alerts.md#nodenotscraped
       - alert: NodeSeenByFew
         expr: |
@@ -314,10 +325,11 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Some nodes hear {{ $labels.node }} in {{ $labels.site }}, others do not"
+          summary: "{{ $labels.node }} in {{ $labels.site }} is reachable from only some nodes"
           description: >-
-            A link is cut between some nodes and {{ $labels.node }}, while it lives. Calls go on; a second failure could now cost some.
-            `tandem cluster status --node` on each node shows which link: check that network, port of [cluster] listen.
+            There is a partial network partition around {{ $labels.node }}. Calls continue, but a second failure could
+            drop some. Run `tandem cluster status --node` against each node to find the broken link, then check the port
+            of [cluster] listen on it.
           runbook_url: docs/operate/alerts.md#nodeseenbyfew
       - alert: RaftNoLeader
         expr: |
@@ -326,23 +338,24 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "The tables have no leader"
+          summary: "The cluster has no Raft leader"
           description: >-
-            Each node goes on by itself, within its share of each trunk's limits; no table can be changed, and nobody takes over calls of a
-            node that dies now. Usually most voting nodes are down or cut off: `tandem cluster status` on each node, then bring nodes back.
+            Each node keeps serving calls within its share of the trunk limits, but configuration changes and takeovers
+            are impossible. Usually most voters are down or partitioned. Run `tandem cluster status` on each node, then
+            bring the missing nodes back.
           runbook_url: docs/operate/alerts.md#raftnoleader
-      # Elections take a second or two, so nothing usual lasts as long. No `for`: it is to be known within half a minute.
+      # A normal election takes only a second or two. There is no `for`, so that this fires within 30 seconds.
       - alert: RaftStandsStill
         expr: tandem_raft_waiting_seconds > 5 and on (node) tandem_raft_leader == 1
         labels: {severity: page}
         annotations:
-          summary: "The tables have not moved for {{ $value | humanizeDuration }}, says {{ $labels.node }} in {{ $labels.site }}"
+          summary: "Raft leader {{ $labels.node }} in {{ $labels.site }} has committed nothing for {{ $value | humanizeDuration }}"
           description: >-
-            {{ $labels.node }} leads the tables and has written what no majority of the voting nodes takes. Calls go on; no change can be made,
-            and nobody takes over calls of a node that dies now. `tandem cluster status` says who votes and is away; the log of
-            {{ $labels.node }} names the nodes that lack the entry.
+            {{ $labels.node }} cannot replicate its log to a majority of the voters. Calls continue, but configuration
+            changes and takeovers are impossible. `tandem cluster status` shows which voters are down, and the log of
+            {{ $labels.node }} lists the lagging nodes.
           runbook_url: docs/operate/alerts.md#raftstandsstill
-      # A lease lasts 1 s and is renewed every 0.2 s, so about 0.8 s are left at any moment.
+      # A lease lasts 1 s and is renewed every 0.2 s, so about 0.8 s normally remains.
       - alert: LeaseNearItsEnd
         expr: |
           (
@@ -354,46 +367,50 @@ groups:
         for: 30s
         labels: {severity: ticket}
         annotations:
-          summary: "The lease of {{ $labels.node }} in {{ $labels.site }} is renewed late"
+          summary: "Lease renewals of {{ $labels.node }} in {{ $labels.site }} are late"
           description: >-
-            {{ $labels.node }} has {{ $value | humanize }} s of lease left on average; 0.8 s is usual, 0.3 s on the leader. The network to the leader is slow, or one
-            of both machines is overloaded. If it runs out, the calls of {{ $labels.node }} wait and others take them.
+            {{ $labels.node }} has {{ $value | humanize }} s of its lease left on average; normal is 0.8 s, or 0.3 s on
+            the Raft leader. The network to the leader is slow, or one of the two machines is overloaded. If the lease
+            expires, the calls of {{ $labels.node }} are paused and other nodes take them over.
           runbook_url: docs/operate/alerts.md#leasenearitsend
       - alert: LeaseLost
         expr: max_over_time(tandem_lease_remaining_seconds[30s]) == 0
         for: 10s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} has no lease"
+          summary: "{{ $labels.node }} in {{ $labels.site }} has lost its lease"
           description: >-
-            It is cut off from the leader, or there is none, and goes on by itself. If RaftNoLeader fires too, mend that.
-            Else check the link from {{ $labels.site }} to the others.
+            The node cannot reach the Raft leader, or there is no leader, so it is running in isolation. If RaftNoLeader
+            is also firing, fix that first. Otherwise check the network between {{ $labels.site }} and the other sites.
           runbook_url: docs/operate/alerts.md#leaselost
       - alert: TablesBehind
         expr: scalar(max(tandem_table_revision)) - tandem_table_revision > 0
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} is {{ $value }} revisions of the tables behind"
+          summary: "{{ $labels.node }} in {{ $labels.site }} is {{ $value }} configuration revisions behind"
           description: >-
-            It routes by old tables. Look whether it hears the leader (`tandem cluster status`) and at its disk; restart it if both are well.
+            The node is routing with outdated tables. Check that it can reach the Raft leader (`tandem cluster status`)
+            and that its disk is healthy. If both are fine, restart it.
           runbook_url: docs/operate/alerts.md#tablesbehind
       - alert: TablesAstray
         expr: max_over_time(tandem_tables_astray[1m]) == 1
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} had other tables than the cluster"
+          summary: "The tables of {{ $labels.node }} in {{ $labels.site }} have diverged from the cluster"
           description: >-
-            It takes no calls until it has those of the leader, which takes seconds. What it had is kept in data_dir: look whether a change is lost.
+            The node takes no calls until it has copied the leader's tables, which takes seconds. Its previous tables
+            are saved in data_dir; check them for lost changes.
           runbook_url: docs/operate/alerts.md#tablesastray
       - alert: ClocksDiffer
         expr: abs(tandem_clock_ahead_seconds) >= 1
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "The clock of {{ $labels.peer }} is {{ $value | humanizeDuration }} off that of {{ $labels.node }} in {{ $labels.site }}"
+          summary: "The clock of {{ $labels.peer }} differs by {{ $value | humanizeDuration }} from that of {{ $labels.node }} in {{ $labels.site }}"
           description: >-
-            Call records of calls that change their node get wrong times. If several nodes say it of {{ $labels.peer }}, its clock is wrong: look at its time service.
+            CDRs of calls that move between nodes will have wrong timestamps. If several nodes report
+            {{ $labels.peer }}, check time synchronisation on that machine.
           runbook_url: docs/operate/alerts.md#clocksdiffer
       - alert: ActorRestarts
         expr: sum by (node, site, actor) (increase(tandem_actor_restarts_total[10m])) >= 3
@@ -401,17 +418,18 @@ groups:
         annotations:
           summary: "{{ $labels.actor }} on {{ $labels.node }} in {{ $labels.site }} was restarted {{ $value | humanize }} times in 10 minutes"
           description: >-
-            A defect, or a partner that triggers one. Keep the log of {{ $labels.node }} around the word `panicked`, and report it. If the node
-            goes on to restart, drain it.
+            This is a bug, possibly triggered by a peer. Save the log of {{ $labels.node }} around the word `panicked`
+            and report it. If the restarts continue, drain the node.
           runbook_url: docs/operate/alerts.md#actorrestarts
       - alert: DiskAlmostFull
         expr: tandem_disk_free_bytes / tandem_disk_size_bytes < 0.05
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.path }} of {{ $labels.node }} in {{ $labels.site }} has {{ $value | humanizePercentage }} left"
+          summary: "{{ $labels.path }} on {{ $labels.node }} in {{ $labels.site }} has {{ $value | humanizePercentage }} free"
           description: >-
-            A node that cannot store call records takes no calls. Move old files of data_dir/cdr away first; never touch tables/ or outbox/.
+            A node that cannot store CDRs stops accepting calls. Move old files out of data_dir/cdr first. Never touch
+            tables/ or outbox/.
           runbook_url: docs/operate/alerts.md#diskalmostfull
       - alert: DiskFilling
         expr: |
@@ -420,29 +438,30 @@ groups:
         for: 10m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.path }} of {{ $labels.node }} in {{ $labels.site }} will be full within a day"
+          summary: "{{ $labels.path }} on {{ $labels.node }} in {{ $labels.site }} will be full within a day"
           description: >-
-            {{ $value | humanizePercentage }} are left. Does whoever collects data_dir/cdr still take the files away?
+            {{ $value | humanizePercentage }} of the disk is free. Check that the CDR collector is still removing files
+            from data_dir/cdr.
           runbook_url: docs/operate/alerts.md#diskfilling
       - alert: CertificateExpiresSoon
         expr: tandem_certificate_expiry_timestamp_seconds - time() < 21 * 86400
         for: 5m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.file }} on {{ $labels.node }} in {{ $labels.site }} ends in {{ $value | humanizeDuration }}"
+          summary: "Certificate {{ $labels.file }} on {{ $labels.node }} in {{ $labels.site }} expires in {{ $value | humanizeDuration }}"
           description: >-
-            Make a new one with the same authority and put it in place; the node takes it by itself.
+            Issue a new certificate from the same CA and install it. The node reloads it automatically.
           runbook_url: docs/operate/certificates.md
       - alert: CertificateExpires
         expr: tandem_certificate_expiry_timestamp_seconds - time() < 3 * 86400
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.file }} on {{ $labels.node }} in {{ $labels.site }} ends in {{ $value | humanizeDuration }}"
+          summary: "Certificate {{ $labels.file }} on {{ $labels.node }} in {{ $labels.site }} expires in {{ $value | humanizeDuration }}"
           description: >-
-            When it has ended, nobody who checks it makes a new connection: with that of [cluster.tls] {{ $labels.node }} is cut off from its
-            cluster as soon as one breaks, with that of [sip.tls] partners and phones get no calls over TLS. Make a new one now and put it in
-            place; the node takes it by itself.
+            After expiry, new TLS connections will fail. For [cluster.tls], {{ $labels.node }} will be cut off from the
+            cluster when a connection breaks. For [sip.tls], calls over TLS will fail. Install a new certificate now;
+            the node reloads it automatically.
           runbook_url: docs/operate/certificates.md
       - alert: Overload
         expr: |
@@ -451,19 +470,19 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} refuses calls: overload"
+          summary: "{{ $labels.node }} in {{ $labels.site }} is overloaded and rejecting calls"
           description: >-
-            More calls come than {{ $labels.node }} can carry. Which trunk grows (dashboard Trunks and partners)? Lower its `cps`, or let other
-            nodes take more: see capacity.
+            {{ $labels.node }} is receiving more calls than it can carry. Find the trunk whose traffic has grown on the
+            Trunks and partners dashboard. Lower its `cps`, or move traffic to other nodes.
           runbook_url: docs/operate/alerts.md#overload
       - alert: QueueFull
         expr: sum by (node, site, queue) (increase(tandem_queue_full_total[5m])) > 10
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Queue {{ $labels.queue }} of {{ $labels.node }} in {{ $labels.site }} was full {{ $value | humanize }} times"
+          summary: "Queue {{ $labels.queue }} on {{ $labels.node }} in {{ $labels.site }} overflowed {{ $value | humanize }} times"
           description: >-
-            What did not fit was dropped. The runbook says what each queue holds and what follows.
+            Entries that did not fit were dropped. The runbook explains what each queue holds and the impact.
           runbook_url: docs/operate/alerts.md#queuefull
       - alert: MediaPortsLow
         expr: |
@@ -472,24 +491,26 @@ groups:
         for: 30s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} runs out of media ports"
+          summary: "{{ $labels.node }} in {{ $labels.site }} is running out of media ports"
           description: >-
-            Calls without ports are refused. Widen [media] ports or add an address, raise LimitNOFILE with it, and restart after a drain.
+            Calls that get no ports are rejected. Widen [media] ports or add an address, raise LimitNOFILE to match,
+            then drain and restart the node.
           runbook_url: docs/operate/alerts.md#mediaportslow
       - alert: FilesNearLimit
         expr: process_open_fds{job="tandem"} / process_max_fds{job="tandem"} > 0.9
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} has {{ $value | humanizePercentage }} of its files open"
+          summary: "{{ $labels.node }} in {{ $labels.site }} is using {{ $value | humanizePercentage }} of its open file limit"
           description: >-
-            A call with audio needs four. Raise LimitNOFILE in the unit and restart after a drain.
+            Each call with audio needs four sockets. Raise LimitNOFILE in the systemd unit, then drain and restart the
+            node.
           runbook_url: docs/operate/alerts.md#filesnearlimit
 
   - name: tandem-calls
     rules:
-      # Nothing fails when nobody calls, so no other alert sees it: an uplink, a firewall, an entry in the DNS of the customers. Evenings
-      # are slower than this.
+      # Without traffic nothing fails, so no other alert detects a broken uplink, firewall or DNS record. The normal
+      # evening decline is too gradual to trigger this.
       - alert: CallsStopped
         expr: |
           sum(trunk_direction:tandem_call_attempts:rate5m{direction="ingress"})
@@ -498,12 +519,13 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Hardly any calls come in any more: {{ $value | humanize }} a second"
+          summary: "Inbound traffic has almost stopped: {{ $value | humanize }} calls per second"
           description: >-
-            In the hour before there were ten times as many. Either nobody reaches us, or nobody finds us: look from outside at the addresses
-            that partners call, and at their names.
+            Traffic was ten times higher in the previous hour. From outside your network, check that your SIP addresses
+            are reachable and that their DNS names resolve.
           runbook_url: docs/operate/alerts.md#callsstopped
-      # A change of the tables, a limit or a node that refuses: one partner is a ticket (TrunkIngressNerFell), most calls of all are not.
+      # Typical causes are a configuration change, a limit, or a node that rejects calls. One trunk is a ticket
+      # (TrunkIngressNerFell), but most of all traffic is a page.
       - alert: CallsFail
         expr: |
           (
@@ -515,12 +537,12 @@ groups:
         for: 20s
         labels: {severity: page}
         annotations:
-          summary: "{{ $value | humanizePercentage }} of all calls that come in are not delivered"
+          summary: "{{ $value | humanizePercentage }} of all inbound calls are not delivered"
           description: >-
-            `tandem cdr --failed` says why. 404 or 403 since a moment ago: `tandem history` shows who changed what, and `tandem rollback` takes it
-            back within a second.
+            `tandem cdr --failed` shows the reasons. For a sudden rise in 404 or 403, check `tandem history` for a
+            recent change and revert it with `tandem rollback`.
           runbook_url: docs/operate/alerts.md#callsfail
-      # A call to a phone that is gone counts as delivered.
+      # Calls to unregistered phones count as delivered, so the NER alerts do not cover this.
       - alert: PhonesGone
         expr: |
           sum(tandem_registrations) < 0.5 * sum(tandem_registrations offset 10m)
@@ -528,11 +550,12 @@ groups:
         for: 1m
         labels: {severity: page}
         annotations:
-          summary: "Half of the phones are not registered any more: {{ $value }} are left"
+          summary: "The number of registered phones has halved: {{ $value }} remain"
           description: >-
-            Calls to them get 480. `tandem numbers` shows whose they are: one customer means his network, all of them ours.
+            Calls to unregistered phones get 480. `tandem numbers` shows who is affected. If it is one customer, the
+            problem is in their network. If it is all customers, the problem is in yours.
           runbook_url: docs/operate/alerts.md#phonesgone
-      # A cluster of one site protects no call, so it is not told there.
+      # A single-site cluster cannot replicate calls to another site, so it is excluded.
       - alert: CallsUnprotected
         expr: |
           sum by (site) (tandem_calls_unprotected) > 10
@@ -541,10 +564,11 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} calls of {{ $labels.site }} have no copy in another site"
+          summary: "{{ $value }} calls in {{ $labels.site }} are not replicated to another site"
           description: >-
-            They would end if {{ $labels.site }} died now. Is another site down or being drained, or is the link from {{ $labels.site }} slow
-            (checkpoint lag)? With two sites left it must fall to none within seconds.
+            These calls would be lost if {{ $labels.site }} failed. Check whether another site is down or draining, or
+            whether the link from {{ $labels.site }} is slow (checkpoint lag). If two sites remain, the number should
+            fall to zero within seconds.
           runbook_url: docs/operate/alerts.md#callsunprotected
       - alert: CheckpointLagHigh
         expr: |
@@ -554,10 +578,10 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "Copies of calls of {{ $labels.site }} are confirmed late"
+          summary: "Call replication from {{ $labels.site }} is slow"
           description: >-
-            Each answer waits for its copy, then goes on without one. Look at the round trips from {{ $labels.site }} (dashboard Failover) and
-            at the processor of its backups.
+            Calls wait for their checkpoint to be acknowledged, then time out and proceed without a replica. Check the
+            round-trip times from {{ $labels.site }} on the Cluster dashboard, and the CPU load of its standby nodes.
           runbook_url: docs/operate/alerts.md#checkpointlaghigh
       - alert: TakeoversFail
         expr: |
@@ -566,12 +590,12 @@ groups:
             > 0.05 * sum by (site) (increase(tandem_takeover_calls_total[5m]))
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $labels.site }} could not take over {{ $value | humanize }} calls of a lost node"
+          summary: "{{ $labels.site }} failed to take over {{ $value | humanize }} calls from a failed node"
           description: >-
-            `silent`: the party did not answer the re-INVITE from the new address. Does the partner allow the addresses of
-            {{ $labels.site }}? `unreadable`: nodes of versions that do not go together.
+            `silent` means that a party did not answer the re-INVITE from the new address; check that the peer allows
+            the addresses of {{ $labels.site }}. `unreadable` means that the nodes run incompatible versions.
           runbook_url: docs/operate/alerts.md#takeoversfail
-      # Files are closed every five seconds, so what waits is what a few seconds bring.
+      # Files are written every five seconds, so the normal backlog is a few seconds of CDRs.
       - alert: CdrOutboxGrows
         expr: |
           min_over_time(tandem_cdr_pending[2m]) > 1000
@@ -579,20 +603,21 @@ groups:
         for: 2m
         labels: {severity: ticket}
         annotations:
-          summary: "{{ $value }} call records wait on {{ $labels.node }} in {{ $labels.site }}"
+          summary: "{{ $value }} CDRs are waiting for export on {{ $labels.node }} in {{ $labels.site }}"
           description: >-
-            They are safe in the outbox, but in no file yet. Look for `call records cannot be exported` in its log, and at the disk.
+            The CDRs are safely stored but have not been written to CSV files. Look for `call records cannot be
+            exported` in the node's log, and check its disk.
           runbook_url: docs/operate/alerts.md#cdroutboxgrows
-      # One moment is a disk that was slow to say yes; its records are there.
+      # A single occurrence means only that the disk was slow to confirm; the CDRs were stored.
       - alert: CdrNotStoring
         expr: tandem_cdr_storing == 0
         for: 10s
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} cannot store call records and takes no calls"
+          summary: "{{ $labels.node }} in {{ $labels.site }} cannot store CDRs and has stopped accepting calls"
           description: >-
-            Its disk is full, or refuses what is written. Other nodes get its calls. Make room first (old files of data_dir/cdr); a disk that
-            fails has to be replaced.
+            The disk is full or failing, so calls go to other nodes. Free space by moving old files out of data_dir/cdr,
+            or replace a failing disk.
           runbook_url: docs/operate/alerts.md#cdrnotstoring
       - alert: CdrFailed
         expr: |
@@ -600,10 +625,10 @@ groups:
           or sum by (node, site) (increase(tandem_cdr_sync_failed_total[5m])) > 0
         labels: {severity: page}
         annotations:
-          summary: "{{ $labels.node }} in {{ $labels.site }} cannot store call records"
+          summary: "{{ $labels.node }} in {{ $labels.site }} failed to store a CDR"
           description: >-
-            A record was lost, or waits in memory for a disk that refused it. Disk full or failing? The node takes no calls while it
-            cannot store.
+            A CDR was lost, or is being held in memory after a disk error. Check for a full or failing disk. The node
+            accepts no calls while it cannot store CDRs.
           runbook_url: docs/operate/alerts.md#cdrfailed
       - alert: CdrNotCopied
         expr: |
@@ -612,9 +637,10 @@ groups:
         for: 1m
         labels: {severity: ticket}
         annotations:
-          summary: "Call records of {{ $labels.node }} in {{ $labels.site }} have had no copy for {{ $value | humanizeDuration }}"
+          summary: "CDRs on {{ $labels.node }} in {{ $labels.site }} have not been replicated for {{ $value | humanizeDuration }}"
           description: >-
-            They would be lost with its disk. Is the node that keeps the copy alive, with room on its disk?
+            These CDRs would be lost if the node's disk failed. Check that the node holding its replica is up and has
+            free disk space.
           runbook_url: docs/operate/alerts.md#cdrnotcopied
       - alert: MediaGapLong
         expr: |
@@ -622,7 +648,8 @@ groups:
           and sum by (site) (increase(tandem_media_gap_seconds_count[5m])) >= 10
         labels: {severity: ticket}
         annotations:
-          summary: "Calls that {{ $labels.site }} took over were silent for {{ $value | humanizeDuration }}"
+          summary: "Calls taken over by {{ $labels.site }} had an audio gap of {{ $value | humanizeDuration }}"
           description: >-
-            The 95th percentile of the gap is above 3 s. Write down when; compare with takeover times and the load of {{ $labels.site }}.
+            The 95th percentile of the audio gap is above 3 s. Note the time, and compare it with the takeover times and
+            the CPU load of {{ $labels.site }}.
           runbook_url: docs/operate/alerts.md#mediagaplong

@@ -1,27 +1,27 @@
-# Recording rules. Definitions, with their reasons:
+# Recording rules. The terms are defined as follows:
 #
-# attempts   What a trunk offered us (ingress), or what was sent to it (egress: each attempt, so one call may make several). A
-#            retransmission is none; an INVITE that is not let in (unknown source, digest asked for) is none.
-# ASR        Answer seizure ratio, ITU-T E.425: answered / attempts.
-# NER        Network effectiveness ratio, ITU-T E.425: what the network delivered / attempts, whatever people then did. Delivered
-#            are answers, and failures with
+# attempts   Calls received from a trunk (ingress), or routing attempts sent to it (egress; one call may make several).
+#            Retransmissions and unauthenticated INVITEs (unknown source, digest challenge) are not counted.
+# ASR        Answer-seizure ratio (ITU-T E.425): answered / attempts.
+# NER        Network effectiveness ratio (ITU-T E.425): delivered / attempts, regardless of user behaviour. A call
+#            counts as delivered if it was answered or failed with:
 #              486, 600  busy
-#              480       no answer: also what we write when ringing ran out (Q.850 19)
-#              487       the caller gave up: E.425 counts it with no answer
-#              603, 607  the called person refused (RFC 3398 makes 603 of a Q.850 21 of a user)
-#            Not delivered: 404 and 484 (a wrong number says something of routing or of number data, and E.425 does not name it),
-#            408 (here: the gateway said nothing at all), 403 and 608 (the network refused), every other 4xx, all 5xx.
+#              480       no answer, including Tandem's own ring timeout (Q.850 19)
+#              487       cancelled by the caller, which E.425 counts as no answer
+#              603, 607  declined by the callee (RFC 3398 maps Q.850 21 from a user to 603)
+#            These count as not delivered: 404 and 484 (wrong numbers point to routing or number data, and E.425 does
+#            not list them), 408 (gateway timeout), 403 and 608 (rejected by the network), other 4xx, and all 5xx.
 # undelivered, answered of finished
-#            Failures that are not delivered / attempts, and answers / (answers + failures). When traffic grows in a step, attempts
-#            come before their answers, and ASR and NER fall for a moment though nobody fails; these two do not. The alerts want both.
-# ACD        Average call duration: seconds of the answered calls that ended / their number.
+#            Undelivered failures / attempts, and answers / (answers + failures). After a sudden traffic increase, ASR
+#            and NER dip because attempts precede their answers. These two ratios do not, so the alerts check both.
+# ACD        Average call duration: total seconds / number of answered calls that ended.
 # PDD        Post-dial delay: from the INVITE to the first 180 or 183, or to the answer if there was neither.
-# MOS        By the E-model, of the calls that ended; the 10th percentile is what the worst tenth stays below.
-# channels   Answered calls that are up, of both directions, over all sites / the limit of the trunk, where it has one.
+# MOS        Mean opinion score of ended calls, from the E-model. The 10th percentile tracks the worst tenth of calls.
+# channels   Active answered calls in both directions across all sites / the trunk's limit, if it has one.
 #
-# Names are level:metric:operation. Calls of phones have no trunk: their label is empty.
+# Rule names follow level:metric:operation. Calls of SIP users have an empty trunk label.
 groups:
-  # What alerts react to within a minute or two.
+  # One-minute rates, for fast alerts.
   - name: tandem-trunks-1m
     rules:
       - record: trunk_direction_site:tandem_call_attempts:rate1m
@@ -69,7 +69,7 @@ groups:
       - record: trunk_direction:tandem_call_attempts:rate1m
         expr: sum by (trunk, direction) (trunk_direction_site:tandem_call_attempts:rate1m)
 
-  # What people look at.
+  # Rates for dashboards.
   - name: tandem-trunks-5m
     rules:
       - record: trunk_direction_site:tandem_call_attempts:rate5m
@@ -123,7 +123,7 @@ groups:
       - record: trunk_direction:tandem_call_attempts:rate5m
         expr: sum by (trunk, direction) (trunk_direction_site:tandem_call_attempts:rate5m)
 
-  # What the present is compared with; an hour changes slowly.
+  # One-hour baselines for the alerts. They change slowly.
   - name: tandem-trunks-1h
     interval: 1m
     rules:
@@ -218,7 +218,7 @@ groups:
     rules:
       - record: trunk:tandem_calls_active:sum
         expr: sum by (trunk) (tandem_calls_active{trunk!=""})
-      # Each node says the same limit; 0 is none.
+      # Every node reports the same limit; 0 means unlimited.
       - record: trunk:tandem_channels_limit:max
         expr: max by (trunk) (tandem_channels_limit) > 0
       - record: trunk:tandem_channels_used:ratio
@@ -228,15 +228,15 @@ groups:
 
   - name: tandem-nodes-seen
     rules:
-      # Of gateways, what each site sees. A node that has just started says nothing of a gateway before its pings have told.
+      # Gateway status per site. A node that has just started reports no status until its first pings complete.
       - record: trunk_gateway_site:tandem_gateway_up:max
         expr: max by (trunk, gateway, site) (tandem_gateway_up)
-      # What the others see of a node: 1 if any of them hears it.
+      # 1 if any other node can reach the node.
       - record: node:tandem_node_up:max
         expr: max by (node) (label_replace(tandem_node_up, "node", "$1", "peer", "(.+)"))
       - record: node:tandem_node_up:min
         expr: min by (node) (label_replace(tandem_node_up, "node", "$1", "peer", "(.+)"))
-      # Whom Prometheus does not reach and nobody else hears.
+      # Nodes that neither Prometheus nor any other node can reach.
       - record: node:tandem_down:bool
         expr: up{job="tandem"} == 0 unless on (node) node:tandem_node_up:max == 1
       - record: site:tandem_nodes:count

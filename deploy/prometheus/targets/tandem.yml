@@ -1,6 +1,5 @@
-# The nodes: `node` and `site` exactly as in [node] of each node.toml. Read again by itself whenever it changes. Take a node
-# out when `tandem cluster remove` has taken it out of the cluster, or NodeDown fires for ever.
-# The addresses are of the blocks for documentation: put your own.
+# Scrape targets, reloaded automatically. `node` and `site` must match [node] in each node.toml. Delete a node here
+# after `tandem cluster remove`, or NodeDown will keep firing. Replace the example addresses with your own.
 - targets: ["192.0.2.11:8060"]
   labels: {node: fra-1, site: fra}
 - targets: ["198.51.100.11:8060"]

@@ -1,25 +1,25 @@
-# Alerts that compare an account with its other days: a week in steps of five minutes.
+# Tests for the account spending alerts, over a week in five-minute steps.
 rule_files: [../rules/accounts.yml]
 evaluation_interval: 5m
 
-# Every series has 1,440 steps, which are five days, before the night that is looked at.
+# Each series has 1,440 steps (five days) of history before the night under test.
 tests:
   - name: a stolen account, one with three times its usual calls, and those that nobody has to look at
     interval: 5m
     input_series:
-      # 6 an hour by day and night, then premium numbers for 24 a minute.
+      # Spends 6 per hour around the clock, then 24 per minute on premium numbers.
       - {series: 'tandem_account_charged_total{account="stolen",node="fra-1",site="fra"}', values: 0+0.5x1440 840+120x12}
-      # Never called, and is robbed by calls that last for hours: no record says it yet.
+      # No previous traffic, then fraudulent calls that last for hours and have no CDR yet.
       - {series: 'tandem_account_charged_total{account="asleep",node="fra-1",site="fra"}', values: 0x1452}
       - {series: 'tandem_account_unbilled{account="asleep",node="lon-1",site="lon"}', values: _x1440 10+60x12}
       - {series: 'tandem_account_unbilled{account="asleep",node="ams-1",site="ams"}', values: _x1440 10+60x12}
-      # 60 an hour, then 180.
+      # 60 per hour, then 180.
       - {series: 'tandem_account_charged_total{account="campaign",node="fra-1",site="fra"}', values: 0+5x1440 7215+15x12}
-      # 600 an hour, then a fifth more.
+      # 600 per hour, then 20 % more.
       - {series: 'tandem_account_charged_total{account="large",node="fra-1",site="fra"}', values: 0+50x1440 72060+60x12}
-      # 1 an hour, then 20.
+      # 1 per hour, then 20.
       - {series: 'tandem_account_charged_total{account="small",node="fra-1",site="fra"}', values: 0+0.08x1440 117+1.6x12}
-      # A new customer, who begins with a thousand an hour.
+      # A new customer that starts at 1,000 per hour.
       - {series: 'tandem_account_charged_total{account="new",node="fra-1",site="fra"}', values: _x1430 0+90x22}
     promql_expr_test:
       - {expr: 'max_over_time(ALERTS[5d])', eval_time: 120h, exp_samples: []}

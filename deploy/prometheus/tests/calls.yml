@@ -1,4 +1,4 @@
-# Alerts of calls and their records: each fires in one case and not in a neighbouring one; see partners.yml.
+# Tests for the call and CDR alerts. Each has a case that fires and a similar one that does not; see partners.yml.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 10s
 group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-nodes, tandem-calls]

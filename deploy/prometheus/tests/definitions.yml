@@ -1,4 +1,4 @@
-# What ASR, NER, ACD, PDD, MOS and channel use mean, in numbers; the words are in rules/recording.yml.
+# Numeric examples of ASR, NER, ACD, PDD, MOS and channel usage, as defined in rules/recording.yml.
 rule_files: [../rules/recording.yml]
 evaluation_interval: 10s
 group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen]
@@ -7,8 +7,8 @@ tests:
   - name: ASR and NER, a trunk over two sites
     interval: 10s
     input_series:
-      # A second: 10 attempts at fra, 10 at lon; 5 and 7 answered; 1 busy, 1 unknown number, 1 no answer, 1 given up, 1 refused by
-      # the called person at fra; 3 times 503 at lon.
+      # Per second: 10 attempts each at fra and lon, with 5 and 7 answered. At fra, one each is busy, an unknown number,
+      # unanswered, cancelled and declined. At lon, three get 503.
       - {series: 'tandem_call_attempts_total{trunk="alpha",direction="egress",node="fra-1",site="fra"}', values: 0+100x60}
       - {series: 'tandem_calls_answered_total{trunk="alpha",direction="egress",node="fra-1",site="fra"}', values: 0+50x60}
       - {series: 'tandem_call_failures_total{trunk="alpha",direction="egress",node="fra-1",site="fra",sip_code="486"}', values: 0+10x60}
@@ -19,7 +19,7 @@ tests:
       - {series: 'tandem_call_attempts_total{trunk="alpha",direction="egress",node="lon-1",site="lon"}', values: 0+100x60}
       - {series: 'tandem_calls_answered_total{trunk="alpha",direction="egress",node="lon-1",site="lon"}', values: 0+70x60}
       - {series: 'tandem_call_failures_total{trunk="alpha",direction="egress",node="lon-1",site="lon",sip_code="503"}', values: 0+30x60}
-      # Nothing came to it: no ratio, rather than a wrong one.
+      # A trunk without attempts has no ratio, rather than a misleading one.
       - {series: 'tandem_call_attempts_total{trunk="idle",direction="egress",node="lon-1",site="lon"}', values: 0x60}
       - {series: 'tandem_calls_answered_total{trunk="idle",direction="egress",node="lon-1",site="lon"}', values: 0x60}
     promql_expr_test:

@@ -1,4 +1,4 @@
-# Alerts that compare with the hour before: evaluated once a minute, for to go through two hours in steps of ten seconds takes its time.
+# Tests for alerts that compare with the previous hour. They use one-minute evaluation steps to keep the run short.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 1m
 group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-nodes, tandem-calls]

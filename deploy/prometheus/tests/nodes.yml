@@ -1,4 +1,4 @@
-# Alerts of nodes and sites: each fires in one case and not in a neighbouring one; see partners.yml.
+# Tests for the node and site alerts. Each has a case that fires and a similar one that does not; see partners.yml.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 10s
 group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-nodes, tandem-calls]
@@ -22,7 +22,7 @@ tests:
       - {series: 'tandem_lease_remaining_seconds{node="fra-1",site="fra"}', values: 0.8x10 stale}
       - {series: 'tandem_lease_remaining_seconds{node="lon-1",site="lon"}', values: 0.8x40}
       - {series: 'tandem_calls_active{trunk="acme",direction="ingress",node="lon-1",site="lon"}', values: 100x10 300x30}
-      # For a moment the survivors' calls have no copy.
+      # The surviving nodes' calls are briefly unreplicated.
       - {series: 'tandem_calls_unprotected{node="lon-1",site="lon"}', values: 0x10 250 0x30}
       - {series: 'tandem_takeover_calls_total{result="kept",node="lon-1",site="lon"}', values: 0x10 200x30}
       - {series: 'tandem_takeover_calls_total{result="silent",node="lon-1",site="lon"}', values: 0x10 2x30}
@@ -45,10 +45,11 @@ tests:
         exp_alerts:
           - exp_labels: {site: fra, severity: page}
             exp_annotations:
-              summary: "Site fra is down: 1 of its nodes, all of them"
+              summary: "Site fra is down: all of its nodes (1) are unreachable"
               description: >-
-                Nobody hears a node of fra. Its calls go on from the other sites by themselves: see in dashboard Failover that
-                takeovers end and unprotected calls fall. Then power, uplink, host of fra. Nothing needs to be promoted by hand.
+                No node in fra is reachable. Its calls fail over automatically, with no manual promotion. On the
+                Failover dashboard, check that takeovers complete and unreplicated calls fall. Then check the power,
+                uplink and hosts of fra.
               runbook_url: docs/operate/lose-a-site.md
 
   - name: one node of two dies, and the site is not down; a restart within ten seconds is nothing

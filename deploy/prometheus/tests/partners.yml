@@ -1,6 +1,6 @@
-# Alerts of partners: each fires in one case and not in a neighbouring one. `ALERTS{alertstate="firing"}` asks for the exact set, so
-# an alert that fires beside the expected one fails the test too. A sample is ten seconds. The
-# first case has its whole hour; the others have twenty minutes of past, which are an hour that began late.
+# Tests for the trunk alerts. Each has a case that fires and a similar one that does not. `ALERTS{alertstate="firing"}`
+# matches the exact set, so an unexpected extra alert also fails the test. Samples are ten seconds apart. The first case
+# has a full hour of history, and the others have twenty minutes.
 rule_files: [../rules/recording.yml, ../rules/alerts.yml]
 evaluation_interval: 10s
 group_eval_order: [tandem-trunks-1m, tandem-trunks-5m, tandem-trunks-1h, tandem-quality, tandem-channels, tandem-nodes-seen, tandem-partners, tandem-nodes, tandem-calls]
@@ -17,7 +17,7 @@ tests:
         values: 0+8x420 3360x5 3368+8x70
       - series: tandem_call_failures_total{trunk="alpha",direction="egress",node="fra-1",site="fra",sip_code="503"}
         values: 0x420 20+20x5 120x70
-      # The other carrier works: nothing is said of it.
+      # The other carrier is healthy and must not alert.
       - series: tandem_call_attempts_total{trunk="beta",direction="egress",node="fra-1",site="fra"}
         values: 0+20x500
       - series: tandem_calls_answered_total{trunk="beta",direction="egress",node="fra-1",site="fra"}
@@ -28,7 +28,7 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 70m
         exp_samples: []
-      # It is seen after thirty seconds, and believed when it lasts.
+      # The condition holds after thirty seconds, but must persist before the alert fires.
       - expr: ALERTS{alertstate="firing"}
         eval_time: 70m30s
         exp_samples: []
@@ -38,7 +38,7 @@ tests:
         exp_samples:
           - labels: ALERTS{alertname="TrunkNerFell",alertstate="firing",direction="egress",severity="page",trunk="alpha",window="1m"}
             value: 1
-      # Two minutes after the last one it is over.
+      # The alert clears two minutes after the last 503.
       - expr: ALERTS{alertstate="firing"}
         eval_time: 73m
         exp_samples: []
@@ -48,10 +48,11 @@ tests:
         exp_alerts:
           - exp_labels: {trunk: alpha, direction: egress, severity: page, window: 1m}
             exp_annotations:
-              summary: alpha delivers 16.67% of our calls
+              summary: "NER on trunk alpha has fallen to 16.67%"
               description: >-
-                NER towards alpha fell by more than 30 % against its own last hour. See which SIP code grows
-                (dashboard Trunks and partners), call the partner, and move its traffic to another trunk of the plan if it lasts.
+                NER on calls to alpha is more than 30 % below its level of the last hour. Check which SIP code is rising
+                on the Trunks and partners dashboard and contact the carrier. If it persists, route the traffic to
+                another trunk.
               runbook_url: docs/operate/alerts.md#trunknerfell
 
   - name: ten seconds of 503 wake nobody
@@ -76,14 +77,14 @@ tests:
         values: 0+1x120 120x5 121+1x70
       - series: tandem_call_failures_total{trunk="small",direction="egress",node="fra-1",site="fra",sip_code="503"}
         values: 0x120 1+1x5 6x70
-      # Half of its calls always fail; twelve in a row are chance.
+      # Half of this trunk's calls always fail, so twelve failures in a row are not significant.
       - series: tandem_call_attempts_total{trunk="half",direction="egress",node="fra-1",site="fra"}
         values: 0+6x200
       - series: tandem_calls_answered_total{trunk="half",direction="egress",node="fra-1",site="fra"}
         values: 0+3x120 360x1 363+3x77
       - series: tandem_call_failures_total{trunk="half",direction="egress",node="fra-1",site="fra",sip_code="404"}
         values: 0+3x120 366 372 375+3x77
-      # A hundred calls in all are no past to compare with.
+      # One hundred calls in total are too few for a baseline.
       - series: tandem_call_attempts_total{trunk="fresh",direction="egress",node="fra-1",site="fra"}
         values: 0+1x120 140+20x79
       - series: tandem_calls_answered_total{trunk="fresh",direction="egress",node="fra-1",site="fra"}
@@ -103,7 +104,7 @@ tests:
         values: 0+2x60 120.5+0.5x59 150x79
       - series: tandem_call_failures_total{trunk="fading",direction="egress",node="fra-1",site="fra",sip_code="503"}
         values: 0x120 0.5+0.5x79
-      # Half of its calls always fail; a hundred seconds of it are chance, with so few.
+      # Half of this trunk's calls always fail. At this volume, 100 seconds of failures are not significant.
       - series: tandem_call_attempts_total{trunk="coin",direction="egress",node="fra-1",site="fra"}
         values: 0+2x200
       - series: tandem_calls_answered_total{trunk="coin",direction="egress",node="fra-1",site="fra"}
@@ -150,7 +151,7 @@ tests:
         values: 0+1x121 131+10x79
       - series: tandem_call_failures_total{trunk="alpha",direction="egress",node="fra-1",site="fra",sip_code="480"}
         values: 0+1x124 134+10x76
-      # Forty times as much, and people take forty seconds.
+      # Traffic grows fortyfold, and callees take forty seconds to answer.
       - series: tandem_call_attempts_total{trunk="steep",direction="egress",node="fra-1",site="fra"}
         values: 0+5x120 800+200x80
       - series: tandem_calls_answered_total{trunk="steep",direction="egress",node="fra-1",site="fra"}
@@ -185,7 +186,7 @@ tests:
         values: 0+12x150 1802+2x100
       - series: tandem_call_failures_total{trunk="alpha",direction="egress",node="fra-1",site="fra",sip_code="480"}
         values: 0+8x150 1218+18x100
-      # A little less is the weather of a day.
+      # A small fall is normal daily variation.
       - series: tandem_call_attempts_total{trunk="beta",direction="egress",node="fra-1",site="fra"}
         values: 0+20x300
       - series: tandem_calls_answered_total{trunk="beta",direction="egress",node="fra-1",site="fra"}
@@ -199,14 +200,14 @@ tests:
         values: 0+4x100 401+1x49 450x149
       - series: tandem_call_failures_total{trunk="fading",direction="egress",node="fra-1",site="fra",sip_code="480"}
         values: 0x150 1+1x149
-      # Half of its calls are always unanswered; a hundred seconds of it are chance.
+      # Half of this trunk's calls are always unanswered, so 100 seconds without an answer are not significant.
       - series: tandem_call_attempts_total{trunk="coin",direction="egress",node="fra-1",site="fra"}
         values: 0+2x300
       - series: tandem_calls_answered_total{trunk="coin",direction="egress",node="fra-1",site="fra"}
         values: 0+1x150 150x9 151+1x130
       - series: tandem_call_failures_total{trunk="coin",direction="egress",node="fra-1",site="fra",sip_code="480"}
         values: 0+1x150 152+2x9 171+1x130
-      # A hundred calls in all are no past to compare with.
+      # One hundred calls in total are too few for a baseline.
       - series: tandem_call_attempts_total{trunk="fresh",direction="egress",node="fra-1",site="fra"}
         values: 0+1x150 152+2x149
       - series: tandem_calls_answered_total{trunk="fresh",direction="egress",node="fra-1",site="fra"}
@@ -255,7 +256,7 @@ tests:
         values: 0x60
       - series: tandem_call_failures_total{trunk="rare",direction="egress",node="fra-1",site="fra",sip_code="403"}
         values: 0 0 1 2 3 4 5x54
-      # Whose calls all still ring has failed nobody.
+      # Calls that are still ringing do not count as failures.
       - series: tandem_call_attempts_total{trunk="rings",direction="egress",node="fra-1",site="fra"}
         values: 0+1x60
       - series: tandem_calls_answered_total{trunk="rings",direction="egress",node="fra-1",site="fra"}
@@ -441,18 +442,18 @@ tests:
   - name: gateways, down at one site, at all, and the only one of a trunk
     interval: 10s
     input_series:
-      # One of two, at one of two sites.
+      # One of two gateways is down at one of two sites.
       - {series: 'tandem_gateway_up{trunk="alpha",gateway="a1:5060",node="fra-1",site="fra"}', values: 1x5 0x25}
       - {series: 'tandem_gateway_up{trunk="alpha",gateway="a1:5060",node="lon-1",site="lon"}', values: 1x30}
       - {series: 'tandem_gateway_up{trunk="alpha",gateway="a2:5060",node="fra-1",site="fra"}', values: 1x30}
-      # One of two, at all sites.
+      # One of two gateways is down at all sites.
       - {series: 'tandem_gateway_up{trunk="beta",gateway="b1:5060",node="fra-1",site="fra"}', values: 1x5 0x25}
       - {series: 'tandem_gateway_up{trunk="beta",gateway="b1:5060",node="lon-1",site="lon"}', values: 1x5 0x25}
       - {series: 'tandem_gateway_up{trunk="beta",gateway="b2:5060",node="lon-1",site="lon"}', values: 1x30}
-      # All.
+      # All gateways are down.
       - {series: 'tandem_gateway_up{trunk="gamma",gateway="c1:5060",node="fra-1",site="fra"}', values: 1x5 0x25}
       - {series: 'tandem_gateway_up{trunk="gamma",gateway="c1:5060",node="lon-1",site="lon"}', values: 1x5 0x25}
-      # One missed look.
+      # A single missed check.
       - {series: 'tandem_gateway_up{trunk="delta",gateway="d1:5060",node="fra-1",site="fra"}', values: 1x5 0 1x25}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m10s, exp_samples: []}
@@ -471,7 +472,7 @@ tests:
     input_series:
       - {series: 'tandem_gateway_up{trunk="gamma",gateway="c1:5060",node="fra-1",site="fra"}', values: 0x60}
       - {series: 'tandem_gateway_up{trunk="gamma",gateway="c1:5060",node="lon-1",site="lon"}', values: 0x20 stale _x6 0x34}
-      # This one is up again in truth, and is believed as soon as it has answered.
+      # This gateway has recovered, and counts as up as soon as it responds.
       - {series: 'tandem_gateway_up{trunk="delta",gateway="d1:5060",node="fra-1",site="fra"}', values: 0x60}
       - {series: 'tandem_gateway_up{trunk="delta",gateway="d1:5060",node="lon-1",site="lon"}', values: 0x20 stale _ 1x40}
     promql_expr_test:

@@ -1,4 +1,4 @@
-# Dashboards from files; what somebody changes in the browser is gone at the next start, so change generate.py.
+# Dashboards are provisioned from files. Edits in the browser are lost on restart, so edit generate.py instead.
 apiVersion: 1
 providers:
   - name: tandem

@@ -1,4 +1,4 @@
-# The Prometheus that scrapes the nodes and loads deploy/prometheus/rules. The dashboards name it by its uid.
+# The Prometheus server that scrapes the nodes and loads deploy/prometheus/rules. Dashboards refer to it by uid.
 apiVersion: 1
 datasources:
   - name: Tandem

@@ -1,5 +1,5 @@
-# node.toml of every node, but for what only the pod knows: @NAME@, @SITE@, @JOIN@, the tokens, @ADDRESS@, the same as @HOST@ before a
-# port, and @ADVERTISE@, a whole line.
+# Template for each node's node.toml. The start script fills in @NAME@, @SITE@, @JOIN@, the tokens, @ADDRESS@, @HOST@
+# (the address in the form used before a port) and @ADVERTISE@ (a whole line).
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -39,20 +39,20 @@ data:
         { token = "@ADMIN@", scopes = ["admin"] },
         { token = "@METRICS@", scopes = ["metrics"] },
     ]
-  # Writes node.toml and becomes the node.
+  # Writes node.toml, then replaces itself with the node process.
   start: |
     set -eu
     join='{{ range $index, $address := required "join: name the addresses of some nodes" .Values.join }}{{ if $index }}, {{ end }}"{{ $address }}"{{ end }}'
     if [ "$NAME" = "{{ .Values.founder }}" ]; then join=; fi
     case $ADDRESS in *:*) host="[$ADDRESS]" ;; *) host=$ADDRESS ;; esac
-    # The address of a machine is its internal one; in most clouds partners know another.
+    # The host address is internal. In most clouds, peers need a different, public address.
     case $NAME in
     {{- range $name, $address := .Values.advertise }}
     {{ $name }}) advertise='advertise = "{{ $address }}"' ;;
     {{- end }}
     *) advertise= ;;
     esac
-    # Secrets that were made from a file, or by echo, keep the end of the line.
+    # Secrets created from a file or with echo end with a newline.
     token() {
         value=$(printf %s "$2" | tr -d '[:space:]')
         case $value in
@@ -68,7 +68,7 @@ data:
     umask 077
     sed -e "s|@NAME@|$NAME|g; s|@SITE@|$SITE|; s|@ADDRESS@|$ADDRESS|g; s|@HOST@|$host|g; s|@JOIN@|$join|; s|@ADVERTISE@|$advertise|" \
         -e "s|@ADMIN@|$TANDEM_TOKEN|; s|@METRICS@|$METRICS_TOKEN|" /etc/tandem/template/node.toml >/run/tandem/node.toml
-    # A node does not start on a full disk, and nobody could enter a container that has ended to make room on it.
+    # A node cannot start on a full disk. Keep the container running, so that an operator can enter it and free space.
     trap 'exit 0' TERM
     until head -c 1048576 /dev/zero 2>/dev/null >/var/lib/tandem/room; do
         rm -f /var/lib/tandem/room

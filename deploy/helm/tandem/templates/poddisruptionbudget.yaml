@@ -1,4 +1,4 @@
-# One node at a time, over all sites: two that end together may be a call and its copy.
+# Only one node may be down across all sites, because two nodes could hold both a call and its replica.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

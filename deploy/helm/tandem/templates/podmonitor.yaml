@@ -13,7 +13,8 @@ spec:
     - port: http
       interval: 10s
       scrapeTimeout: 5s
-      # As in deploy/prometheus/prometheus.yml: the node's own labels win; these two are for `up` and process_*.
+      # As in deploy/prometheus/prometheus.yml, the node's own labels take priority. These two are for `up` and
+      # process_*.
       honorLabels: true
       authorization:
         credentials: {name: {{ .Values.tokenSecret }}, key: metrics}

@@ -1,4 +1,4 @@
-# Names for the pods. Nothing is balanced: partners send to the addresses of the hosts.
+# Provides DNS names for the pods. It does no load balancing, because peers send directly to the host addresses.
 apiVersion: v1
 kind: Service
 metadata:

@@ -11,8 +11,8 @@ spec:
   serviceName: {{ $.Release.Name }}
   replicas: {{ $site.nodes }}
   podManagementPolicy: Parallel
-  # Each site is a StatefulSet of its own, and they know nothing of each other: an upgrade must not end a pod of every site at
-  # once. So a pod is replaced when somebody deletes it, one after the other; NOTES.txt says how.
+  # Each site is an independent StatefulSet, so a rolling update would restart one pod in every site at once. Pods are
+  # therefore replaced only when an operator deletes them, one at a time; see NOTES.txt.
   updateStrategy:
     type: OnDelete
   selector:
@@ -25,12 +25,12 @@ spec:
         {{- include "tandem.labels" $ | nindent 8 }}
         tandem/site: {{ $site.name }}
     spec:
-      # Thousands of media ports, and addresses that partners know: no service stands between.
+      # Peers need fixed addresses and thousands of media ports, so traffic does not go through a Service.
       hostNetwork: true
       dnsPolicy: ClusterFirstWithHostNet
       enableServiceLinks: false
       automountServiceAccountToken: false
-      # The node hands its calls on when it is told to end, for drainSeconds at the most; and a minute to end.
+      # On termination, the node drains its calls for up to drainSeconds, and gets one more minute to exit.
       terminationGracePeriodSeconds: {{ add $.Values.drainSeconds 60 }}
       {{- with $.Values.priorityClassName }}
       priorityClassName: {{ . }}
@@ -53,7 +53,7 @@ spec:
       {{- end }}
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine would want the same ports, and die together.
+          # Two nodes on one machine would conflict on ports and fail together.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -86,7 +86,7 @@ spec:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 2
             failureThreshold: 60
-          # Whether the process lives, not whether it takes calls: a node that waits for its cluster must not be killed for it.
+          # Check liveness, not readiness, so that a node waiting to join its cluster is not killed.
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             timeoutSeconds: 5
