@@ -56,10 +56,7 @@ struct Mix(u64);
 
 impl Mix {
     const fn word(&mut self, word: u64) {
-        let mut mixed = (self.0 ^ word).wrapping_add(0x9e37_79b9_7f4a_7c15);
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        self.0 = mixed ^ (mixed >> 31);
+        self.0 = splitmix::mix(self.0 ^ word);
     }
 
     fn bytes(&mut self, bytes: &[u8]) {

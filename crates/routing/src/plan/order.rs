@@ -52,11 +52,7 @@ struct SplitMix(u64);
 impl SplitMix {
     /// Evenly from 0 to `limit` − 1.
     fn below(&mut self, limit: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut word = self.0;
-        word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        word ^= word >> 31;
+        let word = splitmix::next(&mut self.0);
         // The high half of the product is even enough while `limit` is far below 2^64.
         u64::try_from((u128::from(word) * u128::from(limit)) >> 64).unwrap_or(0)
     }

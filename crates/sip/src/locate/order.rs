@@ -13,11 +13,7 @@ impl Shuffle {
 
     /// A number from 0 to `most`, both included.
     fn up_to(&mut self, most: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % most.saturating_add(1)
+        splitmix::next(&mut self.0) % most.saturating_add(1)
     }
 }
 

@@ -111,7 +111,7 @@ impl Replica {
         }
         if !changed.is_empty() {
             let entry = state.applied.map_or(0, |id| id.index ^ id.leader_id.term.rotate_left(32));
-            state.mark = mixed(state.mark ^ entry);
+            state.mark = splitmix::mix(state.mark ^ entry);
             batch.put(Family::Cluster, MARK_KEY, store::encode(&state.mark)?);
         }
         Ok(Outcome::Money(outcome))
@@ -159,12 +159,4 @@ fn bytes_of(key: &Key) -> Vec<u8> {
         Key::Settled => [PREFIX, b"s"].concat(),
         Key::Warned(account) => [PREFIX, b"w", account.as_bytes()].concat(),
     }
-}
-
-/// Changes every bit (SplitMix64).
-const fn mixed(word: u64) -> u64 {
-    let mut mixed = word.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    mixed ^ (mixed >> 31)
 }

@@ -15,6 +15,7 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Status, span};
 use placement::NodeId;
+use splitmix::mix;
 
 /// The trace is sampled (W3C Trace Context).
 const SAMPLED: u32 = 1;
@@ -185,14 +186,6 @@ pub(super) fn trace_id(id: CallId) -> [u8; 16] {
 /// One span of a call. It is never nothing, which would be no id.
 fn span_id(id: CallId, which: u64) -> [u8; 8] {
     mix(id.call ^ mix(which)).max(1).to_be_bytes()
-}
-
-/// Spreads what differs little (SplitMix64).
-const fn mix(value: u64) -> u64 {
-    let value = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    let value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    value ^ (value >> 31)
 }
 
 fn attribute(key: &str, value: Value) -> KeyValue {
