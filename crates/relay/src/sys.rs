@@ -1,132 +1,92 @@
-//! The few system calls that neither std nor socket2 has: epoll, eventfd, and the CPU clock of a thread.
-//!
-//! The only file of this crate with `unsafe`: each block is one call into libc with memory that outlives it, behind a
-//! safe function. Nothing here knows of packets.
-#![allow(unsafe_code)]
+//! The system calls of a relay worker: epoll, eventfd and the thread's CPU clock.
 
-use std::fs::File;
-use std::io::{self, Read, Write};
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use rustix::buffer::spare_capacity;
+use rustix::event::{EventfdFlags, Timespec, epoll, eventfd};
+use rustix::io::Errno;
+use rustix::process::{Resource, getrlimit};
+use rustix::time::{ClockId, clock_gettime};
+use std::io;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 /// A level-triggered epoll set: a socket that was not emptied is reported again.
-pub(crate) struct Poller {
-    fd: OwnedFd,
-}
+pub(crate) struct Poller(OwnedFd);
 
 impl Poller {
     pub(crate) fn new() -> io::Result<Self> {
-        // SAFETY: no memory is passed; a descriptor that is not negative is ours alone.
-        let fd = check(unsafe { libc::epoll_create1(libc::EPOLL_CLOEXEC) })?;
-        // SAFETY: as above.
-        Ok(Self { fd: unsafe { OwnedFd::from_raw_fd(fd) } })
+        Ok(Self(epoll::create(epoll::CreateFlags::CLOEXEC)?))
     }
 
-    /// Reports when `source` can be read. Closing the source removes it.
+    /// Watches `source` for readability. Closing the source removes it.
     pub(crate) fn add(&self, source: BorrowedFd<'_>, token: u64) -> io::Result<()> {
-        let mut event = libc::epoll_event { events: libc::EPOLLIN.cast_unsigned(), u64: token };
-        // SAFETY: both descriptors are open for the call, and the kernel copies the event.
-        check(unsafe {
-            libc::epoll_ctl(self.fd.as_raw_fd(), libc::EPOLL_CTL_ADD, source.as_raw_fd(), &raw mut event)
-        })?;
-        Ok(())
+        Ok(epoll::add(&self.0, source, epoll::EventData::new_u64(token), epoll::EventFlags::IN)?)
     }
 
-    /// Waits until something can be read or the time is over; no timeout waits for ever.
+    /// Waits until a source is readable or `timeout` has passed, rounded up to milliseconds.
     pub(crate) fn wait(&self, ready: &mut Ready, timeout: Option<Duration>) -> io::Result<()> {
-        let timeout_ms = timeout.map_or(-1, |t| i32::try_from(t.as_micros().div_ceil(1000)).unwrap_or(i32::MAX));
-        let room = i32::try_from(ready.events.len()).unwrap_or(i32::MAX);
-        ready.len = 0;
-        // SAFETY: the kernel writes at most `room` events into a buffer that holds as many.
-        let count = unsafe { libc::epoll_wait(self.fd.as_raw_fd(), ready.events.as_mut_ptr(), room, timeout_ms) };
-        match check(count) {
-            Ok(count) => ready.len = usize::try_from(count).unwrap_or(0),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
+        let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
+        ready.0.clear();
+        match epoll::wait(&self.0, spare_capacity(&mut ready.0), timeout.as_ref()) {
+            Ok(_) | Err(Errno::INTR) => Ok(()),
+            Err(error) => Err(error.into()),
         }
-        Ok(())
     }
 }
 
-/// What the last wait reported.
-pub(crate) struct Ready {
-    events: Box<[libc::epoll_event]>,
-    len: usize,
-}
+/// The events of the last wait.
+pub(crate) struct Ready(Vec<epoll::Event>);
 
 impl Ready {
     pub(crate) fn with_capacity(capacity: usize) -> Self {
-        Self { events: vec![libc::epoll_event { events: 0, u64: 0 }; capacity].into_boxed_slice(), len: 0 }
+        Self(Vec::with_capacity(capacity))
     }
 
     pub(crate) fn tokens(&self) -> impl Iterator<Item = u64> + '_ {
-        self.events[..self.len].iter().map(|event| event.u64)
+        self.0.iter().map(|event| event.data.u64())
     }
 
-    /// More may be ready than fitted.
+    /// Whether more sources may be readable than were reported.
     pub(crate) fn is_full(&self) -> bool {
-        self.len == self.events.len()
+        self.0.len() == self.0.capacity()
     }
 }
 
-/// Wakes a worker from its wait: an eventfd.
-pub(crate) struct Wakeup {
-    file: File,
-}
+/// An eventfd that interrupts a worker's wait.
+pub(crate) struct Wakeup(OwnedFd);
 
 impl Wakeup {
     pub(crate) fn new() -> io::Result<Self> {
-        // SAFETY: no memory is passed; a descriptor that is not negative is ours alone.
-        let fd = check(unsafe { libc::eventfd(0, libc::EFD_CLOEXEC | libc::EFD_NONBLOCK) })?;
-        // SAFETY: as above.
-        Ok(Self { file: unsafe { OwnedFd::from_raw_fd(fd) }.into() })
+        Ok(Self(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
     }
 
-    /// Never blocks: a counter that is full already wakes.
+    /// Never blocks: a full counter already wakes the worker.
     pub(crate) fn wake(&self) {
-        let _ = (&self.file).write(&1_u64.to_ne_bytes());
+        let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
     }
 
     pub(crate) fn clear(&self) {
-        let _ = (&self.file).read(&mut [0; 8]);
+        let _ = rustix::io::read(&self.0, &mut [0; 8]);
     }
 
     pub(crate) fn fd(&self) -> BorrowedFd<'_> {
-        self.file.as_fd()
+        self.0.as_fd()
     }
 }
 
-/// Grows the process's descriptor table to hold so many at once, or as many as the limit lets it.
+/// Grows the process's file descriptor table to `count` entries, or to the process limit.
 ///
-/// The kernel doubles the table when it is full, and in a process with threads each doubling waits for an RCU grace
-/// period of milliseconds: better at the start than within a call.
+/// The kernel doubles a full table, and in a multi-threaded process each doubling waits milliseconds for an RCU grace
+/// period. That is better done at startup than during a call.
 pub(crate) fn reserve_descriptors(count: u64, any: BorrowedFd<'_>) {
-    let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
-    // SAFETY: the kernel fills the one structure that it is given.
-    if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limit) } != 0 {
-        return;
-    }
-    let highest = i32::try_from(count.min(limit.rlim_cur.saturating_sub(1))).unwrap_or(i32::MAX);
-    // SAFETY: no memory is passed; the copy, if there is one, is ours alone.
-    let copy = unsafe { libc::fcntl(any.as_raw_fd(), libc::F_DUPFD_CLOEXEC, highest) };
-    if copy >= 0 {
-        // SAFETY: as above. It is closed at once: the table stays as large.
-        drop(unsafe { OwnedFd::from_raw_fd(copy) });
-    }
+    let limit = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let highest = i32::try_from(count.min(limit.saturating_sub(1))).unwrap_or(i32::MAX);
+    // The table keeps its size when the duplicate is closed.
+    drop(rustix::io::fcntl_dupfd_cloexec(any, highest));
 }
 
-/// CPU time, user and system, that the calling thread has used since it began.
+/// User and system CPU time of the calling thread.
 pub(crate) fn thread_cpu() -> Duration {
-    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-    // SAFETY: the kernel fills the one structure that it is given.
-    if unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &raw mut time) } != 0 {
-        return Duration::ZERO;
-    }
-    Duration::new(u64::try_from(time.tv_sec).unwrap_or(0), u32::try_from(time.tv_nsec).unwrap_or(0))
-}
-
-fn check(result: i32) -> io::Result<i32> {
-    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(result) }
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap_or_default()
 }
 
 #[cfg(test)]
