@@ -2,13 +2,14 @@
 
 #[cfg(test)]
 mod documented;
+mod manual;
 mod mistyped;
 
 pub(crate) use mistyped::tell;
 
 use crate::client::{self, Client};
 use crate::{demo, generate, node_command, top};
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -123,6 +124,20 @@ enum Command {
     Cdr(client::cdr::Arguments),
     /// Generate calls and audio.
     Load(generate::Arguments),
+    /// Print a completion script for a shell.
+    #[command(after_help = "Example:\n  tandem completions bash > ~/.local/share/bash-completion/completions/tandem")]
+    Completions {
+        /// bash, elvish, fish, powershell or zsh.
+        #[arg(value_name = "SHELL", hide_possible_values = true)]
+        shell: clap_complete::Shell,
+    },
+    /// Write a man page for each command into a directory.
+    #[command(after_help = "Example:\n  tandem man ~/.local/share/man/man1")]
+    Man {
+        /// The directory; it is created if needed.
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+    },
 }
 
 #[derive(Subcommand)]
@@ -208,6 +223,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match cli.command {
         Command::Node(arguments) => node_command::run(arguments),
         Command::Demo(arguments) => demo::run(&arguments),
+        Command::Completions { shell } => manual::completions(shell, Cli::command()),
+        Command::Man { directory } => manual::pages(&directory, Cli::command()),
         Command::Load(arguments) => generate::run(&arguments),
         Command::Apply(arguments) => client::tables::apply(&arguments.reach.client(), &arguments),
         Command::Export(reach) => client::tables::export(&reach.client()),
@@ -261,6 +278,6 @@ mod tests {
 
     #[test]
     fn the_commands_are_sound() {
-        <Cli as clap::CommandFactory>::command().debug_assert();
+        Cli::command().debug_assert();
     }
 }

@@ -5,7 +5,6 @@
 
 mod accounts;
 mod allocator;
-mod base64;
 mod cli;
 mod client;
 mod config;

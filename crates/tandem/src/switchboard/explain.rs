@@ -1,11 +1,11 @@
 //! What this node knows of how a call went, as the API has it: rungs with the words for each decision, moves, media, and for a
 //! call that has ended its final row.
 
-use crate::base64;
 use ::call::effect::MediaSide;
 use ::call::input::{MediaStats, SideStats};
 use ::call::note::{By, Note, Party};
 use ::call::record::{EndedBy, Row};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use clock::Wall;
 use console::{api, show_time};
 use placement::NodeId;
@@ -127,7 +127,7 @@ impl Teller<'_> {
     fn message(&self, life: &Ladder, unix_us: u64, passed: &Passed, hop: Option<Hop>, legs: &Legs) -> api::Step {
         let (message, message_base64) = match std::str::from_utf8(&passed.bytes) {
             Ok(text) => (Some(text.to_owned()), None),
-            Err(_) => (None, Some(base64::encode(&passed.bytes))),
+            Err(_) => (None, Some(BASE64_STANDARD.encode(&passed.bytes))),
         };
         let way = match passed.way {
             Way::In => "in",

@@ -2,7 +2,7 @@
 //! accepts. A message over TCP is a segment with the sequence numbers that follow from those before it; the handshake is not
 //! there. A message of which only the beginning is kept is a packet that the capture has cut.
 
-use crate::base64;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use console::api::Step;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -50,7 +50,7 @@ fn packet(step: &Step, streams: &mut Streams) -> Option<(Vec<u8>, usize, u64)> {
         _ => return None,
     };
     let text = step.message.as_ref().map(|text| text.clone().into_bytes());
-    let payload = text.or_else(|| step.message_base64.as_ref().and_then(|text| base64::decode(text)))?;
+    let payload = text.or_else(|| step.message_base64.as_ref().and_then(|text| BASE64_STANDARD.decode(text).ok()))?;
     let whole = payload.len().max(usize::try_from(step.length).unwrap_or(0));
     // What TLS or a WebSocket carried is shown as what it was inside.
     let (protocol, segment) = match step.transport.as_deref() {
