@@ -97,7 +97,7 @@ impl Call {
                 None
             }
             Input::MediaUnreadable(side) => self.on_undecryptable(side),
-            Input::MediaSilent => Some(Event::MediaSilent),
+            Input::MediaSilent { quiet } => Some(Event::MediaSilent { since: ago(env.now, quiet) }),
             Input::MediaFreed(stats) => {
                 core.resources.freed();
                 Some(Event::MediaFreed(stats))

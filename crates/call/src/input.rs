@@ -50,7 +50,10 @@ pub enum Input {
     /// Instead of [`Input::MediaUnheard`]: this side sends, and what it sends cannot be decrypted.
     MediaUnreadable(MediaSide),
     /// No media on any side that should send, for the relay's limit.
-    MediaSilent,
+    MediaSilent {
+        /// Time since the last packet. It is not billed.
+        quiet: std::time::Duration,
+    },
     /// Answers [`crate::Effect::FreeMedia`]: the last figures.
     MediaFreed(Box<MediaStats>),
     /// A handshake has given the keys of a stream.

@@ -7,6 +7,7 @@ use dtls::Failure;
 use smallvec::SmallVec;
 use srtp::{Keys, Progress};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 /// Something that a call should know of its media.
 #[derive(Clone, Debug, PartialEq)]
@@ -20,7 +21,10 @@ pub enum Event {
     },
     /// No side that should send has sent RTP or RTCP for [`crate::Options::silence`]. It comes again after each further
     /// such period, so that a call that ignored it while ringing hears it later.
-    Silence,
+    Silence {
+        /// Time since the last packet, or since the answer or the end of a hold if that was later.
+        quiet: Duration,
+    },
     /// Once after [`crate::Handle::watch`]: for [`crate::Options::unheard`] both sides should have sent, and not both have.
     Unheard {
         /// The side that was heard, if either was.

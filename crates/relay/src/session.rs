@@ -82,6 +82,8 @@ pub struct Session {
     silence: Duration,
     /// Since when nothing has come; moved on by packets only when the timeout looks, so that a packet costs nothing.
     quiet_since: Instant,
+    /// When [`Event::Silence`] was last reported.
+    silence_told: Instant,
     lost_told: u64,
     /// What both sides have sent since the call was answered, until that is told or there is nothing to tell.
     hearing: Option<Hearing>,
@@ -98,7 +100,17 @@ impl Session {
     pub fn new(now: Instant, streams: usize, silence: Duration) -> Self {
         let streams = (0..streams.clamp(1, MAX_STREAMS)).map(|_| Stream::default()).collect();
         let (hearing, hosts, own) = (None, None, Own::default());
-        Self { streams, silence, quiet_since: now, lost_told: 0, hearing, hosts, is_guarded: false, own }
+        Self {
+            streams,
+            silence,
+            quiet_since: now,
+            silence_told: now,
+            lost_told: 0,
+            hearing,
+            hosts,
+            is_guarded: false,
+            own,
+        }
     }
 
     /// What encrypted sides need: the calendar, for other nodes have another clock, and who we are in handshakes.
@@ -292,17 +304,21 @@ impl Session {
         if let Some(last) = self.streams.iter().filter_map(Stream::last_sign).max() {
             self.quiet_since = self.quiet_since.max(last);
         }
-        if now.since(self.quiet_since) < self.silence {
+        if now < self.silence_due() {
             return None;
         }
-        self.quiet_since = now;
-        Some(Event::Silence)
+        self.silence_told = now;
+        Some(Event::Silence { quiet: now.since(self.quiet_since) })
     }
 
     /// When [`Self::handle_timeout`] has something to decide, if nothing arrives until then.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.is_expecting().then(|| self.quiet_since + self.silence)
+        self.is_expecting().then(|| self.silence_due())
+    }
+
+    fn silence_due(&self) -> Instant {
+        self.quiet_since.max(self.silence_told) + self.silence
     }
 
     /// The call is answered: both sides are expected from now on, however long it has rung.

@@ -213,7 +213,7 @@ fn the_media_timeout_fires() {
     call.say(Side::A, &rtp(1, b"the last"));
     let began = Instant::now();
     assert!(matches!(call.event(), Event::FirstPacket { .. }));
-    assert_eq!(call.event(), Event::Silence);
+    assert!(matches!(call.event(), Event::Silence { .. }));
     assert!(began.elapsed() >= Duration::from_millis(400));
 }
 

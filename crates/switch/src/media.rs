@@ -103,7 +103,7 @@ fn events(call: CallRef) -> Events {
             // The first stream is the audio; what a second one does is not the call's business.
             Event::FirstPacket { side, stream: 0 } => Input::MediaHeard(media_side(side)),
             Event::FirstPacket { .. } => return,
-            Event::Silence => Input::MediaSilent,
+            Event::Silence { quiet } => Input::MediaSilent { quiet },
             Event::Unheard { heard } => Input::MediaUnheard { heard: heard.map(media_side) },
             Event::Unreadable { side } => Input::MediaUnreadable(media_side(side)),
             Event::Progress { side, stream, progress } => {

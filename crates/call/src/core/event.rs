@@ -70,7 +70,9 @@ pub(crate) enum Event {
         result: Result<SmallVec<[Hop; 1]>, Refused>,
     },
     Anchored(Option<SmallVec<[[SocketAddr; 2]; 1]>>),
-    MediaSilent,
+    MediaSilent {
+        since: clock::Now,
+    },
     MediaFreed(Box<MediaStats>),
     Hangup {
         reason: &'static str,

@@ -73,7 +73,7 @@ impl Core {
             | Event::Admitted(_)
             | Event::Seized { .. }
             | Event::Anchored(_)
-            | Event::MediaSilent
+            | Event::MediaSilent { .. }
             | Event::MediaFreed(_)
             | Event::Hangup { .. }
             | Event::Alarm => return None,

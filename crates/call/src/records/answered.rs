@@ -46,6 +46,13 @@ impl Connected {
         }
     }
 
+    /// Backdates the end of the call to when its media was last seen, but not to before the answer.
+    pub(crate) fn ended_at(mut self: Box<Self>, at: Now) -> Box<Self> {
+        let answered = self.callee.answered.unwrap_or_default();
+        self.over_since = Some(Box::new(Now { mono: at.mono.max(self.answered), wall: at.wall.max(answered) }));
+        self
+    }
+
     /// The moment at which the leg of a side ends that ends now, unless it left before.
     pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
         let left = self.left.filter(|(left, _)| *left == side).map(|(_, at)| at);

@@ -63,7 +63,7 @@ impl Admitting {
             | Event::Unacknowledged { .. }
             | Event::Seized { .. }
             | Event::Anchored(_)
-            | Event::MediaSilent
+            | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Admitting(self),
         }
     }

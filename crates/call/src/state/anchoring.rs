@@ -62,7 +62,7 @@ impl Anchoring {
             | Event::Unacknowledged { .. }
             | Event::Admitted(_)
             | Event::Seized { .. }
-            | Event::MediaSilent
+            | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Anchoring(self),
         }
     }

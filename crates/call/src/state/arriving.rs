@@ -34,7 +34,7 @@ pub(super) fn on_event(core: &mut Core, env: &Env<'_>, event: Event) -> State {
         | Event::Admitted(_)
         | Event::Seized { .. }
         | Event::Anchored(_)
-        | Event::MediaSilent
+        | Event::MediaSilent { .. }
         | Event::MediaFreed(_)
         | Event::Alarm => State::Arriving,
     }

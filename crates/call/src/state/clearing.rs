@@ -223,7 +223,7 @@ impl Clearing {
             | Event::Invite { .. }
             | Event::Lost { .. }
             | Event::Cancelled { .. }
-            | Event::MediaSilent
+            | Event::MediaSilent { .. }
             | Event::Hangup { .. } => {}
         }
         self.settle(core, env)

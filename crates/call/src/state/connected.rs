@@ -85,8 +85,8 @@ impl Connected {
                 forward::cancel(core, env, server, reason.as_deref());
                 State::Connected(self)
             }
-            Event::MediaSilent if self.has_just_begun(env) => State::Connected(self),
-            Event::MediaSilent => self.end(core, env, 102, "no media"),
+            Event::MediaSilent { .. } if self.has_just_begun(env) => State::Connected(self),
+            Event::MediaSilent { since } => self.ended_at(since).end(core, env, 102, "no media"),
             Event::Hangup { reason } => self.cut_off(core, env, reason),
             Event::Alarm => self.on_alarm(core, env),
             Event::Invite { .. }

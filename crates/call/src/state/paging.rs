@@ -97,7 +97,7 @@ impl Paging {
             | Event::Cancelled { .. }
             | Event::Admitted(_)
             | Event::Anchored(_)
-            | Event::MediaSilent
+            | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Paging(Box::new(self)),
         }
     }

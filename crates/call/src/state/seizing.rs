@@ -184,7 +184,7 @@ impl Seizing {
             | Event::Admitted(_)
             | Event::Seized { .. }
             | Event::Anchored(_)
-            | Event::MediaSilent
+            | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Seizing(self),
         }
     }

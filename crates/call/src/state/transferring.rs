@@ -123,8 +123,8 @@ impl Transferring {
                 self.on_request(core, env, server, side, path, message)
             }
             (Event::Alarm, _) => self.on_alarm(core, env),
-            (Event::MediaSilent, _) if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
-            (event @ (Event::Hangup { .. } | Event::MediaSilent), _) => self.end_with(core, env, event),
+            (Event::MediaSilent { .. }, _) if self.call.has_just_begun(env) => State::Transferring(Box::new(self)),
+            (event @ (Event::Hangup { .. } | Event::MediaSilent { .. }), _) => self.end_with(core, env, event),
             (other, _) => self.pass(core, env, other),
         }
     }

@@ -98,7 +98,7 @@ impl Trying {
             | Event::Admitted(_)
             | Event::Seized { .. }
             | Event::Anchored(_)
-            | Event::MediaSilent
+            | Event::MediaSilent { .. }
             | Event::MediaFreed(_) => State::Trying(self),
         }
     }

@@ -307,11 +307,8 @@ impl Moving {
     }
 
     /// A call that was over when its media was last heard of, but not before it was answered.
-    fn over_since(&self, mut call: Box<Connected>) -> Box<Connected> {
-        let answered = call.callee.answered.unwrap_or_default();
-        let over = Now { mono: self.heard.mono.max(call.answered), wall: self.heard.wall.max(answered) };
-        call.over_since = Some(Box::new(over));
-        call
+    fn over_since(&self, call: Box<Connected>) -> Box<Connected> {
+        call.ended_at(self.heard)
     }
 }
 

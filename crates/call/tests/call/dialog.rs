@@ -132,11 +132,12 @@ fn refer_is_passed_refused_or_followed_by_policy() {
 
 #[test]
 fn an_operator_and_silence_of_the_media_end_both_legs() {
-    for (input, reason) in [(Input::Hangup { reason: "operator" }, "operator"), (Input::MediaSilent, "no media")] {
+    let silent = || Input::MediaSilent { quiet: MINUTE };
+    for (input, reason) in [(Input::Hangup { reason: "operator" }, "operator"), (silent(), "no media")] {
         let mut world = talking();
         // One that is noticed just after the answer was there while it rang.
         let now = world.now;
-        world.node.input(now, &mut world.net, 0, Input::MediaSilent);
+        world.node.input(now, &mut world.net, 0, silent());
         world.run_for(Duration::from_secs(10));
         assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());
         let now = world.now;
@@ -148,6 +149,24 @@ fn an_operator_and_silence_of_the_media_end_both_legs() {
         }
         assert_eq!((world.node.rows[0].ended_by, &*world.node.rows[0].reason), (EndedBy::Switch, reason));
     }
+}
+
+#[test]
+fn a_call_ended_by_the_media_timeout_lasts_until_its_last_packet() {
+    let row_after = |quiet| {
+        let mut world = talking();
+        world.run_for(Duration::from_secs(77));
+        let now = world.now;
+        world.node.input(now, &mut world.net, 0, Input::MediaSilent { quiet });
+        world.run_for(MINUTE);
+        world.assert_settled();
+        world.node.rows.remove(0)
+    };
+    let (whole, cut) = (row_after(Duration::ZERO), row_after(MINUTE));
+    assert!(whole.duration_ms >= 77_000);
+    assert_eq!((cut.duration_ms, cut.ended.0), (whole.duration_ms - 60_000, whole.ended.0 - 60_000));
+    let never = row_after(MINUTE * 5);
+    assert_eq!((never.duration_ms, Some(never.ended)), (0, never.answered), "no packet since the answer");
 }
 
 #[test]

@@ -223,7 +223,7 @@ fn a_call_goes_over_to_fax_and_back() {
     assert_eq!(to_a(&mut session, 10_003, STRANGER, &udptl(9)), Verdict::Drop(Reason::Source));
     assert_eq!(side(&session, Side::A).packets, 6);
     assert_eq!(session.handle_timeout(at(69_000)), None, "fax is a sign of life");
-    assert_eq!(session.handle_timeout(at(71_000)), Some(Event::Silence));
+    assert!(matches!(session.handle_timeout(at(71_000)), Some(Event::Silence { quiet }) if quiet.as_secs() == 60));
     session.handle_update(at(72_000), update(Side::A));
     session.handle_update(at(72_000), update(Side::B));
     assert_eq!(to_a(&mut session, 72_001, A, &rtp(8, 3, 7)), forward(Component::Rtp, address(B)));
