@@ -36,6 +36,7 @@ pub(crate) const MEANINGS: &[(&str, &str, &str)] = &[
         "What its calls that are up on this node have cost so far; absent without any",
     ),
     ("tandem_node_up", "gauge", "Whether the peer node is alive, as seen from here"),
+    ("tandem_mesh_detour", "gauge", "Whether traffic to the peer node goes through a third node"),
     ("tandem_mesh_round_trip_seconds", "gauge", "To the peer node and back"),
     ("tandem_clock_ahead_seconds", "gauge", "By how much the clock of the peer node is ahead of this node's"),
     ("tandem_relay_cpu_seconds_total", "counter", "CPU time of the packet threads"),

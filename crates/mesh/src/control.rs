@@ -3,6 +3,7 @@
 
 mod effects;
 mod former_leader;
+mod peers;
 
 use crate::Error;
 use crate::agreement::{Agreement, Verdict};
@@ -19,6 +20,7 @@ use crate::proto::{
     control_request,
 };
 use crate::queue::Queue;
+use crate::routes::Router;
 use clock::Instant;
 use former_leader::FormerLeader;
 use placement::NodeId;
@@ -74,6 +76,7 @@ struct Control {
     /// A leader has said that the tables here are not those of the cluster.
     astray: bool,
     clocks: Clocks,
+    router: Router,
     /// Why this node could not begin last, and when that was said.
     told: Option<(String, Instant)>,
     work: JoinSet<Done>,
@@ -117,6 +120,7 @@ impl Control {
             agreement: Agreement::default(),
             astray: false,
             clocks: Clocks::default(),
+            router: Router::default(),
             told: None,
             work: JoinSet::new(),
             changed: true,
@@ -309,7 +313,8 @@ impl Control {
     ) {
         let now = self.core.now();
         match frame {
-            control_request::Frame::Heartbeat(_) => {
+            control_request::Frame::Heartbeat(heartbeat) => {
+                self.router.heard(node, heartbeat.reaches);
                 self.liveness.handle_input(now, LivenessInput::Heard { from: node, incarnation, rtt: None });
             }
             control_request::Frame::Renew(renew) => self.on_renew(node, incarnation, &renew, replies),

@@ -6,6 +6,7 @@ use crate::inbound::Inbound;
 use crate::link::Link;
 use crate::proto::Identity;
 use crate::proto::join_reply::Answer;
+use crate::routes::Route;
 use crate::status::Status;
 use crate::{Error, Options, Receiver};
 use arc_swap::ArcSwap;
@@ -27,6 +28,8 @@ pub(crate) struct Core {
     pub(crate) receiver: Arc<dyn Receiver>,
     /// One a member, this node left out.
     pub(crate) links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
+    /// Written by the control loop. Kept here so that generations keep rising when that loop restarts.
+    pub(crate) routes: ArcSwap<BTreeMap<NodeId, Route>>,
     pub(crate) inbound: Inbound,
     /// What newcomers were answered lately, by their request ids: the member that a lost answer has made is not refused as a second one
     /// of its name. The lock is held over the whole join, so that they come one after the other.
@@ -65,6 +68,7 @@ impl Core {
             tables,
             receiver,
             links: ArcSwap::default(),
+            routes: ArcSwap::default(),
             inbound: Inbound::default(),
             joined: Mutex::default(),
             status: Status::default(),

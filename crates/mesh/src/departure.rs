@@ -46,7 +46,7 @@ pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, t
             return Ok(true);
         }
         let peers = core.status.peers();
-        let is_up = |node: &NodeId| *node == me || peers.iter().any(|peer| peer.id == *node && peer.is_up());
+        let is_up = |node: &NodeId| *node == me || peers.iter().any(|peer| peer.id == *node && peer.is_heard());
         let live = current.iter().copied().chain(tables.learners()).filter(is_up).collect();
         let Some(next) = next_voters(&tables.cluster(), &current, &live, leaving) else { return Ok(false) };
         tables.set_voters(next).await?;

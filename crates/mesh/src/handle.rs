@@ -1,9 +1,11 @@
 //! What everybody else holds of the mesh.
 
 use crate::core::{Core, Phase};
-use crate::link::Link;
+use crate::link::{Envelope, Link};
 use crate::parcel::LARGEST;
+use crate::proto::Forwarding;
 use crate::queue::{self, PARCELS};
+use crate::routes::Route;
 use crate::status::Peer;
 use crate::{Error, Parcel, Reply};
 use bytes::Bytes;
@@ -116,7 +118,7 @@ impl Handle {
         if self.holds_lease(now) { self.core.status.acting(now) } else { Vec::new() }
     }
 
-    /// Whether a node is heard. This node is.
+    /// Whether a node is heard, directly or through a third node. This node is.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
         node == self.me() || self.peers().iter().any(|peer| peer.id == node && peer.is_up())
@@ -138,7 +140,8 @@ impl Handle {
             self.core.receiver.receive(to, parcel, None);
             return Ok(());
         }
-        self.link(to)?.tell(parcel)
+        let (link, envelope) = self.route(to, Duration::ZERO)?;
+        link.tell(envelope, parcel.kind.code(), parcel.body)
     }
 
     /// Sends at most once, and waits for the answer. This node itself may be asked as well.
@@ -150,7 +153,8 @@ impl Handle {
         if to == self.me() {
             return self.ask_here(parcel, patience).await;
         }
-        self.link(to)?.ask(parcel, patience).await
+        let (link, envelope) = self.route(to, patience)?;
+        link.ask(envelope, parcel.kind.code(), parcel.body)?.answer(patience).await
     }
 
     /// Rises with each change of members, shards, liveness, the lease, and what this node acts for.
@@ -159,8 +163,15 @@ impl Handle {
         self.core.status.watch()
     }
 
-    fn link(&self, to: NodeId) -> Result<Arc<Link>, Error> {
-        self.core.link(to).ok_or(Error::Unreachable(to))
+    /// The link that a parcel leaves by: the direct one, or that to the node that forwards it.
+    fn route(&self, to: NodeId, patience: Duration) -> Result<(Arc<Link>, Envelope), Error> {
+        let Route { via, generation } = self.core.routes.load().get(&to).copied().unwrap_or_default();
+        let forwarding = via.map(|_| {
+            let timeout_ms = u32::try_from(patience.as_millis()).unwrap_or(u32::MAX);
+            Forwarding { from: self.me(), incarnation: self.incarnation(), to, timeout_ms }
+        });
+        let link = self.core.link(via.unwrap_or(to)).ok_or(Error::Unreachable(to))?;
+        Ok((link, Envelope { generation, forwarding }))
     }
 
     async fn ask_here(&self, parcel: Parcel, patience: Duration) -> Result<Bytes, Error> {

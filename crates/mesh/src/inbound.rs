@@ -20,6 +20,8 @@ pub(crate) struct Inbound(Mutex<BTreeMap<NodeId, Node>>);
 struct Node {
     /// The newest life that has opened a stream; remembered when its streams have ended.
     incarnation: u64,
+    /// The highest route generation among its parcels.
+    generation: u64,
     lanes: BTreeMap<Lane, oneshot::Sender<()>>,
 }
 
@@ -37,7 +39,7 @@ impl Inbound {
         }
         if incarnation > known.incarnation {
             // The streams of the older life end, whichever they are.
-            *known = Node { incarnation, lanes: BTreeMap::new() };
+            *known = Node { incarnation, ..Node::default() };
         }
         let (holds, replaced) = oneshot::channel();
         known.lanes.insert(lane, holds);
@@ -47,6 +49,21 @@ impl Inbound {
     /// Whether this is still the newest life that was heard of.
     pub(crate) fn is_current(&self, node: NodeId, incarnation: u64) -> bool {
         self.0.lock().get(&node).is_none_or(|known| known.incarnation <= incarnation)
+    }
+
+    /// Whether a parcel may be delivered: none from a later incarnation or a later route of its sender has arrived yet.
+    /// A stalled link delivers its backlog when it recovers, and a stale checkpoint in it could revive an ended call.
+    pub(crate) fn is_in_order(&self, node: NodeId, incarnation: u64, generation: u64) -> bool {
+        let mut nodes = self.0.lock();
+        let known = nodes.entry(node).or_default();
+        if incarnation > known.incarnation {
+            *known = Node { incarnation, ..Node::default() };
+        }
+        let is_in_order = incarnation == known.incarnation && generation >= known.generation;
+        if is_in_order {
+            known.generation = generation;
+        }
+        is_in_order
     }
 
     /// Forgets nodes that are no members any more, and ends their streams.

@@ -22,6 +22,7 @@ mod discovery;
 mod entry;
 mod error;
 mod event;
+mod forward;
 mod handle;
 pub mod handover;
 mod inbound;
@@ -37,6 +38,7 @@ mod options;
 mod parcel;
 mod proto;
 mod queue;
+mod routes;
 mod server;
 #[cfg(test)]
 mod simulation;

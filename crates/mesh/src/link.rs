@@ -1,8 +1,8 @@
 //! The link to one node, for those who send: what it carries, and who waits for answers. It is kept up by [`crate::links`].
 
-use crate::proto::{Answer, Ask, ControlRequest, ParcelRequest, Tell, control_request, parcel_request};
+use crate::Error;
+use crate::proto::{Answer, Ask, ControlRequest, Forwarding, ParcelRequest, Tell, control_request, parcel_request};
 use crate::queue::{Dropped, Queue};
-use crate::{Error, Parcel};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -78,18 +78,16 @@ impl Link {
     }
 
     /// Sends a parcel, or drops it.
-    pub(crate) fn tell(&self, parcel: Parcel) -> Result<(), Error> {
+    pub(crate) fn tell(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<(), Error> {
         let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
-        let tell = Tell { kind: parcel.kind.code(), body: parcel.body };
-        self.push(&session, parcel_request::Frame::Tell(tell))
+        self.push(&session, envelope, parcel_request::Frame::Tell(Tell { kind, body }))
     }
 
-    /// Sends a parcel and waits for the answer.
-    pub(crate) async fn ask(&self, parcel: Parcel, patience: Duration) -> Result<Bytes, Error> {
+    /// Sends a parcel that expects an answer.
+    pub(crate) fn ask(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<Question, Error> {
         let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
         let id = self.next_ask.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
-        let asking = Asking { session: &session, id };
         {
             let mut asks = session.asks.lock();
             if asks.len() >= ASKS {
@@ -98,24 +96,20 @@ impl Link {
             }
             asks.insert(id, answer);
         }
-        self.push(&session, parcel_request::Frame::Ask(Ask { id, kind: parcel.kind.code(), body: parcel.body }))?;
-        let answer = tokio::time::timeout(patience, answered).await;
-        drop(asking);
-        match answer {
-            Ok(Ok(Answer { refused: false, body, .. })) => Ok(body),
-            Ok(Ok(_)) => Err(Error::Refused(self.node)),
-            Ok(Err(_)) => Err(Error::Unreachable(self.node)),
-            Err(_) => Err(Error::TimedOut(self.node)),
-        }
+        let to = envelope.forwarding.map_or(self.node, |ends| ends.to);
+        let question = Question { session, id, to, answered };
+        self.push(&question.session, envelope, parcel_request::Frame::Ask(Ask { id, kind, body }))?;
+        Ok(question)
     }
 
-    fn push(&self, session: &Session, frame: parcel_request::Frame) -> Result<(), Error> {
+    fn push(&self, session: &Session, envelope: Envelope, frame: parcel_request::Frame) -> Result<(), Error> {
         let size = match &frame {
             parcel_request::Frame::Opening(_) => 0,
             parcel_request::Frame::Tell(tell) => tell.body.len(),
             parcel_request::Frame::Ask(ask) => ask.body.len(),
         };
-        let pushed = session.parcels.push(ParcelRequest { frame: Some(frame) }, size);
+        let Envelope { generation: route_generation, forwarding } = envelope;
+        let pushed = session.parcels.push(ParcelRequest { frame: Some(frame), route_generation, forwarding }, size);
         pushed.map_err(|dropped| match dropped {
             Dropped::Full => Error::Full(self.node),
             Dropped::Closed => Error::Unreachable(self.node),
@@ -123,13 +117,34 @@ impl Link {
     }
 }
 
-/// A question that is open; forgotten when nobody waits any more.
-struct Asking<'a> {
-    session: &'a Session,
-    id: u64,
+/// How a parcel is routed: see the fields of [`ParcelRequest`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Envelope {
+    pub(crate) generation: u64,
+    pub(crate) forwarding: Option<Forwarding>,
 }
 
-impl Drop for Asking<'_> {
+/// A question that is open; forgotten when nobody waits any more.
+pub(crate) struct Question {
+    session: Arc<Session>,
+    id: u64,
+    to: NodeId,
+    answered: oneshot::Receiver<Answer>,
+}
+
+impl Question {
+    /// Waits for the answer.
+    pub(crate) async fn answer(mut self, patience: Duration) -> Result<Bytes, Error> {
+        match tokio::time::timeout(patience, &mut self.answered).await {
+            Ok(Ok(Answer { refused: false, body, .. })) => Ok(body),
+            Ok(Ok(_)) => Err(Error::Refused(self.to)),
+            Ok(Err(_)) => Err(Error::Unreachable(self.to)),
+            Err(_) => Err(Error::TimedOut(self.to)),
+        }
+    }
+}
+
+impl Drop for Question {
     fn drop(&mut self) {
         self.session.asks.lock().remove(&self.id);
     }

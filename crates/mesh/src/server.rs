@@ -6,16 +6,14 @@ use crate::connections::Me;
 use crate::core::{Core, count_refused};
 use crate::event::Event;
 use crate::inbound::Lane;
-use crate::parcel::LARGEST;
+use crate::link::Envelope;
 use crate::proto::mesh_server::Mesh;
 use crate::proto::{
     ControlReply, ControlRequest, Heartbeat, HelloReply, HelloRequest, Identity, JoinReply, JoinRequest, ParcelReply,
     ParcelRequest, RaftReply, RaftRequest, control_reply, control_request, parcel_reply, parcel_request,
 };
 use crate::queue::{self, Answers, CONTROL, PARCELS, Queue};
-use crate::{Kind, Parcel, Reply, joins};
-use bytes::Bytes;
-use placement::NodeId;
+use crate::{Reply, forward, joins};
 use std::sync::Arc;
 use std::time::Duration;
 use tables::RaftCall;
@@ -190,10 +188,10 @@ async fn control(
             count_refused("unknown_frame");
             continue;
         };
-        if let control_request::Frame::Heartbeat(heartbeat) = frame {
+        if let control_request::Frame::Heartbeat(Heartbeat { sent_us, .. }) = frame {
             // One that does not read what it asked for is cut off.
             let (wall_ms, steady_us) = (wall_ms(), core.now().as_micros());
-            let echo = control_reply::Frame::Echo(Heartbeat { wall_ms, steady_us, ..heartbeat });
+            let echo = control_reply::Frame::Echo(Heartbeat { sent_us, wall_ms, steady_us, reaches: Vec::new() });
             let echo = ControlReply { frame: Some(echo) };
             replies.push(echo, 0).map_err(|_| Status::resource_exhausted("answers are not read"))?;
         }
@@ -214,23 +212,17 @@ async fn parcels(
         if !core.inbound.is_current(from.node, from.incarnation) {
             return Err(Status::failed_precondition("a newer life of the node has begun"));
         }
+        let envelope = Envelope { generation: request.route_generation, forwarding: request.forwarding };
         match request.frame {
-            Some(parcel_request::Frame::Tell(tell)) => deliver(&core, from.node, tell.kind, tell.body, None),
+            Some(parcel_request::Frame::Tell(tell)) => {
+                forward::receive(&core, &from, envelope, (tell.kind, tell.body), None)
+            }
             Some(parcel_request::Frame::Ask(ask)) => {
                 let reply = Reply::new(ask.id, replies.clone());
-                deliver(&core, from.node, ask.kind, ask.body, Some(reply));
+                forward::receive(&core, &from, envelope, (ask.kind, ask.body), Some(reply));
             }
             Some(parcel_request::Frame::Opening(_)) | None => count_refused("unknown_frame"),
         }
     }
     Ok(())
-}
-
-/// Hands a parcel over. One that is not known here is counted, and refused by its reply as that is dropped.
-fn deliver(core: &Core, from: NodeId, kind: u32, body: Bytes, reply: Option<Reply>) {
-    match Kind::from_code(kind) {
-        Some(kind) if body.len() <= LARGEST => core.receiver.receive(from, Parcel { kind, body }, reply),
-        Some(_) => count_refused("too_large"),
-        None => count_refused("unknown_kind"),
-    }
 }

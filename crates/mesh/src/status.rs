@@ -26,6 +26,8 @@ pub struct Peer {
     pub incarnation: u64,
     /// Whether parcels can be sent to it now.
     pub linked: bool,
+    /// The node that forwards parcels to it while the direct link is down.
+    pub via: Option<NodeId>,
     /// The protocol that both speak, by the last greeting; 0 where it is not linked.
     pub protocol: u32,
     /// The smoothed round trip, if there was one.
@@ -35,9 +37,15 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Whether it is heard.
+    /// Whether it is heard, directly or through a third node.
     #[must_use]
     pub fn is_up(&self) -> bool {
+        self.is_heard() || self.via.is_some()
+    }
+
+    /// Whether its own heartbeats arrive here.
+    #[must_use]
+    pub fn is_heard(&self) -> bool {
         self.state == State::Up
     }
 }

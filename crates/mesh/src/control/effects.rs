@@ -12,7 +12,6 @@ use crate::proto::{
     Content, ControlReply, Hearing, Heartbeat, Opinion, PROTOCOL, Probe, ProbeAnswer, Release, ReleasedShard, Renew,
     control_reply, control_request,
 };
-use crate::status::Peer;
 use crate::times::{LEASE, OWN_LEASE};
 use clock::Instant;
 use placement::{ClusterChange, NodeId, Outcome};
@@ -53,10 +52,8 @@ impl Control {
         let now = self.core.now();
         match effect {
             liveness::Effect::Beat { to } => {
-                self.send(
-                    to,
-                    control_request::Frame::Heartbeat(Heartbeat { sent_us: now.as_micros(), ..Heartbeat::default() }),
-                );
+                let heartbeat = Heartbeat { sent_us: now.as_micros(), reaches: self.reaches(), ..Heartbeat::default() };
+                self.send(to, control_request::Frame::Heartbeat(heartbeat));
             }
             liveness::Effect::Probe { via, about, round } => {
                 self.send(via, control_request::Frame::Probe(Probe { node: about, round }));
@@ -200,22 +197,6 @@ impl Control {
         if std::mem::take(&mut self.changed) {
             self.core.status.changed();
         }
-    }
-
-    fn publish_peers(&self, now: Instant) {
-        let cluster = self.core.tables.cluster();
-        let links = self.core.links.load();
-        let peer = |(id, figures): (NodeId, liveness::Figures)| {
-            let member = cluster.member(id)?;
-            let protocol = links.get(&id).map_or(0, |link| link.protocol());
-            let linked = protocol > 0;
-            let (name, site) = (member.name.to_string(), member.site.to_string());
-            let liveness::Figures { state, incarnation, rtt, .. } = figures;
-            let clock_ms = self.clocks.ahead(id);
-            Some(Peer { id, name, site, state, incarnation, linked, protocol, rtt, clock_ms })
-        };
-        let peers: Vec<Peer> = self.liveness.figures(now).filter_map(peer).collect();
-        self.core.status.set_peers(peers);
     }
 }
 

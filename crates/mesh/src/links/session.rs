@@ -86,7 +86,7 @@ async fn open(core: &Arc<Core>, link: &Link) -> Result<Opened, String> {
     let control_in = in_time(&connection, asked).await?;
     let (parcels, outgoing) = queue::queue(PARCELS);
     let opening = parcel_request::Frame::Opening(core.connections.identity());
-    let _fits = parcels.push(ParcelRequest { frame: Some(opening) }, 0);
+    let _fits = parcels.push(ParcelRequest { frame: Some(opening), ..ParcelRequest::default() }, 0);
     let parcels_in = in_time(&connection, client.parcels(outgoing)).await?;
     let protocol = peer.protocol.min(PROTOCOL);
     let session = Arc::new(Session::new(control, parcels, protocol));

@@ -18,7 +18,7 @@ fn no_shard_twice(nodes: &[Node]) {
 }
 
 /// Every node knows of three voters, and everything up to there is on all of them.
-async fn three_voters(nodes: &[Node]) {
+pub(crate) async fn three_voters(nodes: &[Node]) {
     for node in nodes {
         node.sees("three voters", |node| node.tables.voters().len() == 3).await;
     }

@@ -102,7 +102,8 @@ impl Lab {
         }
         for node in &nodes {
             node.sees("everybody", |node| {
-                node.handle.peers().iter().filter(|peer| peer.linked && peer.is_up()).count() == sites.len() - 1
+                let is_direct = |peer: &&mesh::Peer| peer.linked && peer.is_up() && peer.via.is_none();
+                node.handle.peers().iter().filter(is_direct).count() == sites.len() - 1
             })
             .await;
             node.sees("its lease", Node::leased).await;

@@ -1,6 +1,7 @@
 //! Whole clusters in one process: real tables, real gRPC, in-memory connections and virtual time; TLS and TCP where it
 //! is about them. And the contract of the wire with what was released.
 
+mod detours;
 mod entry;
 mod faults;
 mod lab;

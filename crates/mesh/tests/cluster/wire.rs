@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 use tokio::sync::{mpsc, watch};
@@ -17,18 +17,33 @@ type Connecting = (DuplexStream, SocketAddr);
 
 /// What all nodes are connected by.
 #[derive(Clone, Default)]
-pub(crate) struct Wire(Arc<Mutex<BTreeMap<SocketAddr, mpsc::Sender<Connecting>>>>);
+pub(crate) struct Wire {
+    listeners: Arc<Mutex<BTreeMap<SocketAddr, mpsc::Sender<Connecting>>>>,
+    /// A gate for the connections from one node to another.
+    links: Arc<Mutex<BTreeMap<[SocketAddr; 2], watch::Sender<bool>>>>,
+}
 
 /// One node's end of it.
 #[derive(Clone)]
 pub(crate) struct Socket {
     wire: Wire,
     gate: watch::Sender<bool>,
+    /// Where it listens.
+    at: Arc<OnceLock<SocketAddr>>,
 }
 
 impl Wire {
     pub(crate) fn socket(&self) -> Socket {
-        Socket { wire: self.clone(), gate: watch::channel(true).0 }
+        Socket { wire: self.clone(), gate: watch::channel(true).0, at: Arc::default() }
+    }
+
+    /// Stalls or resumes the connections that `from` has opened to `to`.
+    pub(crate) fn set_open(&self, from: &str, to: &str, is_open: bool) {
+        self.link([from, to].map(|at| at.parse().expect("an address"))).send_replace(is_open);
+    }
+
+    fn link(&self, ends: [SocketAddr; 2]) -> watch::Sender<bool> {
+        self.links.lock().expect("whole").entry(ends).or_insert_with(|| watch::channel(true).0).clone()
     }
 }
 
@@ -42,19 +57,20 @@ impl Socket {
     }
 
     fn gated(&self, stream: DuplexStream) -> Box<dyn Stream> {
-        Box::new(Gated { stream, gate: self.gate.subscribe(), waiting: None })
+        Box::new(Gated { stream: Box::new(stream), gate: self.gate.subscribe(), waiting: None })
     }
 }
 
 impl Net for Socket {
     fn listen(&self, at: SocketAddr) -> Boxed<'_, io::Result<Box<dyn Listener>>> {
         let (to, from) = mpsc::channel(16);
-        let mut listeners = self.wire.0.lock().expect("whole");
+        let mut listeners = self.wire.listeners.lock().expect("whole");
         let taken = listeners.get(&at).is_some_and(|listener| !listener.is_closed());
         let listening = if taken {
             Err(io::ErrorKind::AddrInUse.into())
         } else {
             listeners.insert(at, to);
+            self.at.get_or_init(|| at);
             Ok(Box::new(Listening { from, at, socket: self.clone() }) as Box<dyn Listener>)
         };
         Box::pin(std::future::ready(listening))
@@ -65,11 +81,12 @@ impl Net for Socket {
             let mut gate = self.gate.subscribe();
             gate.wait_for(|open| *open).await.map_err(|_| io::ErrorKind::ConnectionRefused)?;
             let at: SocketAddr = to.parse().map_err(|_| io::ErrorKind::InvalidInput)?;
-            let listener = self.wire.0.lock().expect("whole").get(&at).cloned();
+            let listener = self.wire.listeners.lock().expect("whole").get(&at).cloned();
             let (near, far) = duplex(BUFFER);
             let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
             listener.ok_or_else(refused)?.send((far, at)).await.map_err(|_| refused())?;
-            Ok(self.gated(near))
+            let gate = self.wire.link([self.at.get().copied().unwrap_or(at), at]).subscribe();
+            Ok(Box::new(Gated { stream: self.gated(near), gate, waiting: None }) as Box<dyn Stream>)
         })
     }
 }
@@ -94,7 +111,7 @@ impl Listener for Listening {
 }
 
 struct Gated {
-    stream: DuplexStream,
+    stream: Box<dyn Stream>,
     gate: watch::Receiver<bool>,
     waiting: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
 }

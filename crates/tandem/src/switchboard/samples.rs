@@ -55,7 +55,8 @@ fn trunks(parts: &Parts) -> Vec<Sample> {
 
 fn peer_of(peer: &mesh::Peer) -> Vec<Sample> {
     let labels = [("peer", peer.name.as_str())];
-    let mut all = vec![Sample::new("tandem_node_up", &labels, if peer.is_up() { 1.0 } else { 0.0 })];
+    let mut all = vec![Sample::new("tandem_node_up", &labels, if peer.is_heard() { 1.0 } else { 0.0 })];
+    all.push(Sample::new("tandem_mesh_detour", &labels, f64::from(u8::from(peer.via.is_some()))));
     all.extend(peer.rtt.map(|rtt| Sample::new("tandem_mesh_round_trip_seconds", &labels, rtt.as_secs_f64())));
     all.extend(peer.clock_ms.map(|ms| Sample::new("tandem_clock_ahead_seconds", &labels, ms as f64 / 1000.0)));
     all

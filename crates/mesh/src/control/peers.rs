@@ -1,0 +1,69 @@
+//! Publishes the state of each peer and the route to it.
+
+use super::Control;
+use crate::liveness::{Figures, State};
+use crate::proto::PROTOCOL;
+use crate::routes::{Direct, FORWARDING};
+use crate::status::Peer;
+use clock::Instant;
+use placement::NodeId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+impl Control {
+    /// The peers that this node can forward parcels to.
+    pub(super) fn reaches(&self) -> Vec<NodeId> {
+        self.liveness.live().into_iter().filter(|node| self.protocol_with(*node) >= FORWARDING).collect()
+    }
+
+    /// The protocol of the direct link; 0 while it is down.
+    fn protocol_with(&self, node: NodeId) -> u32 {
+        self.core.links.load().get(&node).map_or(0, |link| link.protocol())
+    }
+
+    pub(super) fn publish_peers(&mut self, now: Instant) {
+        let cluster = self.core.tables.cluster();
+        let figures: BTreeMap<NodeId, Figures> = self.liveness.figures(now).collect();
+        self.update_routes(now, &figures);
+        let routes = self.core.routes.load();
+        let peer = |(&id, &Figures { state, incarnation, rtt, .. }): (&NodeId, &Figures)| {
+            let member = cluster.member(id)?;
+            let via = routes.get(&id).and_then(|route| route.via);
+            let (state, protocol, rtt) = match via.and_then(|via| figures.get(&via)) {
+                // The second hop is not measured; the former direct link stands in for it.
+                Some(hop) => {
+                    let rtt = hop.rtt.map(|first| first + rtt.unwrap_or(first));
+                    (state.min(State::Suspect), member.protocol.min(PROTOCOL), rtt)
+                }
+                None => (state, self.protocol_with(id), rtt),
+            };
+            let (name, site, clock_ms) = (member.name.to_string(), member.site.to_string(), self.clocks.ahead(id));
+            Some(Peer { id, name, site, state, incarnation, linked: protocol > 0, via, protocol, rtt, clock_ms })
+        };
+        self.core.status.set_peers(figures.iter().filter_map(peer).collect());
+    }
+
+    fn update_routes(&mut self, now: Instant, figures: &BTreeMap<NodeId, Figures>) {
+        let cluster = self.core.tables.cluster();
+        let direct = |(&node, figures): (&NodeId, &Figures)| Direct {
+            node,
+            is_usable: figures.state == State::Up && self.protocol_with(node) > 0,
+            silent: figures.silent,
+            is_witness: cluster.member(node).is_some_and(|member| member.witness),
+        };
+        let (links, before): (Vec<Direct>, _) = (figures.iter().map(direct).collect(), self.core.routes.load_full());
+        let routes = self.router.routes(now, &links, &before);
+        for (node, route) in &routes {
+            if route.via == before.get(node).and_then(|route| route.via) {
+                continue;
+            }
+            self.changed = true;
+            let name = self.core.name(*node);
+            match route.via.map(|via| self.core.name(via)) {
+                Some(via) => tracing::info!(%name, %via, "no direct link to a node: its traffic goes through another"),
+                None => tracing::info!(%name, "traffic to a node no longer goes through another"),
+            }
+        }
+        self.core.routes.store(Arc::new(routes));
+    }
+}

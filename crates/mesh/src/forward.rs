@@ -1,0 +1,77 @@
+//! Handles an incoming parcel: delivers it to this node, or forwards it for a peer whose direct link is down.
+
+use crate::admit::{Purpose, admit};
+use crate::core::{Core, count_refused};
+use crate::link::Envelope;
+use crate::parcel::LARGEST;
+use crate::proto::{Forwarding, Identity};
+use crate::{Kind, Parcel, Reply};
+use bytes::Bytes;
+use std::time::Duration;
+
+/// The longest that a forwarded question occupies a slot on this node.
+const MAX_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Takes a parcel from the stream that `peer` has opened. A parcel that is dropped is counted, and dropping its `reply`
+/// refuses the question.
+pub(crate) fn receive(
+    core: &Core,
+    peer: &Identity,
+    envelope: Envelope,
+    (kind, body): (u32, Bytes),
+    reply: Option<Reply>,
+) {
+    if body.len() > LARGEST {
+        return count_refused("too_large");
+    }
+    let (from, incarnation) = match envelope.forwarding {
+        None => (peer.node, peer.incarnation),
+        Some(ends) if ends.to != core.connections.node() => {
+            let is_first_hop = (ends.from, ends.incarnation) == (peer.node, peer.incarnation);
+            return if is_first_hop {
+                forward(core, envelope, ends, (kind, body), reply)
+            } else {
+                count_refused("admission")
+            };
+        }
+        Some(ends) if is_admitted(core, peer, ends) => (ends.from, ends.incarnation),
+        Some(_) => return count_refused("admission"),
+    };
+    if !core.inbound.is_in_order(from, incarnation, envelope.generation) {
+        return count_refused("overtaken");
+    }
+    match Kind::from_code(kind) {
+        Some(kind) => core.receiver.receive(from, Parcel { kind, body }, reply),
+        None => count_refused("unknown_kind"),
+    }
+}
+
+/// Applies the rules of a direct stream to the original sender, so a fenced node gains nothing from a detour.
+fn is_admitted(core: &Core, forwarder: &Identity, ends: Forwarding) -> bool {
+    let cluster = core.tables.cluster();
+    let Some(member) = cluster.member(ends.from) else { return false };
+    let sender =
+        Identity { node: ends.from, name: member.name.to_string(), incarnation: ends.incarnation, ..forwarder.clone() };
+    admit(&core.connections.borrow_me(), &cluster, &sender, None, Purpose::Parcels).is_ok()
+}
+
+/// Queues the parcel on the direct link before it returns, which keeps the sender's order.
+fn forward(core: &Core, envelope: Envelope, ends: Forwarding, (kind, body): (u32, Bytes), reply: Option<Reply>) {
+    let Some(link) = core.link(ends.to) else { return count_refused("no_route") };
+    let sent = match reply {
+        None => link.tell(envelope, kind, body),
+        Some(reply) => link.ask(envelope, kind, body).map(|question| {
+            let timeout = Duration::from_millis(ends.timeout_ms.into()).min(MAX_TIMEOUT);
+            // The link limits its open questions, and with them these tasks.
+            tokio::spawn(async move {
+                if let Ok(answer) = question.answer(timeout).await {
+                    reply.send(answer);
+                }
+            });
+        }),
+    };
+    match sent {
+        Ok(()) => metrics::counter!("tandem_mesh_forwarded_total").increment(1),
+        Err(_) => count_refused("no_route"),
+    }
+}
