@@ -18,6 +18,10 @@ inhibit_rules:
   - source_matchers: ['alertname="SiteDown"']
     target_matchers: ['alertname=~"NodeDown|NodeNotScraped|NodeSeenByFew|CallsUnprotected|GatewayDownAtSite|LeaseLost|LeaseNearItsEnd"']
     equal: [site]
+  # A site without uplink reaches no gateway.
+  - source_matchers: ['alertname="UplinkLost"']
+    target_matchers: ['alertname="GatewayDownAtSite"']
+    equal: [site]
   # A CPU-starved node makes other nodes look slow, so suppress those alerts.
   - source_matchers: ['alertname="NodeStarved"']
     target_matchers: ['alertname="CheckpointLagHigh"']

@@ -27,4 +27,5 @@ mod sites;
 mod strangers;
 mod tables;
 mod traces;
+mod uplink;
 mod views;

@@ -49,7 +49,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
     ),
     (
         "switch/calls",
-        &["directory", "lingering", "place", "slot", "turn", "voice"],
+        &["directory", "lingering", "place", "redirect", "slot", "turn", "voice"],
         "a call, its turns and where it is found are one actor in several files",
     ),
     (

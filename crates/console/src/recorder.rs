@@ -32,6 +32,10 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_cdr_sync_failed_total", "Times that the disk refused to sync call records"),
     ("tandem_sources_banned_total", "Addresses that were not heard for a while after too many wrong passwords"),
     ("tandem_calls_passed_total", "New calls that this node could not take and handed to another one"),
+    (
+        "tandem_calls_redirected_total",
+        "Calls placed on another node than usual because that one reaches their trunks, by stage",
+    ),
     ("tandem_sip_carried_total", "SIP messages passed on to the node that has their call"),
     ("tandem_keys_readable_total", "SIP messages with keys of encrypted media that were sent without TLS"),
     ("tandem_registrations_unprotected_total", "Registrations that were confirmed without a copy on another node"),
@@ -44,6 +48,8 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_credit_unreachable_total", "Times that this node could not ask for money of its accounts"),
     ("tandem_trunk_leader_lost_total", "Times that the node which leads the limits of a trunk was out of reach"),
     ("tandem_mesh_refused_total", "Connections and requests of other nodes that were refused, by reason"),
+    ("tandem_uplink_checks_total", "Checks of the uplink after silence from all partners, by result"),
+    ("tandem_mesh_forwarded_total", "Messages forwarded between two nodes whose direct link is down"),
     ("tandem_relay_refused_total", "Calls that got no media ports"),
     ("tandem_dns_timeouts_total", "Look-ups of gateways that took too long"),
     (
@@ -87,6 +93,7 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("tandem_ladders_kept_bytes", "Bytes that these take"),
     ("tandem_table_revision", "The revision of the tables"),
     ("tandem_tables_astray", "Whether the tables of this node are not those of the cluster, and are taken anew"),
+    ("tandem_uplink_lost", "Whether the node is out of service because partners answer other nodes but not this one"),
     ("tandem_raft_term", "The term of the Raft group"),
     ("tandem_raft_leader", "Whether this node leads the Raft group"),
     ("tandem_raft_log_lag", "Entries of the Raft log that are on a quorum and not in this node's tables yet"),

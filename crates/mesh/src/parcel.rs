@@ -39,6 +39,8 @@ pub enum Kind {
     Records = 8,
     /// What lines do in the calls of the other node. Since protocol 7.
     Lines = 9,
+    /// Which partners a node can reach. Since protocol 8.
+    Reach = 20,
 }
 
 impl Kind {
@@ -61,6 +63,7 @@ impl Kind {
             7 => Self::Checkpoint,
             8 => Self::Records,
             9 => Self::Lines,
+            20 => Self::Reach,
             _ => return None,
         })
     }

@@ -10,6 +10,7 @@ pub mod directory;
 mod lingering;
 pub mod message;
 pub mod place;
+mod redirect;
 mod shard;
 pub mod slot;
 pub mod span;
@@ -21,6 +22,7 @@ use crate::chance;
 use crate::cluster::Cluster;
 use crate::contexts::Contexts;
 use crate::effects::CallEffects;
+use crate::elsewhere::Elsewhere;
 use crate::error::Error;
 use crate::replication::Replication;
 use crate::replication::store::Store;
@@ -62,6 +64,8 @@ pub struct Calls {
     /// The states of calls at their backups, here and elsewhere.
     pub(crate) replication: Replication,
     pub(crate) takeover: Takeover,
+    /// New calls that were passed to other nodes.
+    pub(crate) elsewhere: Arc<Elsewhere>,
     /// Whether the process has just stood still.
     pub(crate) stall: Arc<Stall>,
     /// The node ends, and takes no new calls.
@@ -97,6 +101,7 @@ impl Calls {
             effects,
             replication: Replication::new(kept),
             takeover: Takeover::default(),
+            elsewhere: Arc::default(),
             stall,
             stopping: AtomicBool::new(false),
             shards: (0..SHARDS).map(|_| Mutex::new(None)).collect(),

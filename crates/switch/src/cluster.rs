@@ -10,6 +10,7 @@ pub(crate) mod deliveries;
 mod follower;
 mod minting;
 mod parcel_receiver;
+pub(crate) mod reach;
 mod sip_probe;
 mod solitude;
 
@@ -55,6 +56,7 @@ pub struct Cluster {
     /// Until then no lease counts, in microseconds.
     doubtful_until: AtomicU64,
     solitude: Solitude,
+    pub(crate) reach: reach::Reach,
 }
 
 /// What this node may go by.
@@ -101,6 +103,7 @@ impl Cluster {
             settled: AtomicBool::new(false),
             doubtful_until: AtomicU64::new(0),
             solitude: Solitude::default(),
+            reach: reach::Reach::default(),
         };
         cluster.refresh();
         cluster
@@ -210,8 +213,10 @@ impl Cluster {
         let (me, replicated) = (self.me(), self.replicated());
         let shard = replicated.shard(id.shard);
         let other = |node: &NodeId| *node != me && self.is_up(*node);
-        let untried = shard.owners_since(id.epoch).find(|node| other(node) && !tried.contains(node));
-        untried.or_else(|| shard.owner.filter(other))
+        let is_untried = |node: &NodeId| other(node) && !tried.contains(node);
+        // The last hop is kept for the owner.
+        let host = || self.reach.hosts().into_iter().find(is_untried).filter(|_| tried.len() + 1 < Carried::MAX_TRIED);
+        shard.owners_since(id.epoch).find(is_untried).or_else(host).or_else(|| shard.owner.filter(other))
     }
 
     /// Whether a call that is in nobody's directory in reach may be somewhere all the same: its shard is acted for by a node that
@@ -294,6 +299,19 @@ impl Cluster {
         replicated.members().values().any(|member| member.id != me && member.carries() && self.is_up(member.id))
     }
 
+    /// The nodes that can be given a call now, possibly including this one.
+    pub(crate) fn in_service(&self) -> Vec<NodeId> {
+        let (replicated, peers) = (self.replicated(), self.mesh.as_ref().map(mesh::Handle::peers).unwrap_or_default());
+        let reached = peers.iter().filter(|peer| peer.is_up() && peer.linked).map(|peer| peer.id).chain([self.me()]);
+        reached.filter(|node| replicated.member(*node).is_some_and(Member::carries)).collect()
+    }
+
+    /// Whether this node is out of service because it hears none of its partners, or has only just heard them again.
+    #[must_use]
+    pub fn has_lost_uplink(&self) -> bool {
+        self.reach.says(self.me(), |report| report.is_lost)
+    }
+
     /// Whether this node is about to get its place, or to reach those who take its calls while it drains: until then it would send
     /// everybody away.
     pub(crate) fn is_entering(&self) -> bool {
@@ -350,9 +368,10 @@ impl Cluster {
         flow.edge != 0 && flow.edge != self.me()
     }
 
-    /// Has another node send a message by its socket; `false` if it cannot be told.
+    /// Has another node send a message by its socket; `false` if it cannot be told, or has no uplink.
     pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
-        self.tell(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())
+        !self.reach.says(flow.edge, |report| report.is_deaf)
+            && self.tell(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())
     }
 
     /// What is left of this node's lease; nothing is said of a node that is alone and needs none.

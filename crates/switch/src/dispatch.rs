@@ -9,7 +9,7 @@ use crate::calls::place::Place;
 use crate::calls::{Calls, NoCall, between};
 use crate::chance;
 use crate::clients::Clients;
-use crate::cluster::Carried;
+use crate::cluster::{Carried, reach};
 use crate::counters::{self, Way};
 use crate::dialog_events::DialogEvents;
 use crate::elsewhere::Elsewhere;
@@ -50,14 +50,15 @@ pub(crate) struct Dispatcher {
     /// Who watches lines.
     pub(crate) events: Arc<DialogEvents>,
     gate: Gate,
-    elsewhere: Elsewhere,
+    elsewhere: Arc<Elsewhere>,
 }
 
 impl Dispatcher {
     /// In front of these.
     pub(crate) fn new(calls: Arc<Calls>, registrations: Registrations, clients: Arc<Clients>) -> Self {
         let events = Arc::new(DialogEvents::new(Arc::clone(&calls), Arc::clone(&clients)));
-        Self { calls, registrations, clients, events, gate: Gate::default(), elsewhere: Elsewhere::default() }
+        let elsewhere = Arc::clone(&calls.elsewhere);
+        Self { calls, registrations, clients, events, gate: Gate::default(), elsewhere }
     }
 
     /// A message that another node has passed on: its call was here when that node looked, or is to be taken here.
@@ -318,6 +319,18 @@ impl Dispatcher {
         self.calls.effects.outlet.send_back(response.finish(), request, &flow);
     }
 
+    /// Classifies a message for the uplink monitor.
+    fn sender(&self, bytes: &[u8], flow: Flow) -> reach::Sender {
+        if bytes.starts_with(b"SIP/2.0 ") || !self.calls.contexts.tables.load().trunks_from(flow.remote.ip()).is_empty()
+        {
+            reach::Sender::Partner(flow)
+        } else if bytes.starts_with(b"OPTIONS ") {
+            reach::Sender::Irrelevant
+        } else {
+            reach::Sender::Unknown
+        }
+    }
+
     /// A tag of no dialog.
     fn tag(&self) -> String {
         format!("s{:x}", chance::seed())
@@ -343,6 +356,7 @@ impl Inbox for Dispatcher {
             // Nobody out there is a call of ours.
             return counters::reject("malformed");
         }
+        self.calls.cluster.reach.hear(|| self.sender(bytes, flow));
         if !flow.transport.is_reliable() && self.calls.stall.is_deaf(supervise::now().mono) {
             return counters::reject("stalled");
         }

@@ -59,6 +59,11 @@ impl Elsewhere {
         let takers = takers(cluster);
         let turn = self.next.fetch_add(1, Ordering::Relaxed);
         let Some(node) = takers.get(turn % takers.len().max(1)).copied() else { return false };
+        self.pass_to(cluster, node, key, bytes, flow)
+    }
+
+    /// Hands a new call to this node; `false` if it cannot be sent.
+    pub(crate) fn pass_to(&self, cluster: &Cluster, node: NodeId, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
         let now = supervise::now().mono;
         {
             let mut ways = self.ways.lock();

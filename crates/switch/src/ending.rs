@@ -48,7 +48,7 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duratio
 }
 
 /// Asks the others to take the calls and shards; whether there are others that do.
-async fn begin(here: &Calls, data_dir: &Path) -> bool {
+pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     if is_draining(here) {
         return true;
     }
@@ -93,7 +93,7 @@ pub(crate) async fn yield_unrecorded(here: Arc<Calls>, data_dir: PathBuf) {
     }
 }
 
-fn is_draining(here: &Calls) -> bool {
+pub(crate) fn is_draining(here: &Calls) -> bool {
     let member = here.cluster.replicated().member(here.cluster.me()).map(|member| member.liveness);
     member == Some(Liveness::Draining)
 }
@@ -103,6 +103,18 @@ pub(crate) async fn take_part(here: Arc<Calls>, data_dir: PathBuf) {
     let mark = data_dir.join(MARK);
     if mark.exists() {
         undrain(&here, &mark).await;
+    }
+}
+
+/// Ends a drain that the node started itself with [`begin`].
+pub(crate) async fn end_drain(here: &Calls, data_dir: &Path) {
+    undrain(here, &data_dir.join(MARK)).await;
+}
+
+/// Turns such a drain into an operator's, which outlasts a restart.
+pub(crate) fn keep_drained(data_dir: &Path) {
+    if let Err(error) = fs::remove_file(data_dir.join(MARK)) {
+        tracing::warn!(%error, "cannot remove {MARK} from data_dir: the drain will end with the next start");
     }
 }
 

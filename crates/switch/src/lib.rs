@@ -30,6 +30,7 @@ pub mod registrations;
 mod replication;
 mod takeover;
 pub mod trunks;
+mod uplink;
 
 pub use error::Error;
 pub use node::{Node, Options, Shelves, Surroundings};

@@ -24,6 +24,7 @@ use crate::transport::resolver::Resolver;
 use crate::transport::stall::Stall;
 use crate::transport::{self, Inbox, Transports};
 use crate::trunks::{self, Trunks};
+use crate::uplink;
 use ::call::{KeySecret, Local, Locals, Settings};
 use mesh::Mesh;
 use model::Cidr;
@@ -107,8 +108,8 @@ pub struct Node {
     parts: Arc<Parts>,
     root: ActorRef<crate::supervise::Never>,
     ended: JoinHandle<()>,
-    /// What goes on beside the tree: taking part again, and giving calls away that could not be recorded.
-    beside: [JoinHandle<()>; 2],
+    /// What goes on beside the tree: taking part again, and giving calls away that could not be recorded or have no uplink.
+    beside: [JoinHandle<()>; 3],
     options: Options,
     registrations: Registrations,
     events: Arc<DialogEvents>,
@@ -154,7 +155,9 @@ impl Node {
         let refusal = || parts.cluster.mesh().and_then(mesh::Handle::refusal);
         let spawned = Actor::spawn(None, Supervisor, plan).await;
         let (root, ended) = spawned.map_err(|error| refusal().map_or_else(|| error.into(), Error::Mesh))?;
+        let is_witness = options.mesh.as_ref().is_some_and(|mesh| mesh.witness);
         let beside = [
+            tokio::spawn(uplink::watch(Arc::clone(&parts.calls), options.data_dir.clone(), is_witness)),
             tokio::spawn(ending::take_part(Arc::clone(&parts.calls), options.data_dir.clone())),
             tokio::spawn(ending::yield_unrecorded(Arc::clone(&parts.calls), options.data_dir.clone())),
         ];

@@ -5,6 +5,7 @@
 
 mod claim;
 mod drain;
+mod heirs;
 mod records;
 mod second_copies;
 
@@ -114,11 +115,17 @@ impl Takeover {
             Message::Keep { life, pieces } if life.node == from && !is_over(life) => {
                 Kept { not: here.replication.kept.take(supervise::now().mono, life, pieces) }.encode()
             }
-            Message::Inherit { life, pieces } if is_over(life) => self.inherit(here, life, pieces).encode(),
+            Message::Inherit { life, pieces } if is_over(life) => self.inherit(here, life, pieces, false).encode(),
             Message::Hand { life, pieces } if life.node == from && !is_over(life) => {
-                self.inherit(here, life, pieces).encode()
+                self.inherit(here, life, pieces, false).encode()
             }
-            Message::Keep { pieces, .. } | Message::Inherit { pieces, .. } | Message::Hand { pieces, .. } => {
+            Message::Substitute { life, pieces } if (life.node == from) != is_over(life) => {
+                self.inherit(here, life, pieces, true).encode()
+            }
+            Message::Keep { pieces, .. }
+            | Message::Inherit { pieces, .. }
+            | Message::Hand { pieces, .. }
+            | Message::Substitute { pieces, .. } => {
                 Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode()
             }
             Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(),
@@ -137,10 +144,10 @@ impl Takeover {
         true
     }
 
-    fn inherit(&self, here: &Arc<Calls>, life: Life, pieces: Vec<Piece>) -> Kept {
+    fn inherit(&self, here: &Arc<Calls>, life: Life, pieces: Vec<Piece>, is_substitute: bool) -> Kept {
         let now = supervise::now().mono;
         let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, Entry::read(piece.what, now)?)));
-        Kept { not: self.claims.inherit(here, life, entries.collect()) }
+        Kept { not: self.claims.inherit(here, life, entries.collect(), is_substitute) }
     }
 
     /// Whether a call may be on its way here, or from here to whoever takes it: it waits for its turn, or its state is kept.
@@ -176,7 +183,7 @@ impl Takeover {
         if let Some(mesh) = here.cluster.mesh() {
             let (peers, mut heard) = (mesh.peers(), self.heard.lock());
             heard.retain(|node, _| peers.iter().any(|peer| peer.id == *node));
-            heard.extend(peers.iter().filter(|peer| peer.is_up()).map(|peer| (peer.id, now)));
+            heard.extend(peers.iter().filter(|peer| peer.is_heard()).map(|peer| (peer.id, now)));
             drop(heard);
             self.claims.follow(here);
             self.drain.follow(here);

@@ -8,6 +8,7 @@ mod leading;
 mod lines;
 mod measuring;
 mod probe;
+pub(crate) mod reach;
 mod share;
 mod supervisor;
 mod trouble;

@@ -140,6 +140,13 @@ impl Switchboard for Board {
     }
 
     fn ready(&self) -> Result<(), String> {
+        let cluster = &self.parts.cluster;
+        if cluster.replicated().member(cluster.me()).is_some_and(|member| member.witness) {
+            return Err("the node is a witness and takes no calls".to_owned());
+        }
+        if cluster.has_lost_uplink() {
+            return Err("uplink lost: partners answer other nodes but not this one; it returns by itself".to_owned());
+        }
         self.parts.calls.takes_new().map_err(|why| match why {
             "stopping" => "the node is ending".to_owned(),
             "no_shard" => {

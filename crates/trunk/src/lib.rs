@@ -11,10 +11,12 @@ pub mod cause;
 pub mod gateway;
 pub mod pacing;
 pub mod quota;
+pub mod reach;
 pub mod registration;
 pub mod screening;
 mod seed;
 pub mod translate;
+pub mod uplink;
 
 pub use caller::Identity;
 pub use capacity::Capacity;

@@ -331,6 +331,15 @@ groups:
             drop some. Run `tandem cluster status --node` against each node to find the broken link, then check the port
             of [cluster] listen on it.
           runbook_url: docs/operate/alerts.md#nodeseenbyfew
+      - alert: UplinkLost
+        expr: max_over_time(tandem_uplink_lost[5m]) == 1
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.node }} in {{ $labels.site }} cannot reach any peer"
+          description: >-
+            Carriers and customers answer other nodes but not this one. It has handed over its calls and returns to service
+            by itself. Check the transit link, routing and firewall of {{ $labels.site }}.
+          runbook_url: docs/operate/alerts.md#uplinklost
       - alert: RaftNoLeader
         expr: |
           (sum(tandem_raft_leader) or vector(0)) == 0

@@ -190,6 +190,20 @@ tests:
           - {labels: 'ALERTS{alertname="TablesAstray",alertstate="firing",node="lon-1",severity="page",site="lon"}', value: 1}
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 5m, exp_samples: []}
 
+  - name: an uplink that is lost twice raises one alert, which clears five minutes after the node has returned
+    interval: 10s
+    input_series:
+      - {series: 'tandem_uplink_lost{node="fra-1",site="fra"}', values: 0x70}
+      - {series: 'tandem_uplink_lost{node="lon-1",site="lon"}', values: 0x11 1x2 0x11 1x2 0x40}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m50s, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 2m20s
+        exp_samples: &uplink_lost
+          - {labels: 'ALERTS{alertname="UplinkLost",alertstate="firing",node="lon-1",severity="page",site="lon"}', value: 1}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m, exp_samples: *uplink_lost}
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 11m, exp_samples: []}
+
   - name: a clock that is behind, and one that was for a moment
     interval: 10s
     input_series:

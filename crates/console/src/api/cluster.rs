@@ -45,6 +45,12 @@ pub struct Member {
     pub site: String,
     /// `up`, `draining`, `down` (it does not answer), or `fenced` (its shards were given to others).
     pub state: String,
+    /// It is out of service because it hears none of its partners while other nodes do. Absent if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uplink_lost: bool,
+    /// The node through which the one that was asked reaches it, while their direct link is down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub via: Option<String>,
     /// `leader`, `voter`, `learner` or `witness`.
     pub role: String,
     /// Shards that it acts for.

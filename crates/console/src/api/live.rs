@@ -262,6 +262,9 @@ pub struct Node {
     pub site: String,
     /// `up`, `draining`, `down` (it does not answer), or `fenced` (its shards were given to others).
     pub state: String,
+    /// It is out of service because it hears none of its partners while other nodes do. Absent if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uplink_lost: bool,
     /// Calls that it owns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls: Option<u64>,

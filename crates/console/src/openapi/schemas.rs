@@ -51,7 +51,8 @@ const SCHEMAS: &[(&str, &str)] = &[
     ("Nodes", "nodes: Node[], missing: Missing[]"),
     (
         "Node",
-        "name: string, site: string, state: string, calls?: integer, registrations?: integer, relay_sessions?: integer, \
+        "name: string, site: string, state: string, uplink_lost?: boolean, \
+         calls?: integer, registrations?: integer, relay_sessions?: integer, \
          revision?: integer, digest?: string, lease_remaining_ms?: integer, rtt_ms?: number, started?: string, \
          version?: string",
     ),
@@ -105,7 +106,8 @@ const SCHEMAS: &[(&str, &str)] = &[
     ),
     (
         "Member",
-        "name: string, site: string, state: string, role: string, shards_owned: integer, shards_backup: integer, \
+        "name: string, site: string, state: string, uplink_lost?: boolean, via?: string, \
+         role: string, shards_owned: integer, shards_backup: integer, \
          lease_remaining_ms?: integer, rtt_ms?: number, calls?: integer, registrations?: integer, \
          relay_sessions?: integer, revision?: integer, digest?: string, version?: string, address: string",
     ),
@@ -205,7 +207,7 @@ mod tests {
             api::Node { calls: Some(1), registrations: Some(1), relay_sessions: Some(1), ..api::Node::default() };
         let node = api::Node { revision: Some(1), lease_remaining_ms: Some(1), rtt_ms: Some(1.0), ..node };
         let node = api::Node { digest: text(), ..node };
-        compare("Node", &api::Node { started: text(), version: text(), ..node });
+        compare("Node", &api::Node { uplink_lost: true, started: text(), version: text(), ..node });
         compare("Numbers", &api::Numbers::default());
         compare(
             "Number",
@@ -265,7 +267,7 @@ mod tests {
         let member =
             api::Member { lease_remaining_ms: Some(1), rtt_ms: Some(1.0), calls: Some(1), ..api::Member::default() };
         let member = api::Member { registrations: Some(1), relay_sessions: Some(1), revision: Some(1), ..member };
-        compare("Member", &api::Member { version: text(), digest: text(), ..member });
+        compare("Member", &api::Member { uplink_lost: true, via: text(), version: text(), digest: text(), ..member });
         let lines = || vec![String::new()];
         compare("Imported", &api::Imported { changes: lines(), simulated: lines(), ..api::Imported::default() });
         compare("Imports", &api::Imports::default());

@@ -247,6 +247,12 @@ impl CallSlot {
         std::mem::take(&mut self.shared.lock().crash)
     }
 
+    /// The initial INVITE and its flow, as long as the call has written no checkpoint.
+    pub(super) fn fresh_invite(&self) -> Option<(Bytes, sip::Flow)> {
+        let CrashState::Invite(bytes, flow) = &self.shared.lock().crash else { return None };
+        Some((bytes.clone(), *flow))
+    }
+
     /// Whether nothing is kept of it but the call itself.
     #[must_use]
     pub fn is_whole(&self) -> bool {

@@ -8,6 +8,7 @@ use super::between;
 use super::crash::CrashState;
 use super::message::{CallMessage, Mail, Move};
 use super::place::CallRef;
+use super::redirect;
 use super::slot::{CallSlot, Memory, Stage, TurnState};
 use super::span;
 use super::voice::Voice;
@@ -379,6 +380,10 @@ impl Turn<'_> {
             if voice.holds_back(&effect, self.asked && is_new) {
                 self.note_end(&effect, is_new);
                 self.memory.stash = Some(Box::new(effect));
+                break;
+            }
+            if redirect::passes_on(self.here, self.id, self.slot, self.call, &effect) {
+                self.over = true;
                 break;
             }
             match effect {

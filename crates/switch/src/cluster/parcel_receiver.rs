@@ -49,6 +49,7 @@ impl Receiver for ParcelReceiver {
             Kind::Sip => inside.sip(&parcel),
             Kind::SipReply => inside.send(&parcel),
             Kind::Trunk => inside.calls.effects.trunks.receive(&parcel.body),
+            Kind::Reach => inside.calls.effects.trunks.receive_reach(from, &parcel.body, reply),
             Kind::Registration => inside.registrations.receive(from, &parcel.body, reply),
             Kind::Query => {
                 if let (Some(handler), Some(reply)) = (self.handler.get(), reply) {

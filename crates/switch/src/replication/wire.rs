@@ -67,6 +67,14 @@ pub(crate) enum Message {
         /// The calls.
         calls: Vec<CallId>,
     },
+    /// Like [`Message::Inherit`] or [`Message::Hand`], but to a node that reaches the calls' trunks better than the owner
+    /// of their shards. Since protocol 8.
+    Substitute {
+        /// Whose calls they are or were.
+        life: Life,
+        /// Their states.
+        pieces: Vec<Piece>,
+    },
 }
 
 /// What there is to know of one call.

@@ -1,10 +1,11 @@
 //! Takes over the calls of lives that are over: those of this node's shards itself, the others it hands to whoever owns theirs.
 //!
 //! A call is taken by the owner of its shard and by nobody else, and the owner was moved by Raft after the dead node's lease had
-//! run out: so no call has two nodes. Its channels are counted at once, before the leader of a trunk forgets what the dead
+//! run out: so no call has two nodes ([`super::heirs`] has the one exception). Its channels are counted at once, before the leader of a trunk forgets what the dead
 //! node held; its peers are written to when the pacer says so.
 
 use super::PATIENCE;
+use super::heirs::{Choices, Chooser, Heir};
 use super::second_copies::{SecondCopies, Verdict};
 use crate::calls::Calls;
 use crate::calls::message::CallMessage;
@@ -84,6 +85,7 @@ pub(super) struct Claims {
     /// Lives of which others are asked for calls.
     asking: Mutex<FxHashSet<Life>>,
     second_copies: Mutex<SecondCopies>,
+    choices: Choices,
 }
 
 impl Default for Claims {
@@ -95,6 +97,7 @@ impl Default for Claims {
             handing: Mutex::default(),
             asking: Mutex::default(),
             second_copies: Mutex::default(),
+            choices: Choices::default(),
         }
     }
 }
@@ -109,7 +112,9 @@ impl Claims {
     pub(super) fn follow(&self, here: &Arc<Calls>) {
         let replicated = here.cluster.replicated();
         self.second_copies.lock().retain(|life| life.is_over(&replicated));
-        for life in here.replication.kept.lives() {
+        let lives = here.replication.kept.lives();
+        self.choices.retain(&lives);
+        for life in lives {
             if life.is_over(&replicated) {
                 self.share_out(here, &replicated, life);
             }
@@ -130,7 +135,10 @@ impl Claims {
                 match verdict {
                     Verdict::Wait => {}
                     Verdict::Give => due.push(call),
-                    Verdict::Ask(nodes) => doubtful.push(Doubtful { call, epoch: shard.epoch, nodes }),
+                    Verdict::Ask(mut nodes) => {
+                        nodes.extend(here.cluster.reach.hosts().into_iter().filter(|host| here.cluster.is_up(*host)));
+                        doubtful.push(Doubtful { call, epoch: shard.epoch, nodes });
+                    }
                 }
             }
         }
@@ -147,20 +155,21 @@ impl Claims {
 
     /// Takes those calls that are this node's, and hands the others on.
     fn give(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life, calls: Vec<CallId>) {
-        let (me, now) = (here.cluster.me(), supervise::now().mono);
-        let mut others: BTreeMap<NodeId, Vec<CallId>> = BTreeMap::new();
-        let mut taken = 0_u64;
+        let me = here.cluster.me();
+        let mut others: BTreeMap<Heir, Vec<CallId>> = BTreeMap::new();
+        let (chooser, mut taken) = (Chooser::new(here), 0_u64);
         for call in calls {
-            match replicated.shard(call.shard).owner {
-                Some(owner) if owner == me && here.cluster.acts_for(call.shard, now) => {
+            match self.choices.heir(&chooser, life, call) {
+                Some(Heir { node, is_substitute }) if node == me => {
                     let kept = here.replication.kept.some(life, &[call]).pop();
-                    let took = kept.map_or(Took::Never, |(_, entry)| self.take(here, life, call, &entry));
+                    let took =
+                        kept.map_or(Took::Never, |(_, entry)| self.accept(here, life, call, &entry, is_substitute));
                     if took != Took::NotYet {
                         here.replication.kept.remove(life, call);
                     }
                     taken += u64::from(took == Took::Now);
                 }
-                Some(owner) if owner != me && here.cluster.is_up(owner) => others.entry(owner).or_default().push(call),
+                Some(heir) if here.cluster.is_up(heir.node) => others.entry(heir).or_default().push(call),
                 Some(_) | None => {}
             }
         }
@@ -171,8 +180,8 @@ impl Claims {
         if !others.is_empty() && self.handing.lock().insert(life) {
             let here = Arc::clone(here);
             tokio::spawn(async move {
-                for (owner, calls) in others {
-                    hand_on(&here, life, owner, calls).await;
+                for (heir, calls) in others {
+                    hand_on(&here, life, heir, calls).await;
                 }
                 here.takeover.claims.handing.lock().remove(&life);
             });
@@ -180,16 +189,33 @@ impl Claims {
     }
 
     /// Takes calls that another node kept, or gives up; answers those that are not this node's to take.
-    pub(super) fn inherit(&self, here: &Arc<Calls>, life: Life, entries: Vec<(CallId, Entry)>) -> Vec<CallId> {
-        let now = supervise::now().mono;
+    pub(super) fn inherit(
+        &self,
+        here: &Arc<Calls>,
+        life: Life,
+        entries: Vec<(CallId, Entry)>,
+        is_substitute: bool,
+    ) -> Vec<CallId> {
         let mut not = Vec::new();
         for (call, entry) in entries {
             // One that cannot be read is nobody's: to offer it again would be in vain.
-            if !here.cluster.acts_for(call.shard, now) || self.take(here, life, call, &entry) == Took::NotYet {
+            if self.accept(here, life, call, &entry, is_substitute) == Took::NotYet {
                 not.push(call);
             }
         }
         not
+    }
+
+    /// Takes a call if this node may: as the owner of its shard, or as that owner's substitute.
+    fn accept(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry, is_substitute: bool) -> Took {
+        let now = supervise::now().mono;
+        let may = if is_substitute { here.cluster.holds_lease(now) } else { here.cluster.acts_for(id.shard, now) };
+        let took = if may { self.take(here, life, id, entry) } else { Took::NotYet };
+        if is_substitute && took == Took::Now {
+            here.cluster.reach.add_guest(id);
+            metrics::counter!("tandem_calls_redirected_total", "stage" => "takeover").increment(1);
+        }
+        took
     }
 
     /// Takes a call, unless this node has it.
@@ -348,8 +374,8 @@ async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> 
     doubtful.into_iter().filter(is_last).map(|doubtful| doubtful.call).collect()
 }
 
-/// Gives calls to the owner of their shards. What it does not take stays, and is looked at again.
-async fn hand_on(here: &Arc<Calls>, life: Life, owner: NodeId, calls: Vec<CallId>) {
+/// Gives calls to their heir. What it does not take stays, and is looked at again.
+async fn hand_on(here: &Arc<Calls>, life: Life, heir: Heir, calls: Vec<CallId>) {
     let mut rest = &calls[..];
     while !rest.is_empty() {
         let (mut bytes, mut count) = (0, 0);
@@ -362,8 +388,9 @@ async fn hand_on(here: &Arc<Calls>, life: Life, owner: NodeId, calls: Vec<CallId
             count += 1;
         }
         let sent: Vec<CallId> = pieces.iter().map(|piece: &Piece| piece.call).collect();
-        let said = Message::Inherit { life, pieces };
-        let answer = here.cluster.ask(owner, Kind::Checkpoint, said.encode(), PATIENCE).await;
+        let said =
+            if heir.is_substitute { Message::Substitute { life, pieces } } else { Message::Inherit { life, pieces } };
+        let answer = here.cluster.ask(heir.node, Kind::Checkpoint, said.encode(), PATIENCE).await;
         let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else { return };
         for call in sent.into_iter().filter(|call| !not.contains(call)) {
             here.replication.kept.remove(life, call);

@@ -4,6 +4,7 @@
 //! A call moves when nothing is under way in it. From the moment that its state is packed it says nothing here any more; it
 //! speaks again only if it is certain that nobody else has it.
 
+use super::heirs::{Chooser, Heir};
 use super::{PATIENCE, records};
 use crate::calls::Calls;
 use crate::calls::message::{CallMessage, Move};
@@ -12,7 +13,7 @@ use crate::replication::wire::{Kept, Life, Message, Piece, What};
 use ::call::CallId;
 use bytes::Bytes;
 use mesh::Kind;
-use placement::{Liveness, NodeId};
+use placement::Liveness;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -66,17 +67,18 @@ async fn move_all(here: &Arc<Calls>) {
 /// Moves those of some calls that can move now; whether any did.
 async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
     let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
-    let mut by_owner: BTreeMap<NodeId, Vec<(CallId, CallRef, Bytes)>> = BTreeMap::new();
+    let chooser = Chooser::new(here);
+    let mut by_owner: BTreeMap<Heir, Vec<(CallId, CallRef, Bytes)>> = BTreeMap::new();
     for (id, call) in calls {
         let owner = replicated.shard(id.shard).owner.filter(|owner| *owner != me && here.cluster.is_up(*owner));
         let Some(owner) = owner else { continue };
         if let Some(state) = pack(call).await {
-            by_owner.entry(owner).or_default().push((*id, call.clone(), state));
+            by_owner.entry(chooser.heir(owner, *id, &state)).or_default().push((*id, call.clone(), state));
         }
     }
     let moved = !by_owner.is_empty();
-    for (owner, calls) in by_owner {
-        hand(here, owner, calls).await;
+    for (heir, calls) in by_owner {
+        hand(here, heir, calls).await;
     }
     moved
 }
@@ -90,14 +92,15 @@ async fn pack(call: &CallRef) -> Option<Bytes> {
     packed.await.ok().flatten()
 }
 
-async fn hand(here: &Arc<Calls>, owner: NodeId, calls: Vec<(CallId, CallRef, Bytes)>) {
+async fn hand(here: &Arc<Calls>, heir: Heir, calls: Vec<(CallId, CallRef, Bytes)>) {
     let piece = |(call, _, bytes): &(CallId, CallRef, Bytes)| {
         // Each state was written a moment ago, and is the last that this node writes.
         let what = What::State { number: u32::MAX, age_ms: 0, silent_ms: 0, bytes: bytes.clone() };
         Piece { call: *call, what }
     };
-    let said = Message::Hand { life: Life::of(&here.cluster), pieces: calls.iter().map(piece).collect() };
-    let answer = here.cluster.ask(owner, Kind::Checkpoint, said.encode(), PATIENCE).await;
+    let (life, pieces) = (Life::of(&here.cluster), calls.iter().map(piece).collect());
+    let said = if heir.is_substitute { Message::Substitute { life, pieces } } else { Message::Hand { life, pieces } };
+    let answer = here.cluster.ask(heir.node, Kind::Checkpoint, said.encode(), PATIENCE).await;
     let known = answer.as_deref().and_then(Kept::decode).map(|kept| kept.not);
     for (id, call, _) in calls {
         let has_left = match &known {

@@ -59,6 +59,15 @@ fn headline(cluster: &api::Cluster) -> Vec<String> {
     if !cluster.quorum {
         lines.push("no quorum: each node goes on by itself, with the last tables and its share of each trunk's limits; no change can be made".to_owned());
     }
+    for (node, via) in cluster.nodes.iter().filter_map(|node| Some((&node.name, node.via.as_ref()?))) {
+        lines.push(format!("the link from {} to {node} is down; traffic goes through {via}", cluster.me));
+    }
+    for node in cluster.nodes.iter().filter(|node| node.uplink_lost) {
+        lines.push(format!(
+            "{} has lost its uplink: partners answer other nodes but not this one; it is drained and returns by itself",
+            node.name
+        ));
+    }
     lines
 }
 
@@ -69,7 +78,7 @@ fn row(node: &api::Member, all: &[api::Member]) -> Value {
     json!({
         "node": node.name,
         "site": node.site,
-        "state": node.state,
+        "state": if node.uplink_lost { "no uplink" } else { &node.state },
         "role": node.role,
         "owns": node.shards_owned,
         "backs": node.shards_backup,

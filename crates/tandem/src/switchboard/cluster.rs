@@ -18,6 +18,8 @@ pub(super) struct Glimpse {
     pub down: bool,
     /// To it and back.
     pub rtt_ms: Option<f64>,
+    /// The node that forwards to it.
+    pub via: Option<NodeId>,
     /// What it says of itself.
     pub node: Option<api::Node>,
 }
@@ -42,7 +44,7 @@ impl Board {
             let rtt_ms = peer.rtt.map(|rtt| f64::from(micros(rtt)) / 1000.0);
             // How far it was says nothing of one that is gone.
             let rtt_ms = rtt_ms.filter(|_| peer.is_up());
-            glimpses.insert(peer.id, Glimpse { down: !peer.is_up(), rtt_ms, node: None });
+            glimpses.insert(peer.id, Glimpse { down: !peer.is_up(), rtt_ms, via: peer.via, node: None });
         }
         for (id, node) in told {
             let glimpse = glimpses.entry(id).or_default();
@@ -107,7 +109,12 @@ impl Board {
             changed => changed,
         };
         match changed? {
-            Outcome::Done { .. } => Ok(()),
+            Outcome::Done { .. } => {
+                if asked.draining {
+                    self.parts.trunks.keep_drained(member.id);
+                }
+                Ok(())
+            }
             // It takes part again when it starts, and drains no more.
             Outcome::Stale(Stale::Fenced(_)) if !asked.draining => Ok(()),
             Outcome::Stale(stale) => Err(Problem::new(409, stale.to_string())),
@@ -236,12 +243,14 @@ fn shown(cluster: &Cluster, member: &Member, role: &str, glimpse: Glimpse) -> ap
         let count = cluster.shards().iter().filter(|shard| of(shard) == Some(member.id)).count();
         u16::try_from(count).unwrap_or(u16::MAX)
     };
-    let Glimpse { rtt_ms, node, .. } = glimpse;
+    let Glimpse { rtt_ms, via, node, .. } = glimpse;
     let node = node.unwrap_or_default();
     api::Member {
         name: member.name.to_string(),
         site: member.site.to_string(),
         state: state.to_owned(),
+        uplink_lost: node.uplink_lost,
+        via: via.and_then(|via| cluster.member(via)).map(|via| via.name.to_string()),
         role: role.to_owned(),
         shards_owned: count(|shard| shard.owner),
         shards_backup: count(|shard| shard.backup),
@@ -282,7 +291,7 @@ mod tests {
         let leadership = Leadership { leader: Some((1, String::new())), ..Leadership::default() };
         let glimpse = |member: &Member| match member.id {
             1 => Glimpse { node: Some(api::Node { calls: Some(4), ..api::Node::default() }), ..Glimpse::default() },
-            _ => Glimpse { down: true, rtt_ms: Some(1.5), node: None },
+            _ => Glimpse { down: true, rtt_ms: Some(1.5), ..Glimpse::default() },
         };
         let shown = members(&cluster, &leadership, &BTreeSet::from([1, 2]), glimpse);
         let seen: Vec<_> = shown

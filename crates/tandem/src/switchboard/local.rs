@@ -89,6 +89,7 @@ impl Local {
             name: self.name.clone(),
             site: self.site.clone(),
             state: if draining { "draining" } else { "up" }.to_owned(),
+            uplink_lost: parts.cluster.has_lost_uplink(),
             calls: Some(parts.calls.carried() as u64),
             registrations,
             relay_sessions: Some(parts.relay.gauges().sessions),

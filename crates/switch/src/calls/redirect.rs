@@ -1,0 +1,32 @@
+//! Passes a new call to another node if that one reaches the call's egress trunk and this one does not.
+//!
+//! The trunk is only known once the call is authenticated and routed, so this happens just before its first attempt. At that
+//! point it has left no record and no checkpoint, and the other node simply starts again from the INVITE.
+
+use super::slot::CallSlot;
+use crate::calls::Calls;
+use ::call::{Call, CallId, Effect};
+use routing::Target;
+
+/// Looks at the next effect of a call. `true` means that another node has the call now, and this one must drop it.
+pub(super) fn passes_on(here: &Calls, id: CallId, slot: &CallSlot, call: &Call, effect: &Effect) -> bool {
+    let Effect::Seize { target: Target::Trunk(egress), .. } = effect else { return false };
+    let (cluster, reports) = (&here.cluster, here.cluster.reach.reports());
+    if !reports.misses(cluster.me(), &egress.name) {
+        return false;
+    }
+    let (Some(key), Some((invite, flow))) = (slot.key, slot.fresh_invite()) else { return false };
+    // Reports lag, so a second hop could form a loop. The proof of a client certificate cannot be passed on.
+    if flow.edge != 0 || here.effects.outlet.transports.names(&flow).is_some() {
+        return false;
+    }
+    let trunks: Vec<&str> = call.channels().chain([egress]).map(|trunk| &*trunk.name).collect();
+    let mut nodes = cluster.in_service();
+    nodes.retain(|node| !reports.misses(*node, &egress.name));
+    let node = reports.better_than(cluster.me(), &nodes, &trunks, id.call);
+    let is_passed = node.is_some_and(|node| here.elsewhere.pass_to(cluster, node, key, &invite, flow));
+    if is_passed {
+        metrics::counter!("tandem_calls_redirected_total", "stage" => "new").increment(1);
+    }
+    is_passed
+}

@@ -1,0 +1,107 @@
+//! What this node and the others hear of their partners: the state shared by dispatch, takeover and the uplink monitor.
+
+use ::call::CallId;
+use ::trunk::reach::{Report, Reports};
+use arc_swap::{ArcSwap, Guard};
+use clock::Instant;
+use parking_lot::Mutex;
+use placement::NodeId;
+use rustc_hash::FxHashSet;
+use sip::Flow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::Notify;
+
+/// A report that is not repeated expires after this.
+const REPORT_TTL: Duration = Duration::from_secs(6);
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Reach {
+    is_heard: AtomicBool,
+    /// The flow of the message that set `is_heard`, if its sender may be probed.
+    sample: Mutex<Option<Flow>>,
+    reports: ArcSwap<Reports>,
+    /// When each report arrived. Its lock also orders the writers of `reports`.
+    received: Mutex<BTreeMap<NodeId, Instant>>,
+    /// Calls taken over here although another node owns their shard.
+    guests: Mutex<FxHashSet<CallId>>,
+    /// Signalled when this node's report should go out at once.
+    pub(crate) changed: Notify,
+    /// An operator has drained this node, so the return of its uplink must not end the drain.
+    pub(crate) is_kept_drained: AtomicBool,
+}
+
+impl Reach {
+    /// Notes a message from the network. Once one is noted, further ones cost a single load until [`Self::take_heard`].
+    pub(crate) fn hear(&self, classify: impl FnOnce() -> Sender) {
+        if self.is_heard.load(Ordering::Relaxed) {
+            return;
+        }
+        match classify() {
+            Sender::Irrelevant => return,
+            Sender::Unknown => {}
+            Sender::Partner(flow) => *self.sample.lock() = Some(flow),
+        }
+        self.is_heard.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether SIP has arrived since the last call, and the flow of one partner that sent it.
+    pub(crate) fn take_heard(&self) -> (bool, Option<Flow>) {
+        let sample = self.sample.lock().take();
+        (self.is_heard.swap(false, Ordering::Relaxed), sample)
+    }
+
+    /// The current reports, including this node's.
+    pub(crate) fn reports(&self) -> Guard<Arc<Reports>> {
+        self.reports.load()
+    }
+
+    /// Whether the report of a node says this; `false` without one.
+    pub(crate) fn says(&self, node: NodeId, what: impl FnOnce(&Report) -> bool) -> bool {
+        self.reports.load().0.get(&node).is_some_and(|report| what(report))
+    }
+
+    /// Stores the report of a node and drops the expired ones.
+    pub(crate) fn store(&self, now: Instant, node: NodeId, report: Arc<Report>) {
+        let mut received = self.received.lock();
+        received.insert(node, now);
+        received.retain(|_, at| now.since(*at) < REPORT_TTL);
+        let mut reports = Reports::clone(&self.reports.load());
+        reports.0.insert(node, report);
+        reports.0.retain(|node, _| received.contains_key(node));
+        self.reports.store(Arc::new(reports));
+    }
+
+    /// Notes a call that was taken over in place of its shard's owner.
+    pub(crate) fn add_guest(&self, call: CallId) {
+        let mut guests = self.guests.lock();
+        if guests.insert(call) && guests.len() == 1 {
+            self.changed.notify_one();
+        }
+    }
+
+    /// Forgets the guests that are gone, and returns whether any is left.
+    pub(crate) fn has_guests(&self, is_here: impl Fn(CallId) -> bool) -> bool {
+        let mut guests = self.guests.lock();
+        guests.retain(|call| is_here(*call));
+        !guests.is_empty()
+    }
+
+    /// The nodes that have guests.
+    pub(crate) fn hosts(&self) -> Vec<NodeId> {
+        self.reports.load().0.iter().filter(|(_, report)| report.has_guests).map(|(node, _)| *node).collect()
+    }
+}
+
+/// What a message says about the uplink.
+pub(crate) enum Sender {
+    /// Nothing: an OPTIONS from outside any trunk is usually a health check from within the site.
+    Irrelevant,
+    /// The uplink works.
+    Unknown,
+    /// The uplink works, and this flow is worth probing when the node falls silent.
+    Partner(Flow),
+}

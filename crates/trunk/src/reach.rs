@@ -1,0 +1,112 @@
+//! Which trunks each node of a cluster can reach, and which node should therefore carry a call.
+//!
+//! A partner may admit only some of our sites, or the route to it may be broken at one of them. Every node reports the
+//! trunks whose gateways are all down from where it stands. A trunk that is down everywhere favours no node.
+
+use model::Name;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+/// What one node tells the others. Encoded by position: see `docs/internals/formats.md` before changing it.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Report {
+    /// See [`crate::uplink::Uplink::is_lost`].
+    pub is_lost: bool,
+    /// See [`crate::uplink::Uplink::is_deaf`].
+    pub is_deaf: bool,
+    /// It has calls.
+    pub has_calls: bool,
+    /// It has taken over calls of shards that it does not own, so messages may have to look for their call there.
+    pub has_guests: bool,
+    /// Trunks of which no gateway is usable.
+    pub unreachable: BTreeSet<Name>,
+    /// Addresses of trunks that it has recently heard over UDP.
+    pub partners: Vec<SocketAddr>,
+}
+
+/// The latest report of each node, by node number. A node without one is assumed to reach everything.
+#[derive(Clone, Debug, Default)]
+pub struct Reports(pub BTreeMap<u64, Arc<Report>>);
+
+impl Reports {
+    /// Whether it can matter which of these nodes carries a call.
+    #[must_use]
+    pub fn differ(&self, nodes: &[u64]) -> bool {
+        let reports = || nodes.iter().filter_map(|node| self.0.get(node));
+        reports().any(|report| report.is_lost)
+            || reports().zip(reports().skip(1)).any(|(one, next)| one.unreachable != next.unreachable)
+    }
+
+    /// Whether `node` reports that it cannot reach the trunk.
+    #[must_use]
+    pub fn misses(&self, node: u64, trunk: &str) -> bool {
+        self.0.get(&node).is_some_and(|report| report.unreachable.contains(trunk))
+    }
+
+    /// Whether one of `others` reaches a trunk that `node` does not.
+    #[must_use]
+    pub fn is_shut_out(&self, node: u64, others: &[u64]) -> bool {
+        let Some(own) = self.0.get(&node) else { return false };
+        let mut others = others.iter().filter_map(|other| self.0.get(other));
+        others.any(|other| !other.is_lost && !own.unreachable.is_subset(&other.unreachable))
+    }
+
+    /// The candidate that reaches most of a call's `trunks`, if it reaches more of them than `default` does. `seed` spreads
+    /// calls over equal candidates; all nodes choose alike for the same seed.
+    #[must_use]
+    pub fn better_than(&self, default: u64, candidates: &[u64], trunks: &[&str], seed: u64) -> Option<u64> {
+        let missed = |node: u64| {
+            let report = self.0.get(&node)?;
+            Some((report.is_lost, trunks.iter().filter(|trunk| report.unreachable.contains(**trunk)).count()))
+        };
+        let (own, least) = (missed(default)?, candidates.iter().filter_map(|node| missed(*node)).min()?);
+        if least >= own || least.0 {
+            return None;
+        }
+        let mut best: Vec<u64> = candidates.iter().copied().filter(|node| missed(*node) == Some(least)).collect();
+        best.sort_unstable();
+        best.get(usize::try_from(seed % best.len() as u64).ok()?).copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes 1, 2, … with the trunks that they miss.
+    fn reports(missed: &[&[&str]]) -> Reports {
+        let report = |trunks: &&[&str]| Report {
+            unreachable: trunks.iter().copied().map(Name::from).collect(),
+            ..Report::default()
+        };
+        Reports((1..).zip(missed.iter().map(report).map(Arc::new)).collect())
+    }
+
+    #[test]
+    fn a_call_moves_only_to_a_node_that_reaches_more_of_its_own_trunks() {
+        let reports = reports(&[&["north"], &["pbx"], &["south"], &[]]);
+        let choice = |trunks: &[&str], seed| reports.better_than(1, &[4, 3, 2], trunks, seed);
+        assert_eq!([0, 1, 2].map(|seed| choice(&["pbx", "north"], seed)), [Some(3), Some(4), Some(3)]);
+        assert_eq!(choice(&["pbx", "south"], 0), None, "it reaches both itself");
+        assert_eq!(reports.better_than(1, &[2], &["pbx", "north"], 0), None, "one loss for another");
+        assert_eq!(reports.better_than(1, &[9], &["north"], 0), None, "a node of an older release reports nothing");
+        assert!(reports.differ(&[1, 2]) && reports.is_shut_out(1, &[2]) && !reports.is_shut_out(4, &[1, 2, 3]));
+    }
+
+    #[test]
+    fn a_trunk_that_is_down_everywhere_moves_no_call() {
+        let reports = reports(&[&["north"], &["north"]]);
+        assert_eq!(reports.better_than(1, &[2], &["north"], 0), None);
+        assert!(!reports.differ(&[1, 2]) && !reports.is_shut_out(1, &[2]));
+    }
+
+    #[test]
+    fn a_node_without_uplink_gets_no_call() {
+        let mut reports = reports(&[&["north"]]);
+        reports.0.insert(2, Arc::new(Report { is_lost: true, ..Report::default() }));
+        assert_eq!(reports.better_than(1, &[2], &["north"], 0), None);
+        assert_eq!(reports.better_than(2, &[1], &["north"], 0), Some(1));
+    }
+}

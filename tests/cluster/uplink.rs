@@ -1,0 +1,175 @@
+//! Sites that cannot reach their partners, or each other.
+
+use std::time::Duration;
+
+use tests::cluster::{ALPHA, CARRIER_PORT, Links, Member};
+use tests::process::{holds_within, report, wait_until};
+use tests::{Agent, Cluster, Lab, Tool};
+use topology::{Link, Target};
+
+use crate::calls::wide;
+use crate::faults::WIDE;
+use crate::runbooks::answered;
+
+const WAIT: Duration = Duration::from_secs(10);
+/// The pause after a check, three checks, and room for a busy machine.
+const DETECTION: Duration = Duration::from_secs(30);
+
+fn set_uplink(lab: &Lab, links: &mut Links, node: &Member, is_cut: bool) {
+    for partner in [WIDE, ALPHA] {
+        links.set_cut([node.node().ip(), lab.host(partner)], is_cut);
+    }
+}
+
+fn calls_at(node: &Member) -> usize {
+    let calls = node.sees(node.name()).and_then(|row| row["calls"].as_u64());
+    calls.map_or(0, |calls| usize::try_from(calls).expect("a small number"))
+}
+
+fn state_of(cluster: &Cluster<'_>, name: &str) -> (String, bool) {
+    let row = cluster.other_than(name).sees(name).unwrap_or_default();
+    (row["state"].as_str().unwrap_or_default().to_owned(), row["uplink_lost"] == true)
+}
+
+/// Each call answers a request that enters the cluster at `node`.
+#[track_caller]
+fn all_go_on(cluster: &Cluster<'_>, pbx: &Agent, calls: &[String], node: &Member) {
+    for call in calls {
+        let answers = || pbx.ask(call, "INFO", &node.sip()).is_some_and(|(code, _)| code == 200);
+        assert!(holds_within(WAIT, answers), "{call} at {}\n{}", node.name(), cluster.logs());
+    }
+}
+
+#[test]
+fn a_site_without_uplink_hands_its_calls_over_and_says_why() {
+    if !tests::has(Tool::Nft) {
+        return;
+    }
+    let lab = Lab::shared();
+    let (cluster, pbx, carrier) = wide(&lab);
+    let (mut links, lost, other) = (Links::new(&lab), cluster.member("lon-1"), cluster.member("fra-1"));
+    let calls = answered(&cluster, &pbx, "lon-1");
+    set_uplink(&lab, &mut links, lost, true);
+    let cut = std::time::Instant::now();
+    assert!(holds_within(DETECTION, || calls_at(lost) == 0), "{}", cluster.logs());
+    report(&format!("the site was empty {:?} after it lost its uplink", cut.elapsed()));
+    all_go_on(&cluster, &pbx, &calls, other);
+    assert_eq!(state_of(&cluster, "lon-1"), ("draining".to_owned(), true));
+    assert!(!lost.is_ready() && other.is_ready());
+    assert!(lost.metric("tandem_uplink_lost", "") > 0.0 && other.metric("tandem_uplink_lost", "") < 1.0);
+    let (_, status) = other.cli(&["cluster", "status"]);
+    assert!(status.contains("lon-1 has lost its uplink") && status.contains("no uplink"), "{status}");
+    assert!(pbx.hang_up_all(WAIT) && carrier.talks(0, WAIT));
+}
+
+#[test]
+#[ignore = "a minute and a half: make cluster"]
+fn a_site_returns_with_its_uplink_unless_an_operator_has_drained_it() {
+    if !tests::has(Tool::Nft) {
+        return;
+    }
+    let lab = Lab::shared();
+    let (cluster, pbx, _carrier) = wide(&lab);
+    let (mut links, node) = (Links::new(&lab), cluster.member("ams-1"));
+    for (is_drained, expected) in [(false, "up"), (true, "draining")] {
+        answered(&cluster, &pbx, "ams-1");
+        set_uplink(&lab, &mut links, node, true);
+        wait_until("it has left", DETECTION, || state_of(&cluster, "ams-1") == ("draining".to_owned(), true));
+        if is_drained {
+            assert_eq!(cluster.member("fra-1").cli(&["cluster", "drain", "ams-1"]).0, Some(0));
+        }
+        set_uplink(&lab, &mut links, node, false);
+        assert!(!holds_within(WAIT, || !state_of(&cluster, "ams-1").1), "it waits before it returns");
+        wait_until("the uplink is back", DETECTION * 2, || !state_of(&cluster, "ams-1").1);
+        let is_up = holds_within(WAIT, || node.is_ready());
+        assert_eq!((is_up, &*state_of(&cluster, "ams-1").0), (!is_drained, expected));
+        if is_up {
+            cluster.wait_formed();
+        }
+    }
+}
+
+#[test]
+fn an_outage_of_all_partners_drains_no_site() {
+    let lab = Lab::shared();
+    let (cluster, pbx, carrier) = wide(&lab);
+    let (node, calls) = (cluster.member("lon-1"), answered(&cluster, &pbx, "lon-1"));
+    drop((pbx, carrier));
+    let checks = |result: &str| node.metric("tandem_uplink_checks_total", &format!("result=\"{result}\""));
+    wait_until("it has compared itself with the others", DETECTION, || checks("silent") >= 2.0);
+    assert!(checks("silent_only_here") < 1.0);
+    assert!(cluster.members().iter().all(Member::is_ready) && calls_at(node) == calls.len(), "{}", cluster.logs());
+}
+
+#[test]
+fn calls_avoid_the_site_that_their_carrier_does_not_admit() {
+    if !tests::has(Tool::Nft) {
+        return;
+    }
+    let lab = Lab::shared();
+    let (mut cluster, pbx, carrier) = wide(&lab);
+    let alpha = format!(
+        "[[trunk]]\nname = \"alpha\"\naccount = \"alpha\"\n[trunk.egress]\n\
+         gateways = [{{ address = \"{}:{CARRIER_PORT}\", ping_seconds = 1 }}]\n",
+        lab.host(ALPHA)
+    );
+    cluster.wait_revision(cluster.apply("fra-1", &alpha), WAIT);
+    let mut links = Links::new(&lab);
+    let shut_out = cluster.member("ams-1");
+    links.set_cut([shut_out.node().ip(), lab.host(ALPHA)], true);
+    let mut calls = Vec::new();
+    wait_until("new calls at that site are answered", DETECTION, || {
+        let call = pbx.call_on_hold(&shut_out.sip(), "4420123456");
+        calls.extend(pbx.settle(vec![call], WAIT).answered);
+        calls.len() >= 12
+    });
+    assert!(shut_out.metric("tandem_calls_redirected_total", "stage=\"new\"") >= 12.0);
+    // Calls that begin together have the same backup, so go on until some would fall to the wrong site.
+    let (first, second) = (cluster.member("fra-1"), cluster.member("lon-1"));
+    wait_until("it is the backup of some calls", WAIT, || {
+        calls.extend(answered(&cluster, &pbx, "lon-1"));
+        shut_out.metric("tandem_checkpoints_kept", "") > 12.0
+    });
+
+    assert_eq!(first.cli(&["cluster", "drain", "lon-1"]).0, Some(0));
+    assert!(holds_within(WAIT, || calls_at(first) == calls.len()), "{}", cluster.logs());
+    assert!(first.metric("tandem_calls_redirected_total", "stage=\"takeover\"") > 0.0);
+    all_go_on(&cluster, &pbx, &calls, shut_out);
+    assert_eq!(first.cli(&["cluster", "undrain", second.name()]).0, Some(0));
+    cluster.wait_formed();
+    wait_until("the calls have a copy", WAIT, || first.metric("tandem_calls_unprotected", "") < 1.0);
+
+    cluster.kill("fra-1");
+    let (second, shut_out) = (cluster.member("lon-1"), cluster.member("ams-1"));
+    assert!(holds_within(WAIT, || calls_at(second) == calls.len()), "{}", cluster.logs());
+    all_go_on(&cluster, &pbx, &calls, shut_out);
+    assert!(shut_out.is_ready() && calls_at(shut_out) == 0, "it still hears the PBX, and stays in service");
+    assert!(pbx.hang_up_all(WAIT) && carrier.talks(0, WAIT));
+}
+
+#[test]
+fn with_one_link_cut_its_ends_share_their_phones() {
+    if !tests::has(Tool::Nft) {
+        return;
+    }
+    let lab = Lab::shared();
+    let (mut cluster, pbx, _carrier) = wide(&lab);
+    let leader = cluster.leader().expect("somebody leads");
+    let ends: Vec<String> =
+        cluster.members().iter().map(|it| it.name().to_owned()).filter(|it| *it != leader).collect();
+    let [one, other] = [0, 1].map(|end| Target::Site(cluster.member(&ends[end]).site().to_owned()));
+    cluster.set_cut(&Link { one, other }, true);
+    let ends = [0, 1].map(|end| cluster.member(&ends[end]));
+    wait_until("both take the detour", WAIT, || ends.iter().all(|end| end.metric("tandem_mesh_detour", "") > 0.0));
+    for (host, [at, from], user, number) in
+        [(131, ends, "alice", "442071230001"), (132, [ends[1], ends[0]], "bob", "442071230002")]
+    {
+        let phone = Agent::bind(&lab, host, 5060);
+        assert_eq!(phone.register(&at.sip(), user, &format!("{user}-secret")), 200, "{}", cluster.logs());
+        let call = pbx.dial(&from.sip(), number, WAIT).unwrap_or_else(|code| panic!("{code}\n{}", cluster.logs()));
+        assert_eq!(pbx.ask(&call, "BYE", &at.sip()).map(|(code, _)| code), Some(200), "it finds its call");
+    }
+    assert!(cluster.member(&leader).metric("tandem_mesh_forwarded_total", "") > 0.0);
+    let (_, status) = ends[0].cli(&["cluster", "status"]);
+    assert!(status.contains(&format!("to {} is down; traffic goes through {leader}", ends[1].name())), "{status}");
+}
