@@ -6,6 +6,7 @@
 //! is left alone, also when such a node dies and others take its calls over.
 
 use crate::fleet::Fleet;
+use crate::partners::CHANNELS;
 use placement::{Liveness, NodeId};
 use std::collections::BTreeMap;
 
@@ -37,6 +38,11 @@ struct Life {
 }
 
 impl Channels {
+    /// A node is drained: each call that moves holds a channel on both nodes for some seconds.
+    pub(crate) fn note_drain(&mut self) {
+        self.adrift = self.adrift.max(CHANNELS);
+    }
+
     /// Looks at one trunk on all nodes at one moment.
     pub(crate) fn look(&mut self, fleet: &Fleet, trunk: &str, limit: u32) -> Vec<String> {
         let mut faults = Vec::new();

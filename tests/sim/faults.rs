@@ -1,6 +1,7 @@
 //! What breaks when: the plans of `cluster/faults`, and plans drawn from a seed that know more ways for a network to fail.
 
 use crate::clocks;
+use crate::parties::Kind;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -59,6 +60,16 @@ pub(crate) enum Deed {
     Lose(u32),
     /// Somebody sets the clock of a machine: its time of day is ahead by so many ms then.
     SetClock(usize, i64),
+    /// Nothing passes between a node and the partners; its links to other nodes stay.
+    LoseUplink(usize),
+    /// An operator drains a node, or undrains it.
+    Drain(usize, bool),
+    /// The PBX and the office each place a call at every node, and stay on the line.
+    PlaceLongCalls,
+    /// From now on every other callee rings for seconds.
+    RingLong,
+    /// All long calls of this kind must have audio now.
+    ExpectAudio(Kind),
     /// Whatever passes badly passes well again.
     Heal,
 }
@@ -138,6 +149,12 @@ impl fmt::Display for Deed {
             Self::Delay(ms) => write!(f, "delay up to {ms} ms"),
             Self::Lose(share) => write!(f, "lose {share} of 10000"),
             Self::SetClock(node, ahead_ms) => write!(f, "the clock of {node} is set {ahead_ms} ms ahead"),
+            Self::LoseUplink(node) => write!(f, "{node} loses its uplink"),
+            Self::Drain(node, true) => write!(f, "drain {node}"),
+            Self::Drain(node, false) => write!(f, "undrain {node}"),
+            Self::PlaceLongCalls => f.write_str("place long calls"),
+            Self::RingLong => f.write_str("callees ring long"),
+            Self::ExpectAudio(kind) => write!(f, "expect audio at each {kind:?}"),
             Self::Heal => f.write_str("heal all"),
         }
     }

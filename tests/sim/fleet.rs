@@ -8,6 +8,7 @@ use crate::disks::Disk;
 use crate::ledger::Ledger;
 use crate::wire::{Wire, outside};
 use mesh::times::Waits;
+use placement::ClusterChange;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use std::cell::{Cell, RefCell};
@@ -219,11 +220,25 @@ impl Running {
         self.parts.cdr.pending() == 0 && self.parts.cdr.waiting_len() == 0
     }
 
-    /// Tells so many calls at most that no audio is heard any more; how many there were.
-    pub(crate) fn end_silent(&self, most: usize) -> usize {
+    /// The media timeout of a relay session has run out; it has had no packet for `quiet`.
+    pub(crate) fn time_out_media(&self, session: relay::SessionId, quiet: Duration) {
         let _entered = self.runtime.enter();
-        let calls = self.parts.calls.directory.some(usize::MAX);
-        calls.into_iter().take(most).filter(|(id, _)| self.parts.calls.hangup(*id, "media_timeout")).count()
+        self.parts.relay.tell_still(session, relay::Event::Silence { quiet });
+    }
+
+    /// Drains the node or undrains it, as an operator does.
+    pub(crate) fn drain(&self, draining: bool) {
+        let (tables, node) = (self.tables.clone(), self.mesh.me());
+        self.runtime.spawn(async move {
+            while tables.change_cluster(ClusterChange::Drain { node, draining }).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(500)).await;
+            }
+        });
+    }
+
+    /// What the ledger has charged an account, in millionths.
+    pub(crate) fn charged(&self, account: &str) -> i64 {
+        self.tables.books().book(account).map_or(0, |book| book.charged().0)
     }
 
     /// Whether it holds its lease at this moment.

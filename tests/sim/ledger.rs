@@ -10,6 +10,9 @@ use testkit::linear::{Deed, Event, LONGEST, is_linear};
 /// Deeds on one row: then the next row is taken, so that a history stays short enough to be searched.
 const ON_ONE: usize = 90;
 
+/// Revisions that a node keeps. A partition of minutes outlasts them.
+const HISTORY: usize = 1024;
+
 /// See the module.
 #[derive(Default)]
 pub(crate) struct Ledger {
@@ -101,7 +104,8 @@ impl Ledger {
     /// What is wrong with all of it, given the revisions that are in the history of a node.
     pub(crate) fn judge(&self, kept: &[Revision]) -> Vec<String> {
         let pages = self.pages.borrow();
-        let lost = pages.told.iter().filter(|(revision, _)| !kept.contains(revision));
+        let oldest = kept.iter().copied().min().filter(|_| kept.len() >= HISTORY).unwrap_or_default();
+        let lost = pages.told.range(oldest..).filter(|(revision, _)| !kept.contains(revision));
         let lost = lost.map(|(revision, what)| format!("revision {revision}, acknowledged for {what:?}, is lost"));
         let torn = pages.rows.iter().enumerate().filter(|(_, events)| !is_linear(events));
         let torn = torn.map(|(row, events)| format!("row {row} was no register: {events:?}"));

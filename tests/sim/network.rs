@@ -18,6 +18,7 @@ enum Way {
 /// See the module.
 pub(crate) struct Network {
     hosts: Vec<IpAddr>,
+    partners: Vec<IpAddr>,
     /// Pairs with the lower place first.
     cut: BTreeSet<(usize, usize)>,
     held: BTreeSet<(usize, usize)>,
@@ -25,12 +26,28 @@ pub(crate) struct Network {
     /// Machines that are off.
     dark: BTreeSet<usize>,
     told: BTreeMap<(usize, usize), Way>,
+    /// Nodes that no partner reaches, and those of which turmoil knows that.
+    offline: BTreeSet<usize>,
+    told_offline: BTreeSet<usize>,
 }
 
 impl Network {
-    pub(crate) fn new(hosts: Vec<IpAddr>) -> Self {
-        let (cut, held, deaf, dark) = Default::default();
-        Self { hosts, cut, held, deaf, dark, told: BTreeMap::new() }
+    pub(crate) fn new(hosts: Vec<IpAddr>, partners: Vec<IpAddr>) -> Self {
+        let (cut, held, deaf, dark, offline, told_offline) = Default::default();
+        Self { hosts, partners, cut, held, deaf, dark, told: BTreeMap::new(), offline, told_offline }
+    }
+
+    pub(crate) fn lose_uplink(&mut self, node: usize) {
+        self.offline.insert(node);
+    }
+
+    pub(crate) fn has_uplink(&self, node: usize) -> bool {
+        !self.offline.contains(&node)
+    }
+
+    /// Whether any link is cut or held.
+    pub(crate) fn is_impaired(&self) -> bool {
+        !(self.cut.is_empty() && self.held.is_empty() && self.deaf.is_empty() && self.offline.is_empty())
     }
 
     pub(crate) fn cut(&mut self, one: usize, other: usize) {
@@ -71,7 +88,7 @@ impl Network {
     }
 
     pub(crate) fn heal(&mut self) {
-        (self.cut, self.held, self.deaf) = Default::default();
+        (self.cut, self.held, self.deaf, self.offline) = Default::default();
     }
 
     /// The longest delay between two nodes.
@@ -97,6 +114,13 @@ impl Network {
 
     /// Tells turmoil what is not yet so.
     pub(crate) fn tell(&mut self, sim: &Sim<'_>) {
+        for node in self.offline.symmetric_difference(&self.told_offline) {
+            let (host, has_uplink) = (self.hosts[*node], self.has_uplink(*node));
+            for partner in self.partners.iter().copied() {
+                if has_uplink { sim.repair(host, partner) } else { sim.partition(host, partner) }
+            }
+        }
+        self.told_offline.clone_from(&self.offline);
         let places = 0..self.hosts.len();
         let pairs = places.clone().flat_map(|one| (one + 1..places.end).map(move |other| (one, other)));
         for pair in pairs.collect::<Vec<_>>() {

@@ -1,33 +1,56 @@
-//! A PBX that calls at every node, and a carrier that answers: hosts of the simulation that speak SIP by the agents of
-//! `testkit`, one an ongoing call.
+//! A PBX that calls at every node, an office whose phones are behind NAT, and a carrier that answers.
 
 use crate::chance::{Chance, Seed};
-use crate::wire::Datagram;
-use bytes::Bytes;
-use clock::{Instant, Now, Wall};
+use crate::exchange::Exchange;
+use crate::parties::{Kind, Talking};
 use rand::Rng;
 use rand::seq::IndexedRandom;
-use sip::{Message, Name};
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
-use switch::transport::net::Datagrams;
+use testkit::agent::Answer;
 use testkit::{Agent, Script};
 
 /// Where they are.
 pub(crate) const PBX: &str = "127.0.9.1:5060";
 pub(crate) const CARRIER: &str = "127.0.9.20:5080";
+/// The public address of the office's router, and the private one that its phones write into SIP and SDP.
+pub(crate) const OFFICE: &str = "127.0.9.40:40000";
+const OFFICE_LAN: &str = "192.168.7.20:5060";
+/// The office's users, one for each node.
+const DESKS: [&str; 5] = ["desk0", "desk1", "desk2", "desk3", "desk4"];
+/// Who pays for all calls.
+pub(crate) const ACCOUNT: &str = "acme";
+/// Long calls go here, by a trunk without a limit.
+const ABROAD: &str = "+33123456789";
 /// Channels of the carrier's trunk in the whole cluster.
 pub(crate) const CHANNELS: u32 = 12;
 
 /// What is applied to a cluster that has formed.
-pub(crate) const TABLES: &str = r#"
+pub(crate) fn tables() -> String {
+    let user = |name| format!("[[user]]\nname = \"{name}\"\naccount = \"acme\"\npassword = \"{name}\"\n");
+    TABLES.to_owned() + &DESKS.map(user).concat()
+}
+
+const TABLES: &str = r#"
+[[deck]]
+name = "retail"
+currency = "EUR"
+[[deck.rate]]
+prefix = "44"
+rate = "0.60"
+[[deck.rate]]
+prefix = "33"
+rate = "1.20"
+
 [[account]]
 name = "acme"
 currency = "EUR"
+sell_deck = "retail"
+plan = "out"
 
 [[trunk]]
 name = "pbx"
@@ -39,14 +62,21 @@ caller_policy = "pass"
 
 [[trunk]]
 name = "carrier"
-account = "acme"
 channels = 12
 [trunk.egress]
 gateways = [ { address = "127.0.9.20:5080", transport = "udp", ping_seconds = 0 } ]
 timeout_seconds = 4
 
+[[trunk]]
+name = "abroad"
+[trunk.egress]
+gateways = [ { address = "127.0.9.20:5080", transport = "udp", ping_seconds = 2 } ]
+
 [[plan]]
 name = "out"
+[[plan.route]]
+prefix = "33"
+trunks = ["abroad"]
 [[plan.route]]
 prefix = ""
 trunks = ["carrier"]
@@ -54,8 +84,6 @@ trunks = ["carrier"]
 
 /// Between two calls, in ms, unless it is told otherwise.
 const PAUSE_MS: Range<u64> = 60..500;
-/// How long a call is followed that does not end.
-const LONGEST: Duration = Duration::from_secs(60);
 
 /// What the PBX is to do, and what came of its calls.
 pub(crate) struct Load {
@@ -63,15 +91,18 @@ pub(crate) struct Load {
     pub(crate) pause_ms: RefCell<Range<u64>>,
     /// How long calls last that are answered, in ms.
     pub(crate) lasts_ms: RefCell<Range<u64>>,
+    /// Every other callee rings for seconds.
+    pub(crate) rings_long: Cell<bool>,
+    /// The PBX and the office each keep one call up at every node.
+    pub(crate) long_calls: Cell<bool>,
+    /// The RTP port that was given to a party last.
+    port: Cell<u16>,
     pub(crate) offered: Cell<u64>,
     pub(crate) answered: Cell<u64>,
     /// Their Call-IDs.
     pub(crate) connected: RefCell<BTreeSet<String>>,
     /// Calls by their final code.
     pub(crate) refused: RefCell<BTreeMap<u16, u64>>,
-    /// Callers who hung up and were not heard, or not answered: the address that they knew of was a dead node's. Or the node was cut off
-    /// from the others, and one of them has connected the call again that had rung when it last heard of it.
-    pub(crate) unheard: RefCell<HashSet<String>>,
     /// What no partner may see.
     pub(crate) faults: RefCell<Vec<String>>,
 }
@@ -81,13 +112,21 @@ impl Load {
         Self {
             pause_ms: RefCell::new(PAUSE_MS),
             lasts_ms: RefCell::new(500..4000),
+            rings_long: Cell::new(false),
+            long_calls: Cell::new(false),
+            port: Cell::new(4000),
             offered: Cell::new(0),
             answered: Cell::new(0),
             connected: RefCell::default(),
             refused: RefCell::default(),
-            unheard: RefCell::default(),
             faults: RefCell::default(),
         }
+    }
+
+    /// The script of a new party, with an RTP port of its own.
+    fn script(&self) -> Script {
+        self.port.set(self.port.get() + 2);
+        Script { forgets: true, port: self.port.get(), ..Script::default() }
     }
 
     /// Some calls last as long as trouble does that goes on and on.
@@ -112,140 +151,104 @@ impl Load {
     }
 }
 
-/// The calls of one partner.
-struct Exchange {
-    socket: Datagram,
-    began: tokio::time::Instant,
-    /// By Call-ID, and since when.
-    agents: BTreeMap<String, (Agent, Instant)>,
-    /// Whose end has been counted.
-    counted: HashSet<String>,
-}
-
-impl Exchange {
-    fn new(at: &str) -> turmoil::Result<Self> {
-        let socket = Datagram::bind(at.parse()?)?;
-        let (agents, counted) = Default::default();
-        Ok(Self { socket, began: tokio::time::Instant::now(), agents, counted })
-    }
-
-    fn now(&self) -> Now {
-        let elapsed = u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX / 2);
-        Now { mono: Instant::from_micros(1_000_000 + elapsed), wall: Wall(1_790_000_000_000 + elapsed / 1000) }
-    }
-
-    /// Waits for a message or for something that is due, at most until then.
-    async fn wait(&self, until: tokio::time::Instant) {
-        let now = self.now().mono;
-        let due = self.agents.values().filter_map(|(agent, _)| agent.poll_timeout()).min();
-        let due = due.map_or(until, |due| (tokio::time::Instant::now() + due.since(now)).min(until));
-        let readable = std::future::poll_fn(|cx| self.socket.poll_readable(cx));
-        let _ = tokio::time::timeout_at(due, readable).await;
-    }
-
-    /// Takes what has come and does what is due.
-    fn work(&mut self, stranger: impl Fn(SocketAddr) -> Option<Agent>) {
-        let mut buffer = [0; 4096];
-        while let Ok((length, from)) = self.socket.try_receive(&mut buffer) {
-            let bytes = Bytes::copy_from_slice(&buffer[..length]);
-            let Some(call) = call_id(&bytes) else { continue };
-            let now = self.now();
-            if !self.agents.contains_key(&call) && bytes.starts_with(b"INVITE ") {
-                let Some(agent) = stranger(from) else { continue };
-                self.agents.insert(call.clone(), (agent, now.mono));
-            }
-            if let Some((agent, _)) = self.agents.get_mut(&call) {
-                agent.receive(now, from, bytes);
-            }
-            self.flush();
-        }
-        let now = self.now();
-        for (agent, _) in self.agents.values_mut() {
-            if agent.poll_timeout().is_some_and(|due| due <= now.mono) {
-                agent.handle_timeout(now);
-            }
-        }
-        self.flush();
-        self.agents.retain(|_, (_, since)| now.mono.since(*since) < LONGEST);
-    }
-
-    fn flush(&mut self) {
-        for (agent, _) in self.agents.values_mut() {
-            for (peer, bytes) in agent.drain() {
-                // A lost message is sent again by its transaction.
-                let _ = self.socket.try_send(&bytes, peer);
-            }
-        }
-    }
-}
-
-fn call_id(bytes: &Bytes) -> Option<String> {
-    let message = sip::Message::parse(bytes.clone()).ok()?;
-    message.get(sip::Name::CallId).map(str::to_owned)
-}
-
 /// Answers every call.
-pub(crate) async fn carrier() -> turmoil::Result {
-    let mut exchange = Exchange::new(CARRIER)?;
-    let at: SocketAddr = CARRIER.parse()?;
+pub(crate) async fn carrier(seed: Seed, load: Rc<Load>, talking: Talking) -> turmoil::Result {
+    let (mut exchange, at) = (Exchange::new(CARRIER, talking)?, CARRIER.parse()?);
+    let mut chance = Chance::new(seed, 0xca22);
+    let mut callee = |from| {
+        let rings_long = load.rings_long.get() && chance.now().random_bool(0.5);
+        let after = Duration::from_millis(if rings_long { chance.now().random_range(300..5000) } else { 300 });
+        let mut agent =
+            Agent::new(at, from, Script { answers: vec![Answer { after, code: 200, fork: 0 }], ..load.script() });
+        agent.name = format!("callee{}", agent.script.port);
+        Some(agent)
+    };
     loop {
-        exchange.wait(tokio::time::Instant::now() + Duration::from_secs(1)).await;
-        exchange.work(|from| Some(Agent::new(at, from, Script { forgets: true, ..Script::default() })));
+        exchange.wait(None).await;
+        exchange.work(&mut callee, |_| false);
     }
 }
 
 /// Calls at nodes drawn from a seed.
-pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>) -> turmoil::Result {
-    let mut exchange = Exchange::new(PBX)?;
-    let at: SocketAddr = PBX.parse()?;
+pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>, talking: Talking) -> turmoil::Result {
+    let (mut callers, at) = (Callers::new(PBX, talking)?, PBX.parse()?);
     let mut chance = Chance::new(seed, 0xca11);
     let mut next = tokio::time::Instant::now();
     loop {
-        exchange.wait(next).await;
-        exchange.work(|_| None);
-        count(&mut exchange, &load);
+        if callers.work(Some(next), &load).await {
+            for node in &nodes {
+                callers.call(&load, Agent::new(at, *node, load.script()), Kind::LongCaller, ABROAD);
+            }
+        }
         if tokio::time::Instant::now() >= next {
             next = tokio::time::Instant::now()
                 + Duration::from_millis(chance.now().random_range(load.pause_ms.borrow().clone()));
-            let lasts = chance.now().random_range(load.lasts_ms.borrow().clone());
+            let hangup = Some(Duration::from_millis(chance.now().random_range(load.lasts_ms.borrow().clone())));
             let node = *nodes.choose(chance.now()).expect("nodes");
-            load.offered.set(load.offered.get() + 1);
-            let mut agent = Agent::new(at, node, Script { forgets: true, ..Script::hanging_up(lasts) });
-            agent.name = load.offered.get().to_string();
-            let now = exchange.now();
-            agent.call(now, "442071230000");
-            exchange.agents.insert(format!("call-of-{}", agent.name), (agent, now.mono));
-            exchange.flush();
+            callers.call(&load, Agent::new(at, node, Script { hangup, ..load.script() }), Kind::Caller, "442071230000");
         }
     }
 }
 
-/// Whether a message says that a call is answered.
-fn is_answer(message: &Message) -> bool {
-    message.code().is_some_and(|code| (200..300).contains(&code))
-        && message.get(Name::CSeq).is_some_and(|cseq| cseq.ends_with("INVITE"))
+/// Places long calls only.
+pub(crate) async fn office(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talking) -> turmoil::Result {
+    let (mut callers, at) = (Callers::new(OFFICE, talking)?, OFFICE_LAN.parse()?);
+    loop {
+        if callers.work(None, &load).await {
+            for (node, user) in nodes.iter().zip(DESKS) {
+                let script = Script { user, password: Some((user, user)), ..load.script() };
+                callers.call(&load, Agent::new(at, *node, script), Kind::NatCaller, ABROAD);
+            }
+        }
+    }
 }
 
-/// Counts calls that were answered or refused since.
-fn count(exchange: &mut Exchange, load: &Load) {
-    for (call, (agent, _)) in &exchange.agents {
-        // Invariant 1, as far as a caller sees it: the codes of final responses that are no retransmissions.
-        if agent.seen.setup_finals > 1 {
-            load.faults.borrow_mut().push(format!("{call} got {:?} for one INVITE", agent.seen.finals));
-        }
-        let is_connected_again = || agent.seen.last.as_ref().is_some_and(is_answer);
-        if agent.seen.ended && (agent.seen.timeouts > 0 || is_connected_again()) {
-            load.unheard.borrow_mut().insert(call.clone());
-        }
-        let Some(code) = agent.seen.finals.first() else { continue };
-        if !exchange.counted.insert(call.clone()) {
-            continue;
-        }
-        if *code < 300 {
-            load.answered.set(load.answered.get() + 1);
-            load.connected.borrow_mut().insert(call.clone());
-        } else {
-            *load.refused.borrow_mut().entry(*code).or_default() += 1;
+/// A partner that places calls.
+struct Callers {
+    exchange: Exchange,
+    /// Calls whose final response has been counted.
+    counted: HashSet<String>,
+    has_long_calls: bool,
+}
+
+impl Callers {
+    fn new(at: &str, talking: Talking) -> turmoil::Result<Self> {
+        Ok(Self { exchange: Exchange::new(at, talking)?, counted: HashSet::new(), has_long_calls: false })
+    }
+
+    fn call(&mut self, load: &Load, mut agent: Agent, kind: Kind, number: &str) {
+        load.offered.set(load.offered.get() + 1);
+        agent.name = load.offered.get().to_string();
+        self.exchange.call(agent, kind, number);
+    }
+
+    /// Waits, at most until then, and handles what has happened. Returns whether the long calls are to be placed now.
+    async fn work(&mut self, until: Option<tokio::time::Instant>, load: &Load) -> bool {
+        self.exchange.wait(until).await;
+        let wanted = load.long_calls.get();
+        self.exchange.work(|_| None, |kind| kind != Kind::Caller && !wanted);
+        self.count(load);
+        !std::mem::replace(&mut self.has_long_calls, wanted) && wanted
+    }
+
+    /// Counts calls that were answered or refused since.
+    fn count(&mut self, load: &Load) {
+        for (call, line) in &self.exchange.lines {
+            let seen = &line.agent.seen;
+            // Invariant 1, as far as a caller sees it: the codes of final responses that are no retransmissions.
+            if seen.setup_finals > 1 {
+                load.faults.borrow_mut().push(format!("{call} got {:?} for one INVITE", seen.finals));
+            }
+            let Some(code) = seen.finals.first() else { continue };
+            if !self.counted.insert(call.clone()) {
+                continue;
+            }
+            if *code < 300 {
+                load.answered.set(load.answered.get() + 1);
+                load.connected.borrow_mut().insert(call.clone());
+            } else {
+                *load.refused.borrow_mut().entry(*code).or_default() += 1;
+            }
         }
     }
 }

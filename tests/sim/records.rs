@@ -23,17 +23,28 @@ pub(crate) fn missing(rows: &[Cdr], answered: &BTreeSet<String>) -> Vec<String> 
     missing.take(3).map(|call| format!("{call} was answered, and has no final record")).collect()
 }
 
-/// Calls that would be charged twice. A row that is there twice is one: a node that was put back writes it into a file once more.
-pub(crate) fn charged_twice(rows: &[Cdr]) -> Vec<String> {
+/// Calls with two final records, and rows that share an `id`. Unless `disks_kept`, rows with one `id` count as one: a
+/// node that was put back to an image writes them once more.
+pub(crate) fn duplicates(rows: &[Cdr], disks_kept: bool) -> Vec<String> {
     let (mut finals, mut faults) = (BTreeMap::new(), Vec::new());
-    for row in rows.iter().filter(|row| row.last) {
-        if let Some(before) = finals.insert(&row.ingress_call_id, row).filter(|before| before.id != row.id) {
-            faults.push(format!("two final records of one call: {before:?} and {row:?}"));
+    let mut ids = BTreeMap::new();
+    for row in rows {
+        let same_call = if row.last { finals.insert(&row.ingress_call_id, row) } else { None };
+        let same_id = ids.insert(&row.id, row).filter(|_| disks_kept);
+        if let Some(before) = same_call.filter(|before| before.id != row.id).or(same_id) {
+            faults.push(format!("two records of {}: {} and {}", row.ingress_call_id, brief(before), brief(row)));
         }
-    }
-    if finals.is_empty() {
-        faults.push("there are no records".to_owned());
     }
     faults.truncate(3);
     faults
+}
+
+fn brief(row: &Cdr) -> String {
+    let Cdr { id, last, node, sip_code, reason, sell_amount, .. } = row;
+    format!("{id} (final: {last}) at {node}, {sip_code:?} {reason:?}, charged {sell_amount:?}")
+}
+
+/// What all rows charge, in millionths.
+pub(crate) fn charged(rows: &[Cdr]) -> i64 {
+    rows.iter().filter(|row| !row.sell_amount.is_empty()).map(|row| cdr::millionths(&row.sell_amount)).sum()
 }

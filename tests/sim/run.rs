@@ -12,9 +12,11 @@ use crate::fleet::{Fleet, Seat, Setup};
 use crate::ledger::Ledger;
 use crate::network::Network;
 use crate::owners::Owners;
-use crate::partners::{self, CARRIER, CHANNELS, Load, PBX};
+use crate::parties::Parties;
+use crate::partners::{self, ACCOUNT, CARRIER, CHANNELS, Load, OFFICE, PBX};
 use crate::phones::{self, PHONES, Phones};
 use crate::records;
+use crate::scenarios::Scenario;
 use crate::suite;
 use crate::wire::outside;
 use mesh::times::Waits;
@@ -35,7 +37,7 @@ const FAR_MS: u64 = 30;
 const OUTSIDE_MS: u64 = 40;
 /// How long the cluster may take to form, and to be well after the last fault.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// A request that nobody answers is given up within this time (RFC 3261 §17.1.2.2), and a relay finds a call silent.
+/// A request that nobody answers is given up within this time (RFC 3261 §17.1.2.2).
 const SILENCE: Duration = Duration::from_secs(40);
 /// How long records may take to be in a file: those that wait for a dead node are not waited for.
 const WRITTEN: Duration = Duration::from_secs(15);
@@ -60,6 +62,12 @@ pub(crate) struct Order {
     pub(crate) records: bool,
 }
 
+impl Order {
+    fn scenario(&self) -> Option<Scenario> {
+        Scenario::of(self.plan.as_deref(), self.seed)
+    }
+}
+
 /// What came of it.
 pub(crate) struct Verdict {
     pub(crate) faults: Vec<String>,
@@ -73,6 +81,7 @@ pub(crate) struct Run<'s> {
     network: Network,
     owners: Owners,
     channels: Channels,
+    parties: Parties,
     load: Rc<Load>,
     phones: Rc<Phones>,
     setup: Setup,
@@ -85,7 +94,7 @@ pub(crate) struct Run<'s> {
 
 /// A cluster forms, without faults and by the seed that this run shares with others.
 pub(crate) fn form(order: &Order, chronicle: &Chronicle) -> Run<'static> {
-    let is_drawn = order.plan.as_deref().is_none_or(|plan| plan == disks::PLAN);
+    let is_drawn = order.plan.as_deref().is_none_or(|plan| plan == disks::PLAN) || order.scenario().is_some();
     // Of the drawn runs each tenth has five nodes.
     let topology = if is_drawn && order.seed.is_multiple_of(10) { five_nodes() } else { three_nodes() };
     let setup = Setup {
@@ -144,17 +153,36 @@ impl Run<'_> {
         }
         let load = Rc::new(Load::new());
         let nodes = fleet.topology.nodes.iter().filter_map(|node| node.udp.first().copied()).collect::<Vec<_>>();
-        let (seed, offers, called) = (setup.seed.clone(), Rc::clone(&load), nodes.clone());
-        sim.host(partner(PBX), move || partners::pbx(called.clone(), seed.clone(), Rc::clone(&offers)));
-        sim.host(partner(CARRIER), partners::carrier);
+        let parties = Parties::default();
+        let shared = || (nodes.clone(), setup.seed.clone(), Rc::clone(&load), Rc::clone(&parties.talking));
+        let (called, seed, offers, talking) = shared();
+        sim.host(partner(PBX), move || partners::pbx(called.clone(), seed.clone(), offers.clone(), talking.clone()));
+        let (_, seed, offers, talking) = shared();
+        sim.host(partner(CARRIER), move || partners::carrier(seed.clone(), offers.clone(), talking.clone()));
+        let (called, _, offers, talking) = shared();
+        sim.host(partner(OFFICE), move || partners::office(called.clone(), offers.clone(), talking.clone()));
         let phones = Rc::new(Phones::default());
         let (seed, told) = (setup.seed.clone(), Rc::clone(&phones));
         sim.host(partner(PHONES), move || phones::live(nodes.clone(), seed.clone(), Rc::clone(&told)));
-        let network = Network::new(fleet.seats.iter().map(|seat| seat.host).collect());
+        let outside = [PBX, CARRIER, OFFICE, PHONES].map(partner).to_vec();
+        let network = Network::new(fleet.seats.iter().map(|seat| seat.host).collect(), outside);
         let (owners, channels, affected, faults) = Default::default();
         let (looked, glanced) = (Duration::ZERO, Duration::ZERO);
-        let run =
-            Self { sim, fleet, network, owners, channels, load, phones, setup, affected, looked, glanced, faults };
+        let run = Self {
+            sim,
+            fleet,
+            network,
+            owners,
+            channels,
+            parties,
+            load,
+            phones,
+            setup,
+            affected,
+            looked,
+            glanced,
+            faults,
+        };
         run.delay(FAR_MS);
         run
     }
@@ -166,11 +194,16 @@ impl Run<'_> {
         let nodes = self.fleet.seats.len();
         // Of the drawn runs each eighth is one.
         let about_disks = order.plan.as_deref().map_or(order.seed % 8 == 1, |plan| plan == disks::PLAN);
-        let script = match &order.plan {
+        let sites: Vec<&str> = self.fleet.topology.nodes.iter().map(|node| &*node.site).collect();
+        let scenario = order.scenario();
+        let script = match (scenario, &order.plan) {
             _ if order.most_put_back => disks::most_put_back(nodes),
             _ if about_disks => disks::script(order.seed, nodes),
-            None => Script::drawn(order.seed, nodes),
-            Some(name) => Script::of_plan(&bundled::fault(name).expect("readable").expect("a plan of this name")),
+            (Some(scenario), _) => scenario.script(order.seed, &sites),
+            (None, None) => Script::drawn(order.seed, nodes),
+            (None, Some(name)) => {
+                Script::of_plan(&bundled::fault(name).expect("readable").expect("a plan of this name"))
+            }
         };
         if faults::is_long(order.seed) {
             self.load.prolong();
@@ -181,7 +214,8 @@ impl Run<'_> {
         // A disk that was lost may have had the only record of a call. Else whoever has died comes back with those that it has.
         let keeps_all = !about_disks && !order.most_put_back;
         // Of the drawn runs each eighth looks for them, also of those with five nodes and of those that go on for longer.
-        let finds_all = keeps_all && (order.records || order.plan.is_none() && order.seed.is_multiple_of(8));
+        let is_drawn_for_it = order.plan.is_none() && order.seed.is_multiple_of(8);
+        let finds_all = keeps_all && (order.records || scenario.is_some() || is_drawn_for_it);
         // Nobody calls any more, but what was sent to that node in vain comes to it now.
         let answered = self.load.connected.borrow().clone();
         if finds_all {
@@ -192,12 +226,17 @@ impl Run<'_> {
         let has_written = |run: &mut Self| run.fleet.up().count() >= nodes && run.has_written(written);
         if (about_disks || finds_all) && self.until("the records are in files", has_written) {
             let rows = records::rows(&folder);
-            self.faults.extend(records::charged_twice(&rows));
+            self.faults.extend(rows.is_empty().then(|| "there are no records".to_owned()));
             if finds_all {
                 self.faults.extend(records::missing(&rows, &answered));
+                let charged = records::charged(&rows);
+                let agrees = |run: &mut Self| run.fleet.up().all(|(_, running)| running.charged(ACCOUNT) == charged);
+                self.until("the ledger has charged what the records say", agrees);
             }
         }
-        self.faults.extend(records::backwards(&records::rows(&folder)));
+        let rows = records::rows(&folder);
+        self.faults.extend(records::duplicates(&rows, keeps_all));
+        self.faults.extend(records::backwards(&rows));
         let _ = std::fs::remove_dir_all(folder);
         Verdict { faults: std::mem::take(&mut self.faults), figures: self.figures() }
     }
@@ -224,7 +263,14 @@ impl Run<'_> {
         self.restart();
         let before = self.done();
         let mended = |run: &mut Self| run.is_whole() && run.has_taken_changes(&before);
-        let well = self.until("all is well again", mended);
+        let mut well = self.until("all is well again", mended);
+        self.load.rings_long.set(false);
+        if self.load.long_calls.get() {
+            // Before a node is killed, which would excuse a silence.
+            let since = self.sim.elapsed();
+            well &= self.until("every party has audio or a BYE", |run| run.parties.have_audio(since));
+            self.load.long_calls.set(false);
+        }
         self.load.press();
         self.phones.settle.set(true);
         let carries = well && self.until("every channel is used again", Self::uses_all);
@@ -268,18 +314,10 @@ impl Run<'_> {
         }
     }
 
-    /// Whether every call comes to its end and leaves nothing behind. One whose caller was not heard as it hung up would end
-    /// outside by its silence; no audio passes here, so that is said to as many calls as there are such callers.
+    /// Whether every call comes to its end, at the nodes and at its parties, and leaves nothing behind.
     fn rests(&mut self) -> bool {
-        let silent = self.sim.elapsed() + SILENCE;
-        let mut has_told = false;
-        self.until("no call has left anything behind", move |run| {
-            if run.sim.elapsed() >= silent && !std::mem::replace(&mut has_told, true) {
-                let unheard = run.load.unheard.borrow().len();
-                let told = run.fleet.up().fold(0, |told, (_, node)| told + node.end_silent(unheard - told));
-                run.note(format_args!("-- {told} of {unheard} calls whose caller was not heard end by their silence"));
-            }
-            run.fleet.up().all(|(_, node)| node.is_at_rest())
+        self.until("no call has left anything behind", |run| {
+            run.parties.talking.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest())
         })
     }
 
@@ -325,6 +363,7 @@ impl Run<'_> {
         }
         if self.sim.elapsed() >= self.looked + OFTEN {
             self.looked = self.sim.elapsed();
+            self.faults.extend(self.parties.look(&self.fleet, &self.network, self.looked));
             self.look();
         }
     }
@@ -378,6 +417,7 @@ impl Run<'_> {
             format!("{phone}: at {contact:?}, known: {known:?}, shard {shard}: {place:?}")
         };
         let phones = (0..phones::COUNT).map(phones::name).map(phone);
-        self.fleet.up().map(line).chain(phones).collect::<Vec<_>>().join("\n")
+        let parties = format!("parties whose call is up: {:?}", self.parties.talking.borrow().values());
+        self.fleet.up().map(line).chain(phones).chain([parties]).collect::<Vec<_>>().join("\n")
     }
 }

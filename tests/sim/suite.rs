@@ -1,6 +1,7 @@
 //! The runs as tests, for `cargo test` and nextest alike: each is this program again with `--seed`.
 
 use crate::disks;
+use crate::scenarios::Scenario;
 use libtest_mimic::{Arguments, Failed, Trial};
 use std::io;
 use std::path::PathBuf;
@@ -11,6 +12,8 @@ pub(crate) const SEEDS: std::ops::Range<u64> = 6..11;
 /// Those of runs about disks: the second has five nodes; in the third a node that takes its log anew comes past an entry by which it alone
 /// votes, and in the last one the leader dies between the two steps of a change of the voters.
 const DISKS: [u64; 4] = [2, 10, 8601, 6129];
+/// The seed of each scenario in the suite.
+const SCENARIO: u64 = 3;
 /// How malloc works in a run: its one busy thread takes memory as a program's first thread does, in large pages, and keeps it. That is a
 /// third of its time.
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\
@@ -25,7 +28,7 @@ const FLAWS: [(&str, &str, u64); 4] = [
     ("most-put-back", "was told of two changes", 2),
 ];
 /// Seeds among which that is looked for, should that one no longer do: of five nodes, of which some share a site.
-const TRIED: [u64; 6] = [10, 20, 30, 40, 50, 60];
+const TRIED: [u64; 6] = [10, 40, 50, 80, 90, 120];
 
 /// Where the nodes of a run may keep files, by the id of its process.
 pub(crate) fn folder(process: u32) -> PathBuf {
@@ -48,6 +51,9 @@ pub(crate) fn run() -> ExitCode {
             .map(|(plan, _)| Trial::test(format!("plan_{}", plan.replace('-', "_")), move || good(1, Some(plan)))),
     );
     trials.extend(DISKS.map(|seed| Trial::test(format!("disks_{seed}"), move || good(seed, Some(disks::PLAN)))));
+    for (plan, _) in Scenario::ALL.into_iter().filter(|(_, scenario)| *scenario != Scenario::Drain) {
+        trials.push(Trial::test(format!("scenario_{plan}"), move || good(SCENARIO, Some(plan))));
+    }
     trials.push(Trial::test("the_same_seed_goes_the_same_way", the_same));
     trials.extend(FLAWS.map(|(flaw, shows, seed)| {
         Trial::test(format!("{}_is_found", flaw.replace('-', "_")), move || is_found(flaw, shows, seed))

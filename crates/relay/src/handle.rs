@@ -2,12 +2,12 @@
 
 use crate::command::{Change, Changes, Command, Endpoint, Endpoints, Found, Opening, Queue};
 use crate::counters::{Counters, Gauges};
-use crate::event::{Events, Tap};
+use crate::event::{Event, Events, Tap};
 use crate::faces::Faces;
 use crate::port_pool::{Pair, PortPool};
 use crate::session::MAX_STREAMS;
 use crate::socket::open_pair;
-use crate::still::{Pairs, Still};
+use crate::still::{Pairs, Still, StillSession};
 use crate::sys::reserve_descriptors;
 use crate::{Error, Options, Port, Remote, SessionId, Side, Update, strays};
 use dtls::Identity;
@@ -122,7 +122,7 @@ impl Handle {
         if let Some(still) = &self.shared.still {
             let (pairs, local) = self.take_pairs(ports)?;
             let id = SessionId::new(0, self.shared.sequence.fetch_add(1, Ordering::Relaxed));
-            still.open(id, pairs, events);
+            still.open(id, pairs, local[0], events);
             return Ok(Allocation { id, local });
         }
         let (changes, local) = self.bind(ports)?;
@@ -154,7 +154,7 @@ impl Handle {
         }
         if let Some(still) = &self.shared.still {
             let (pairs, local) = self.take_pairs(ports)?;
-            still.change(id, |held| held.extend(pairs));
+            still.extend(id, pairs, local[0]);
             return Ok(local);
         }
         let (endpoints, local) = self.bind(ports)?;
@@ -175,6 +175,9 @@ impl Handle {
     ///
     /// [`Error::Busy`] when the worker does not keep up: the update did not happen and may be tried again.
     pub fn update(&self, id: SessionId, mut update: Update) -> Result<(), Error> {
+        if let Some(still) = &self.shared.still {
+            still.update(id, &update);
+        }
         let faces = &self.shared.faces;
         if let Remote::At(address) = &mut update.remote {
             *address = faces.own(*address);
@@ -211,6 +214,19 @@ impl Handle {
         } else if let Some(shard) = self.shared.shards.get(id.shard()) {
             // A release is never refused.
             let _ = shard.queue.push(Command::Release(id));
+        }
+    }
+
+    /// The open sessions of a relay with [`Options::still`]; none of any other.
+    #[must_use]
+    pub fn still_sessions(&self) -> Vec<StillSession> {
+        self.shared.still.as_ref().map(Still::list).unwrap_or_default()
+    }
+
+    /// Has a session of a relay with [`Options::still`] report an event, as a worker would.
+    pub fn tell_still(&self, id: SessionId, event: Event) {
+        if let Some(still) = &self.shared.still {
+            still.tell(id, event);
         }
     }
 

@@ -39,3 +39,4 @@ pub use options::{Options, monotonic};
 pub use reason::{Drops, Reason};
 pub use shard::{ShardMessage, spawn_shard};
 pub use start::Relay;
+pub use still::StillSession;

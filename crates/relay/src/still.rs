@@ -3,33 +3,66 @@
 
 use crate::event::Events;
 use crate::port_pool::Pair;
-use crate::{Event, SessionId, Stats};
+use crate::{Event, Remote, SessionId, Stats, Update};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 
 /// The ports of a session, in any order: a pair a side of each stream.
 pub(crate) type Pairs = SmallVec<[Pair; 2]>;
 
+/// The first stream of a session that passes no packets, for a simulation to work out who would hear whom.
+#[derive(Clone, Copy, Debug)]
+pub struct StillSession {
+    /// The session.
+    pub id: SessionId,
+    /// The RTP addresses that sides A and B are told.
+    pub local: [SocketAddr; 2],
+    /// The RTP ports in their SDP, once known.
+    pub remote_ports: [Option<u16>; 2],
+}
+
 /// The sessions that are open.
 #[derive(Default)]
-pub(crate) struct Still(Mutex<BTreeMap<SessionId, (Pairs, Events)>>);
+pub(crate) struct Still(Mutex<BTreeMap<SessionId, (Pairs, Events, StillSession)>>);
 
 impl Still {
-    pub(crate) fn open(&self, id: SessionId, pairs: Pairs, events: Events) {
-        self.0.lock().insert(id, (pairs, events));
+    pub(crate) fn open(&self, id: SessionId, pairs: Pairs, local: [SocketAddr; 2], events: Events) {
+        self.0.lock().insert(id, (pairs, events, StillSession { id, local, remote_ports: [None; 2] }));
     }
 
-    /// Gives a session the pairs that `change` makes of its own.
-    pub(crate) fn change(&self, id: SessionId, change: impl FnOnce(&mut Pairs)) {
-        if let Some((pairs, _)) = self.0.lock().get_mut(&id) {
-            change(pairs);
+    /// Gives a session more pairs; its first stream is at `local` then.
+    pub(crate) fn extend(&self, id: SessionId, more: Pairs, local: [SocketAddr; 2]) {
+        if let Some((pairs, _, session)) = self.0.lock().get_mut(&id) {
+            pairs.extend(more);
+            session.local = local;
+        }
+    }
+
+    pub(crate) fn update(&self, id: SessionId, update: &Update) {
+        if let Some((_, _, session)) = self.0.lock().get_mut(&id).filter(|_| update.stream == 0) {
+            session.remote_ports[update.side.index()] = match update.remote {
+                Remote::At(address) => Some(address.port()),
+                Remote::Unknown { port, .. } => Some(port),
+                Remote::Nowhere => None,
+            };
+        }
+    }
+
+    pub(crate) fn list(&self) -> Vec<StillSession> {
+        self.0.lock().values().map(|(_, _, session)| *session).collect()
+    }
+
+    pub(crate) fn tell(&self, id: SessionId, event: Event) {
+        if let Some((_, events, _)) = self.0.lock().get(&id) {
+            events(event);
         }
     }
 
     /// Ends a session: `give_back` takes its ports before its last event is told.
     pub(crate) fn release(&self, id: SessionId, give_back: impl FnOnce(Pairs)) {
-        let Some((pairs, events)) = self.0.lock().remove(&id) else { return };
+        let Some((pairs, events, _)) = self.0.lock().remove(&id) else { return };
         give_back(pairs);
         events(Event::Released(Box::<Stats>::default()));
     }

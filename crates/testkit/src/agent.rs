@@ -123,6 +123,8 @@ pub struct Agent {
     /// The digest that it waits for.
     nonce: u32,
     cancelled: bool,
+    /// The last session description that it acted on.
+    heeded_sdp: Option<Bytes>,
 }
 
 impl Agent {
@@ -147,6 +149,7 @@ impl Agent {
             version: 0,
             nonce: 0,
             cancelled: false,
+            heeded_sdp: None,
         }
     }
 
@@ -178,6 +181,14 @@ impl Agent {
     #[must_use]
     pub fn is_talking(&self) -> bool {
         self.dialogs.iter().any(|dialog| !dialog.is_early()) && !self.seen.ended
+    }
+
+    /// Where it sends its audio. Of several 2xx to one INVITE only the first counts (RFC 3261 §13.2.2.4).
+    #[must_use]
+    pub fn media_target(&self) -> Option<SocketAddr> {
+        let sdp = std::str::from_utf8(self.heeded_sdp.as_ref()?).ok()?;
+        let word = |prefix: &str| sdp.lines().find_map(|line| line.strip_prefix(prefix)?.split(' ').next());
+        Some(SocketAddr::new(word("c=IN IP4 ")?.parse().ok()?, word("m=audio ")?.parse().ok()?))
     }
 
     /// Its dialog as Replaces names it (RFC 3891), for the URI of a Refer-To.

@@ -30,6 +30,20 @@ impl Run<'_> {
             Deed::Delay(ms) => self.delay(*ms),
             Deed::Lose(share) => self.sim.set_fail_rate(f64::from(*share) / 10_000.0),
             Deed::SetClock(node, ahead_ms) => self.fleet.seats[*node].set_clock(*ahead_ms),
+            Deed::LoseUplink(node) => {
+                // It drains itself.
+                self.channels.note_drain();
+                self.network.lose_uplink(*node);
+            }
+            Deed::Drain(node, draining) => {
+                if let Some(running) = &*self.fleet.seats[*node].running.borrow() {
+                    self.channels.note_drain();
+                    running.drain(*draining);
+                }
+            }
+            Deed::PlaceLongCalls => self.load.long_calls.set(true),
+            Deed::RingLong => self.load.rings_long.set(true),
+            Deed::ExpectAudio(kind) => self.faults.extend(self.parties.expect(*kind, self.fleet.seats.len())),
             Deed::Heal => self.heal(),
         }
     }
@@ -89,6 +103,7 @@ impl Run<'_> {
         seat.clear();
         if self.sim.is_host_running(seat.host) {
             self.sim.crash(seat.host);
+            self.parties.note_death(seat.node.ip(), self.sim.elapsed());
         }
     }
 

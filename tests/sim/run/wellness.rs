@@ -1,7 +1,7 @@
 //! What is looked for before a run goes on: that all is well, and what each look at the nodes means.
 
 use super::Run;
-use crate::partners::{CHANNELS, TABLES};
+use crate::partners::{self, CHANNELS};
 use crate::phones;
 use placement::{SHARDS, shard_of};
 use std::time::Duration;
@@ -55,7 +55,7 @@ impl Run<'_> {
     pub(super) fn has_trunks(&mut self) -> bool {
         let first = self.fleet.up().next();
         if let Some((_, running)) = first.filter(|_| !self.setup.ledger.has_asked_for_trunks()) {
-            crate::clients::apply(&running, TABLES.to_owned() + &phones::tables());
+            crate::clients::apply(&running, partners::tables() + &phones::tables());
         }
         self.fleet.up().all(|(_, running)| running.tables.view().trunk("carrier").is_some())
     }

@@ -215,6 +215,12 @@ impl Agent {
         }
     }
 
+    fn heed(&mut self, message: &Message) {
+        if message.has_sdp() {
+            self.heeded_sdp = Some(message.body());
+        }
+    }
+
     fn on_provisional(&mut self, now: Now, at: usize, message: &Message) {
         self.seen.provisionals.push(message.code().unwrap_or(0));
         let Some(tag) = message.to_tag().map(str::to_owned) else { return };
@@ -239,6 +245,7 @@ impl Agent {
             return;
         }
         self.clients[at].tag = Some(tag.clone());
+        self.heed(message);
         self.seen.answer = Some(message.clone());
         self.seen.finals.push(message.code().unwrap_or(0));
         self.seen.setup_finals += u32::from(self.clients[at].request.to_tag().is_none());
@@ -328,6 +335,7 @@ impl Agent {
 
     fn on_ack(&mut self, now: Now, message: &Message) {
         self.seen.acks += 1;
+        self.heed(message);
         self.seen.ack_credentials.push(message.get(Name::ProxyAuthorization).map(str::to_owned));
         let seq = message.cseq().map_or(0, |cseq| cseq.number);
         let first = self.answers.iter_mut().any(|answer| answer.acknowledge(seq));
@@ -344,6 +352,7 @@ impl Agent {
             self.plans.clear();
             self.seen.ended = false;
         }
+        self.heed(&message);
         self.seen.invite = Some(message);
         if challenged {
             let question = "Digest realm=\"carrier\", nonce=\"n\", algorithm=MD5, qop=\"auth\"";
@@ -423,6 +432,7 @@ impl Agent {
         }
         if matches!(message.method(), Method::Invite | Method::Update) {
             self.dialogs[at].refresh_target(message);
+            self.heed(message);
         }
         // An INVITE without an offer asks for ours (RFC 3261 §14.2).
         let wanted = message.has_sdp() || message.method() == Method::Invite;

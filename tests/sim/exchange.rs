@@ -1,0 +1,159 @@
+//! The user agents of one partner on one socket: a `testkit` agent per call, optionally behind NAT.
+
+use crate::chronicle;
+use crate::parties::{Kind, Party, Talking};
+use crate::wire::Datagram;
+use bytes::Bytes;
+use clock::{Instant, Now, Wall};
+use sip::{Builder, Message, Method};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+use switch::transport::net::Datagrams;
+use testkit::Agent;
+
+/// How long an agent is kept after its last message, unless its call is up.
+const KEPT: Duration = Duration::from_secs(60);
+/// How often agents are looked at when nothing arrives.
+const IDLE: Duration = Duration::from_millis(200);
+
+/// One party of one call.
+pub(crate) struct Line {
+    pub(crate) agent: Agent,
+    pub(crate) kind: Kind,
+    /// The hosts that it has sent to. A NAT lets in no other (address-dependent filtering, RFC 4787 §5).
+    contacted: BTreeSet<IpAddr>,
+    active: Instant,
+}
+
+/// See the module.
+pub(crate) struct Exchange {
+    socket: Datagram,
+    began: tokio::time::Instant,
+    talking: Talking,
+    /// By Call-ID.
+    pub(crate) lines: BTreeMap<String, Line>,
+}
+
+impl Exchange {
+    pub(crate) fn new(at: &str, talking: Talking) -> turmoil::Result<Self> {
+        Ok(Self {
+            socket: Datagram::bind(at.parse()?)?,
+            began: tokio::time::Instant::now(),
+            talking,
+            lines: BTreeMap::new(),
+        })
+    }
+
+    fn now(&self) -> Now {
+        let elapsed = u64::try_from(self.began.elapsed().as_micros()).unwrap_or(u64::MAX / 2);
+        Now { mono: Instant::from_micros(1_000_000 + elapsed), wall: Wall(1_790_000_000_000 + elapsed / 1000) }
+    }
+
+    /// Waits for a message or a timer, at most until then.
+    pub(crate) async fn wait(&self, until: Option<tokio::time::Instant>) {
+        let now = self.now().mono;
+        let due = self.lines.values().filter_map(|line| line.agent.poll_timeout()).min();
+        let due = tokio::time::Instant::now() + due.map_or(IDLE, |due| due.since(now).min(IDLE));
+        let readable = std::future::poll_fn(|cx| self.socket.poll_readable(cx));
+        let _ = tokio::time::timeout_at(until.map_or(due, |until| until.min(due)), readable).await;
+    }
+
+    /// Places a call.
+    pub(crate) fn call(&mut self, mut agent: Agent, kind: Kind, number: &str) {
+        let (now, call_id) = (self.now(), format!("call-of-{}", agent.name));
+        agent.call(now, number);
+        let line = self.lines.entry(call_id.clone()).or_insert(Line::new(agent, kind, now));
+        line.flush(&call_id, now, &self.socket, &self.talking);
+    }
+
+    /// Handles what has arrived and what is due. `callee` makes the agent for a new INVITE; `hangs_up` says which
+    /// kinds of party end their calls now.
+    pub(crate) fn work(
+        &mut self,
+        mut callee: impl FnMut(SocketAddr) -> Option<Agent>,
+        hangs_up: impl Fn(Kind) -> bool,
+    ) {
+        let (mut buffer, now) = ([0; 4096], self.now());
+        while let Ok((length, from)) = self.socket.try_receive(&mut buffer) {
+            self.receive(now, from, Bytes::copy_from_slice(&buffer[..length]), &mut callee);
+        }
+        for (call_id, line) in &mut self.lines {
+            let agent = &mut line.agent;
+            let is_due = agent.poll_timeout().is_some_and(|due| due <= now.mono);
+            if is_due {
+                agent.handle_timeout(now);
+            }
+            let gives_up = self.talking.borrow().get(&agent.script.port).is_some_and(|party| party.gives_up);
+            // A 2xx that is never acknowledged ends the call (RFC 3261 §13.3.1.4).
+            let ends = agent.is_talking() && (gives_up || hangs_up(line.kind) || agent.seen.timeouts > 0);
+            if ends {
+                agent.hang_up(now);
+            }
+            if is_due || ends {
+                line.flush(call_id, now, &self.socket, &self.talking);
+            }
+        }
+        self.lines.retain(|_, line| line.agent.is_talking() || now.mono.since(line.active) < KEPT);
+    }
+
+    fn receive(&mut self, now: Now, from: SocketAddr, bytes: Bytes, callee: impl FnOnce(SocketAddr) -> Option<Agent>) {
+        let Ok(message) = Message::parse(bytes.clone()) else { return };
+        let call_id = message.call_id();
+        if !self.lines.contains_key(call_id) && message.is_request() && message.to_tag().is_none() {
+            if message.method() == Method::Options {
+                let _ = self.socket.try_send(&Builder::response(&message, 200, None, "pong").finish(), from);
+            } else if message.method() == Method::Invite {
+                self.lines.extend(callee(from).map(|agent| (call_id.to_owned(), Line::new(agent, Kind::Callee, now))));
+            }
+        }
+        let Some(line) = self.lines.get_mut(call_id) else { return };
+        if line.kind != Kind::NatCaller || line.contacted.contains(&from.ip()) {
+            tracing::debug!(call_id, %from, "gets {}", summary(&bytes));
+            line.agent.receive(now, from, bytes);
+            // A failure response ends all early dialogs (RFC 3261 §12.3).
+            if line.agent.seen.finals.first().is_some_and(|code| *code >= 300) {
+                line.agent.forget();
+            }
+            line.flush(call_id, now, &self.socket, &self.talking);
+        }
+    }
+}
+
+/// The lines of a message that tell it from others, for the log.
+fn summary(message: &[u8]) -> String {
+    let text = String::from_utf8_lossy(message);
+    let telling =
+        text.lines().filter(|line| ["CSeq:", "Contact:", "Reason:"].iter().any(|name| line.starts_with(name)));
+    text.lines().take(1).chain(telling).collect::<Vec<_>>().join(" | ")
+}
+
+impl Line {
+    const fn new(agent: Agent, kind: Kind, now: Now) -> Self {
+        Self { agent, kind, contacted: BTreeSet::new(), active: now.mono }
+    }
+
+    /// Sends what the agent has written, and publishes what it believes.
+    fn flush(&mut self, call_id: &str, now: Now, socket: &Datagram, talking: &Talking) {
+        self.active = now.mono;
+        for (peer, bytes) in self.agent.drain() {
+            tracing::debug!(call_id, to = %peer, "sends {}", summary(&bytes));
+            self.contacted.insert(peer.ip());
+            // A lost message is sent again by its transaction.
+            let _ = socket.try_send(&bytes, peer);
+        }
+        let (port, now) = (self.agent.script.port, chronicle::now());
+        let target = self.agent.media_target().filter(|_| self.agent.is_talking());
+        let mut talking = talking.borrow_mut();
+        let Some(target) = target else {
+            talking.remove(&port);
+            return;
+        };
+        let new =
+            || Party { call_id: call_id.to_owned(), kind: self.kind, target, told: now, heard: now, gives_up: false };
+        let party = talking.entry(port).or_insert_with(new);
+        if party.target != target {
+            (party.target, party.told) = (target, now);
+        }
+    }
+}

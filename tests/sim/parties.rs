@@ -1,0 +1,141 @@
+//! Checks calls from the parties' side: a party that believes its call to be up has audio, or soon gets a BYE.
+//!
+//! No RTP is sent in the simulation. A party has audio if it and another party both send to one relay session, that
+//! session sends to both, and the node can be reached. A session that nobody sends to gets its media timeout here.
+
+use crate::fleet::Fleet;
+use crate::network::Network;
+use relay::{SessionId, StillSession};
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// How long a party may be without audio and BYE on a healthy network: a re-INVITE times out after 32 s.
+const STRANDED: Duration = Duration::from_secs(45);
+/// Shorter than on a real node, so that partitions outlast it.
+const MEDIA_TIMEOUT: Duration = Duration::from_secs(15);
+/// When a party hangs up by itself whose call died with its node.
+const GIVES_UP: Duration = Duration::from_secs(8);
+/// An SDP may arrive this long after its sender has died.
+const IN_FLIGHT: Duration = Duration::from_millis(100);
+
+/// A caller or callee that has a confirmed dialog.
+#[derive(Clone)]
+pub(crate) struct Party {
+    pub(crate) call_id: String,
+    pub(crate) kind: Kind,
+    /// Where it sends its audio.
+    pub(crate) target: SocketAddr,
+    /// When it was last told a new target.
+    pub(crate) told: Duration,
+    /// When it last had audio, or was connected.
+    pub(crate) heard: Duration,
+    /// Tells its user agent to hang up.
+    pub(crate) gives_up: bool,
+}
+
+impl fmt::Debug for Party {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { call_id, kind, target, told, heard, .. } = self;
+        write!(f, "{kind:?} of {call_id}, sending to {target} since {told:?}, last audio at {heard:?}")
+    }
+}
+
+/// The role of a party.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    /// Hangs up after a few seconds.
+    Caller,
+    /// A caller on a trunk that stays on the line throughout a scenario.
+    LongCaller,
+    /// The same, from a phone behind NAT.
+    NatCaller,
+    Callee,
+}
+
+/// The parties that believe their call to be up, by RTP port. Their user agents keep it current.
+pub(crate) type Talking = Rc<RefCell<BTreeMap<u16, Party>>>;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Parties {
+    pub(crate) talking: Talking,
+    /// Those that had audio at the last look.
+    hearing: BTreeSet<u16>,
+    /// When each relay session last got a packet, and how often it has timed out since.
+    sessions: BTreeMap<(IpAddr, SessionId), (Duration, u32)>,
+    /// When each node last died.
+    deaths: BTreeMap<IpAddr, Duration>,
+    /// When the network was last impaired.
+    impaired: Duration,
+}
+
+impl Parties {
+    /// The process of a node has ended.
+    pub(crate) fn note_death(&mut self, node: IpAddr, now: Duration) {
+        self.deaths.insert(node, now);
+    }
+
+    /// Looks at all parties at one moment.
+    pub(crate) fn look(&mut self, fleet: &Fleet, network: &Network, now: Duration) -> Vec<String> {
+        if network.is_impaired() {
+            self.impaired = now;
+        }
+        self.pass_audio(fleet, network, now);
+        let mut faults = Vec::new();
+        for (port, party) in self.talking.borrow_mut().iter_mut() {
+            if self.hearing.contains(port) {
+                party.heard = now;
+            }
+            let silence = now.saturating_sub(party.heard.max(self.impaired));
+            // A call can die with its node: its backup failed too, or only that node could pass the party's NAT.
+            if self.deaths.get(&party.target.ip()).is_some_and(|died| *died + IN_FLIGHT >= party.told) {
+                party.gives_up = silence > GIVES_UP;
+            } else if silence > STRANDED {
+                faults.push(format!("neither audio nor a BYE for {STRANDED:?}: {party:?}"));
+            }
+        }
+        faults.truncate(3);
+        faults
+    }
+
+    fn pass_audio(&mut self, fleet: &Fleet, network: &Network, now: Duration) {
+        let (talking, before) = (self.talking.borrow(), std::mem::take(&mut self.sessions));
+        self.hearing.clear();
+        for (seat, running) in fleet.up() {
+            let has_uplink = network.has_uplink(fleet.place(&seat.node.name));
+            for StillSession { id, local, remote_ports } in running.parts.relay.still_sessions() {
+                let sends = |port: &u16, side: usize| talking.get(port).is_some_and(|it| it.target == local[side]);
+                let senders = [0, 1].map(|side| remote_ports[side].filter(|port| has_uplink && sends(port, side)));
+                if let [Some(caller), Some(callee)] = senders {
+                    self.hearing.extend([caller, callee]);
+                }
+                let key = (seat.node.ip(), id);
+                let (heard, mut timeouts) =
+                    before.get(&key).copied().filter(|_| senders == [None, None]).unwrap_or((now, 0));
+                if now >= heard + MEDIA_TIMEOUT * (timeouts + 1) {
+                    running.time_out_media(id, now - heard);
+                    timeouts += 1;
+                }
+                self.sessions.insert(key, (heard, timeouts));
+            }
+        }
+    }
+
+    /// Whether every party whose call is up has had audio since then.
+    pub(crate) fn have_audio(&self, since: Duration) -> bool {
+        self.talking.borrow().values().all(|party| party.heard >= since)
+    }
+
+    /// A fault unless `count` callers of this kind have audio.
+    pub(crate) fn expect(&self, kind: Kind, count: usize) -> Option<String> {
+        let talking = self.talking.borrow();
+        let of_kind = || talking.iter().filter(|(_, party)| party.kind == kind);
+        let silent: Vec<_> = of_kind().filter(|(port, _)| !self.hearing.contains(port)).collect();
+        let hearing = of_kind().count() - silent.len();
+        (hearing < count).then(|| format!("{hearing} of {count} calls ({kind:?}) have audio; silent: {silent:?}"))
+    }
+}
