@@ -192,6 +192,13 @@ impl Call {
         self.run(&env, None);
     }
 
+    /// Ends a call that another node has taken over. Unlike [`Input::Hangup`] it waits for no ACK, so the messages that end
+    /// both legs are among the next effects.
+    pub fn give_up(&mut self, cx: &Context<'_>, now: Now) {
+        self.core.tx.answers.clear();
+        self.handle_input(cx, now, Input::Hangup { reason: "ended elsewhere" });
+    }
+
     /// A party wants other keys than those of another node: it is told our certificate.
     fn renew_keys(&mut self, side: MediaSide, stream: usize, now: Now) -> Option<Event> {
         let core = &mut self.core;
@@ -231,6 +238,9 @@ impl Call {
                 (State::Connected(call), Some(moving)) => moving.on_event(&mut self.core, env, call, event),
                 (state, _) => state.on_event(&mut self.core, env, event),
             };
+            if std::mem::take(&mut self.core.must_move_caller) {
+                self.moving = Some(Moving::of_caller(&mut self.core, env));
+            }
             let is_connected = matches!(self.state, State::Connected(_));
             self.moving.take_if(|moving| !is_connected || moving.is_done());
         }
@@ -300,12 +310,6 @@ impl Call {
     #[must_use]
     pub const fn has_ended(&self) -> bool {
         matches!(self.state, State::Clearing(_) | State::Over)
-    }
-
-    /// Whether it was ended here since whoever pays had nothing left. Another node that has the call may have found more.
-    #[must_use]
-    pub const fn has_run_dry(&self) -> bool {
-        self.core.has_run_dry
     }
 
     /// Whether it is answered, or never will be: what the tables decide of it is decided by then.

@@ -105,6 +105,10 @@ pub(crate) struct Core {
     pub(crate) rests: bool,
     /// The call was ended since whoever pays has nothing left.
     pub(crate) has_run_dry: bool,
+    /// A party has ended the call by BYE or CANCEL, or knows it no more.
+    pub(crate) is_ended_by_party: bool,
+    /// The caller may have had its answer from a former node, and is to be moved here.
+    pub(crate) must_move_caller: bool,
 }
 
 impl Core {
@@ -139,6 +143,8 @@ impl Core {
             held: None,
             rests: false,
             has_run_dry: false,
+            is_ended_by_party: false,
+            must_move_caller: false,
         }
     }
 

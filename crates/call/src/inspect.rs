@@ -71,6 +71,25 @@ impl Call {
         self.is_connected() && settled && !core.tx.is_needed()
     }
 
+    /// The Call-IDs of both legs, while the call [is quiet](Self::is_quiet).
+    #[must_use]
+    pub fn call_ids(&self) -> Option<[&str; 2]> {
+        let path = self.core.paths.first().filter(|_| self.is_quiet())?;
+        Some(path.legs.each_ref().map(|leg| leg.dialog.call_id()))
+    }
+
+    /// How often another node has taken it over.
+    #[must_use]
+    pub const fn takeovers(&self) -> u32 {
+        self.core.takeovers
+    }
+
+    /// Whether a party has ended it, and not a timeout or a limit.
+    #[must_use]
+    pub const fn is_ended_by_party(&self) -> bool {
+        self.core.is_ended_by_party
+    }
+
     /// Whether both parties talk, and neither is asked to follow the call to this node.
     const fn is_connected(&self) -> bool {
         matches!(self.state, State::Connected(_)) && self.moving.is_none()

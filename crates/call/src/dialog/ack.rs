@@ -57,3 +57,10 @@ pub(crate) fn await_ack(
     let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
     core.tx.answers.push(Box::new(Answer { side, outline, to, machine, late }));
 }
+
+/// Whether the caller's ACK is addressed to this node's Contact, which shows that it has read this node's 2xx.
+pub(crate) fn is_for_this_node(core: &Core, env: &Env<'_>, ack: &sip::Message) -> bool {
+    let flow = core.paths.first().map(|path| path.leg(MediaSide::A).flow);
+    let ours = flow.map(|flow| core.contact(env, &flow, MediaSide::A));
+    ours.is_some_and(|ours| ours.trim_matches(['<', '>']) == ack.uri())
+}

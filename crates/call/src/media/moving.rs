@@ -18,6 +18,11 @@ impl Media {
         self.ports.iter().map(|sides| sides.map(|former| Port { peer: former.ip(), held: None })).collect()
     }
 
+    /// Numbers the next description to a side behind any that a former node may have sent it.
+    pub(crate) fn renumber(&mut self, side: MediaSide, spare: u32) {
+        self.local[side.index()].take_over(spare);
+    }
+
     /// The relay of another node, steered at once by what is agreed: audio flows as soon as a party sends to it.
     pub(crate) fn move_to(&mut self, out: &mut VecDeque<Effect>, ports: Ports) {
         self.ports = ports;

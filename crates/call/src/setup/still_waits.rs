@@ -22,6 +22,9 @@ const EVERY: Duration = Duration::from_secs(35);
 /// How long a caller is given to acknowledge an answer before it is asked whether it knows the call: it was sent five times by then.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(8);
 
+/// How long it is given before it gets a re-INVITE instead: the answer was sent twice by then.
+const ACK_GRACE: Duration = Duration::from_secs(1);
+
 /// Asks the caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Vigil {
@@ -88,28 +91,33 @@ impl Vigil {
 
 /// Whether a caller that does not acknowledge its answer knows the call at all. The last word of a node that is gone may have been that the
 /// callee is busy: then the caller is through with the call, and who answers another node would listen to nobody for half a minute.
+/// Or it was an answer, and the caller still sends there. A re-INVITE settles both; where the ACK has to bring the SDP answer
+/// none can be sent, and the caller is only asked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Doubt {
     at: Option<Instant>,
     question: Option<u32>,
+    is_late_offer: bool,
 }
 
 impl Doubt {
     /// The answer has gone out; nothing where this node has had the call from its beginning.
-    pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
-        (core.takeovers > 0).then(|| Box::new(Self { at: Some(env.now.mono + UNACKNOWLEDGED), question: None }))
+    pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Box<Self>> {
+        let at = Some(env.now.mono + if is_late_offer { UNACKNOWLEDGED } else { ACK_GRACE });
+        (core.takeovers > 0).then(|| Box::new(Self { at, question: None, is_late_offer }))
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
         self.at
     }
 
-    /// Asks, if it is time.
-    pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) {
-        if self.at.is_some_and(|at| env.now.mono >= at) {
-            self.at = None;
+    /// Asks, if it is time; returns whether the re-INVITE is due instead.
+    pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
+        let is_due = self.at.take_if(|at| env.now.mono >= *at).is_some();
+        if is_due && self.is_late_offer {
             self.question = ask_in(core, env, 0);
         }
+        is_due && !self.is_late_offer
     }
 
     /// Takes the answer to a request; whether it says that the caller knows no such call.

@@ -61,7 +61,8 @@ impl Answering {
         if let Some(caller) = &mut core.caller {
             caller.forget_setup();
         }
-        State::Answering(Self { call, channels: core.resources.seized_targets().len(), doubt: Doubt::begin(core, env) })
+        let doubt = Doubt::begin(core, env, late.is_some());
+        State::Answering(Self { call, channels: core.resources.seized_targets().len(), doubt })
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
@@ -71,11 +72,16 @@ impl Answering {
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        if let (Event::Alarm, Some(doubt)) = (&event, &mut self.doubt) {
-            doubt.on_alarm(core, env);
+        if let (Event::Alarm, Some(doubt)) = (&event, &mut self.doubt)
+            && doubt.on_alarm(core, env)
+        {
+            core.must_move_caller = true;
+            return State::Connected(self.call);
         }
         match event {
             Event::Acknowledged { side: MediaSide::A, late, message } => {
+                core.must_move_caller =
+                    self.doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
                 // What was held back for this goes on in the same turn, and says more than that the answer is acknowledged; so does a
                 // channel that a carrier has given back since, who was asked before this one.
                 let has_changed = core.held.is_some() || core.resources.seized_targets().len() != self.channels;

@@ -92,6 +92,7 @@ impl Clearing {
     ) -> State {
         let ending = Ending::new(code, q850, by, reason);
         if by == EndedBy::Caller {
+            core.is_ended_by_party = true;
             // The caller has left already: no other node may go on calling for it.
             conclude(core, env, attempt, &ending, code);
             final_response::refuse(core, env, code, q850);
@@ -131,6 +132,7 @@ impl Clearing {
     ) -> State {
         let unacknowledged =
             core.tx.answers.iter().any(|answer| answer.side == MediaSide::A && !answer.machine.is_over());
+        core.is_ended_by_party = from.is_some();
         core.cancel_reinvites(env);
         core.reinvite = None;
         attended::give_up(core, env);

@@ -7,7 +7,7 @@ use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
 use crate::core::transactions::Purpose;
 use crate::dialog::bye::Why;
-use crate::dialog::{forward, replaces};
+use crate::dialog::{ack, forward, replaces};
 use crate::effect::{Effect, MediaSide, Point};
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
@@ -19,7 +19,7 @@ use crate::takeover::reinvite::{Step, TakeoverReinvite};
 use crate::takeover::undo::{Restored, Undone};
 use crate::transfer::{refer, transferor};
 use bytes::Bytes;
-use clock::{Instant, Now};
+use clock::{Instant, Now, Wall};
 use model::Referral;
 use sip::{Message, Method};
 use smallvec::SmallVec;
@@ -101,6 +101,17 @@ impl Moving {
         Some(Box::new(moving))
     }
 
+    /// Moves only the caller of a call that this node has placed again and answered. The former node may have answered it
+    /// too, after its last checkpoint; the caller then takes this node's 2xx for a retransmission and does not read it.
+    pub(crate) fn of_caller(core: &mut Core, env: &Env<'_>) -> Box<Self> {
+        core.media.renumber(MediaSide::A, core.spare_of_all());
+        core.events.push_back(Event::Alarm);
+        let legs = [TakeoverReinvite::new(MediaSide::A, env.now.mono), TakeoverReinvite::done(MediaSide::B)];
+        // If the caller does not follow, the call ends at its answer: nobody has heard anything.
+        let heard = Now { mono: Instant::ORIGIN, wall: Wall(0) };
+        Box::new(Self { ports_until: None, heard, legs, answer: None, owed: None })
+    }
+
     /// The 200 that was not repeated yet.
     pub(crate) fn answer(&self) -> Option<&AnswerPart> {
         self.answer.as_deref()
@@ -156,9 +167,7 @@ impl Moving {
                 State::Connected(call)
             }
             Event::Acknowledged { side: MediaSide::A, message, .. } => {
-                let flow = core.paths.first().map(|path| path.leg(MediaSide::A).flow);
-                let ours = flow.map(|flow| core.contact(env, &flow, MediaSide::A));
-                let has_read = ours.is_some_and(|ours| ours.trim_matches(['<', '>']) == message.uri());
+                let has_read = ack::is_for_this_node(core, env, &message);
                 self.legs[MediaSide::A.index()].acknowledged(core, env.now.mono, has_read);
                 if self.is_late() {
                     let answer = message.sdp().map(|body| core.media.repeated(&mut core.out, MediaSide::A, &body));

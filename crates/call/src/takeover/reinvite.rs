@@ -92,6 +92,11 @@ impl TakeoverReinvite {
         }
     }
 
+    /// Of a leg that is on this node already.
+    pub(crate) fn done(side: MediaSide) -> Self {
+        Self { stage: Stage::Done, ..Self::new(side, Instant::ORIGIN) }
+    }
+
     /// The ACK of an INVITE of the former owner is not known to have gone out.
     pub(crate) fn owe(&mut self, invite: u32, body: Bytes) {
         self.owed = Some((invite, body));

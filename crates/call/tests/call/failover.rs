@@ -80,7 +80,7 @@ fn assert_survival(world: &World, seed: u64) {
         // An agent that supports session timers leaves the refreshing to others.
         let own = ["bye", "duration limit", "session expired"].contains(&&*row.reason);
         let lasted = row.answered.map_or(0, |answered| row.ended.0.saturating_sub(answered.0));
-        let is_left = was_refused && &*row.reason == "no ack" && lasted < 10_000;
+        let is_left = was_refused && ["no ack", "ended_while_down"].contains(&&*row.reason) && lasted < 10_000;
         assert!(own || said_bye || is_left, "seed {seed}: {}\n{}", row.reason, world.trace());
     }
 }

@@ -299,12 +299,32 @@ fn a_caller_that_denies_the_call_is_left_and_its_record_says_who_ended_it() {
     assert!(world.agents[BOB].is_talking(), "it is called again, and answers\n{}", world.trace());
     world.act(ALICE, |alice, _| alice.forget());
     world.run_for(SECOND * 9);
-    assert_eq!(world.agents[ALICE].seen.requests, [Method::Options], "there is nothing to end\n{}", world.trace());
+    assert_eq!(world.agents[ALICE].seen.requests, [Method::Invite], "there is nothing to end\n{}", world.trace());
     assert!(world.agents[BOB].seen.ended, "{}", world.trace());
     let row = world.node.rows.last().expect("closed");
-    assert_eq!((row.takeovers, row.ended_by, &*row.reason), (1, EndedBy::Switch, "no ack"));
+    assert_eq!((row.takeovers, row.duration_ms, &*row.reason), (1, 0, "ended_while_down"));
     world.run_for(SECOND * 120);
     assert!(world.node.books.is_balanced(), "{:?}\n{}", world.node.books, world.trace());
+}
+
+/// The former node was cut off while the call rang, and answered it; the new one knows only that it rang.
+#[test]
+fn a_caller_that_the_former_node_has_answered_is_moved_to_the_new_one() {
+    let mut world = calling(Script::default(), vec![answering_after(1_000)]);
+    world.run_for(Duration::from_millis(500));
+    world.node.unprotected = true;
+    world.run_for(SECOND);
+    let sends_to = |world: &World| world.agents[ALICE].media_target().map(|target| target.ip().to_string());
+    assert!(world.agents[ALICE].is_talking() && sends_to(&world).is_some_and(|host| host != HEIR), "{}", world.trace());
+    world.fail_over(SECOND);
+    world.run_for(SECOND * 3);
+    assert_eq!(sends_to(&world).as_deref(), Some(HEIR), "{}", world.trace());
+    world.run_for(SECOND * 40);
+    assert!(world.agents[ALICE].is_talking() && world.agents[BOB].is_talking(), "{}", world.trace());
+    world.act(ALICE, testkit::Agent::hang_up);
+    world.run_for(SECOND);
+    let row = world.node.rows.last().expect("closed");
+    assert_eq!((row.takeovers, row.ended_by, &*row.reason), (1, EndedBy::Caller, "bye"));
 }
 
 #[test]
