@@ -23,6 +23,10 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_sip_rejected_total", "SIP messages dropped or refused before a call saw them, by reason"),
     ("tandem_takeover_calls_total", "Calls taken over from a lost node, by result"),
     ("tandem_calls_abandoned_total", "Calls given up without a word, because another node has them or may have"),
+    (
+        "tandem_calls_resumed_total",
+        "Calls that went on here after this node was fenced, because no other node had taken them over",
+    ),
     ("tandem_checkpoints_late_total", "Calls that went on before their backup had confirmed their state"),
     ("tandem_checkpoint_batches_lost_total", "Batches of states that a backup did not confirm"),
     ("tandem_cdr_written_total", "Rows of call records in closed files"),
@@ -226,6 +230,7 @@ fn begin() {
 /// Counters without labels of which a single rise is news.
 const BEGUN: &[&str] = &[
     "tandem_calls_abandoned_total",
+    "tandem_calls_resumed_total",
     "tandem_cdr_failed_total",
     "tandem_cdr_sync_failed_total",
     "tandem_cdr_unreplicated_total",
@@ -248,6 +253,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "checkpoints",
             "checkpoints_kept",
             "connection",
+            "farewells",
             "hep",
             "log",
             "mesh",

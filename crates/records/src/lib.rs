@@ -125,12 +125,13 @@ impl Handle {
         }
     }
 
-    /// A call has ended while another node may have it: its end is kept, and who closes its record is found out later.
+    /// Keeps a finished row that another node may write as well. It stays open until it is closed by [`Handle::put`] or its
+    /// call is abandoned.
     ///
     /// # Errors
     /// As [`Handle::put`].
-    pub fn put_ended(&self, row: &call::record::Row) -> Result<(), Error> {
-        self.outbox.put_ended(row)
+    pub fn hold(&self, row: &call::record::Row) -> Result<(), Error> {
+        self.outbox.put_held(row)
     }
 
     /// Another node may have this call: its open rows wait until that is known.
@@ -169,6 +170,12 @@ impl Handle {
     #[must_use]
     pub fn waiting_len(&self) -> usize {
         self.outbox.state().orphans.len()
+    }
+
+    /// If rows of this call wait: how often it had been taken over when this node had it last.
+    #[must_use]
+    pub fn waiting_takeovers(&self, call: call::CallId) -> Option<u32> {
+        self.outbox.state().waiting_takeovers(call)
     }
 
     /// It is known: another node closes the rows, or nobody does and they are closed here.

@@ -197,11 +197,7 @@ impl Outbox {
         let key = open_key(place.number);
         let mut batch = Batch::default();
         batch.put(key, bytes);
-        if row.takeovers > 0 {
-            let now = supervise::now().wall;
-            note_taken(&mut batch, row, now);
-            state.retaken.note(row.call, now);
-        }
+        state.note_if_taken(&mut batch, row)?;
         state.write(batch)
     }
 
@@ -215,21 +211,34 @@ impl Outbox {
         state.write(batch)
     }
 
+    /// See [`crate::Handle::hold`].
+    pub(crate) fn put_held(&self, row: &Row) -> Result<(), Error> {
+        let (mut state, mut batch) = (self.state(), Batch::default());
+        let place = state.open.place(name_of(row));
+        (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
+        batch.put(open_key(place.number), written(row)?);
+        if let Some((number, open)) = state.open.after_attempt(row) {
+            batch.put(open_key(number), written(&open)?);
+        }
+        state.note_if_taken(&mut batch, row)?;
+        state.write(batch)
+    }
+
     pub(crate) fn put_closed(&self, row: &Row) -> Result<(), Error> {
         let mut state = self.state();
         let (mut batch, name) = (Batch::default(), name_of(row));
-        let ends = row.is_final || row.answered.is_some();
-        match state.open.rows.get(&name).filter(|_| ends).copied() {
-            Some(open) => batch.delete(open_key(open.number)),
-            None => {
-                if let Some((number, open)) = state.open.after_attempt(row) {
-                    batch.put(open_key(number), written(&open)?);
-                }
-            }
+        // A failed attempt has an open row only if it was held.
+        let is_its = |open: &OpenRow| row.is_final || row.answered.is_some() || !open.is_answered;
+        let open = state.open.rows.get(&name).copied().filter(is_its);
+        if let Some(open) = open {
+            batch.delete(open_key(open.number));
+        }
+        if let Some((number, open)) = state.open.after_attempt(row) {
+            batch.put(open_key(number), written(&open)?);
         }
         state.append_own(batch, row)?;
         // Not before the row is kept: one that is refused leaves the open row to whoever starts next.
-        if ends {
+        if open.is_some() {
             state.open.rows.remove(&name);
         }
         Ok(())
@@ -308,16 +317,24 @@ impl State {
         }
     }
 
+    /// Notes with a row that this process has taken its call over, if it has. Rows that wait from an earlier time with
+    /// the call are dropped now: after a restart nothing would say that this row replaces them.
+    fn note_if_taken(&mut self, batch: &mut Batch, row: &Row) -> Result<(), Error> {
+        if row.takeovers > 0 {
+            let now = supervise::now().wall;
+            note_taken(batch, row, now);
+            self.retaken.note(row.call, now);
+            self.resolve(row.call, false)?;
+        }
+        Ok(())
+    }
+
     /// Writes the finished row of a call of this process, and what goes with it.
     fn append_own(&mut self, mut batch: Batch, row: &Row) -> Result<(), Error> {
         let number = self.log.next_row();
         batch.put(row_key(number), written(row)?);
-        if row.takeovers > 0 {
-            let now = supervise::now().wall;
-            note_taken(&mut batch, row, now);
-            // One that nobody has answered here had no open row.
-            self.retaken.note(row.call, now);
-        }
+        // One that nobody has answered here had no open row.
+        self.note_if_taken(&mut batch, row)?;
         self.write(batch)?;
         self.booked.note(number, 1, row.deal.is_some());
         Ok(())
@@ -406,6 +423,8 @@ pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
     match row.answered {
         _ if &*row.reason == DIED => return false,
         Some(_) if !row.reason.is_empty() => return false,
+        // A row that was held or reopened has its end; one that [`Open::after_attempt`] wrote has neither a leg nor a length.
+        None if !row.egress_call_id.is_empty() || row.ended != row.started => return false,
         Some(answered) => {
             row.duration_ms += last_alive.0.saturating_sub(row.ended.0);
             row.ended = Wall(answered.0 + row.duration_ms);

@@ -125,6 +125,52 @@ fn what_others_may_close_as_well_is_open_again() {
     assert_eq!(all(dir.path()).len(), 2);
 }
 
+/// A call rings on a node that is cut off and fails there, while another node places it again.
+#[test]
+fn rows_of_an_unanswered_call_wait_until_it_is_known_who_writes_them() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    let failed =
+        |call, attempt, is_final| Row { is_final, answered: None, reason: "no answer".into(), ..row(call, attempt) };
+    for call in 1..=3 {
+        outbox.put_held(&failed(call, 1, false)).expect("kept");
+        outbox.put_held(&failed(call, 2, true)).expect("kept");
+    }
+    // Closed just before the node noticed the cut.
+    outbox.put_closed(&failed(4, 1, true)).expect("kept");
+    assert_eq!(outbox.reopen(0).expect("reopened"), 1);
+    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 0);
+    // The first call resumes here, the second and fourth were taken over, and the third is still held when the process dies.
+    outbox.put_closed(&failed(1, 1, false)).expect("kept");
+    outbox.put_closed(&failed(1, 2, true)).expect("kept");
+    outbox.abandon(row(2, 1).call);
+    assert_eq!(outbox.state().waiting_takeovers(row(2, 1).call), Some(0));
+    for taken in [2, 4] {
+        outbox.state().resolve(row(taken, 1).call, false).expect("resolved");
+    }
+    outbox.sync().expect("synced");
+    drop(outbox);
+    let outbox = Outbox::open(options(dir.path())).expect("opens again");
+    assert_eq!(close_orphans(&outbox), 2);
+    outbox.export(Pace::hurried()).expect("exports");
+    let mut rows: Vec<_> = all(dir.path()).iter().map(|row| format!("{} {}", row["id"], row["reason"])).collect();
+    rows.sort();
+    assert_eq!(rows, ["7.1.1-1 no answer", "7.1.1-2 no answer", "7.1.3-1 no answer", "7.1.3-2 no answer"]);
+}
+
+#[test]
+fn a_node_that_takes_its_own_call_back_and_dies_again_writes_one_row() {
+    let dir = tempfile::tempdir().expect("a folder");
+    for takeovers in 0..2 {
+        let outbox = Outbox::open(options(dir.path())).expect("opens");
+        outbox.state().find_orphans().expect("reads");
+        outbox.put_open(&Row { takeovers, ..row(1, 1) }).expect("kept");
+        outbox.sync().expect("synced");
+    }
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    assert_eq!(close_orphans(&outbox), 1);
+}
+
 /// That this process had taken a call over is no sign that it writes another row of it.
 #[test]
 fn a_call_that_was_taken_over_before_it_ended_is_open_again_as_any_other() {

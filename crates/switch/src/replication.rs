@@ -10,7 +10,6 @@ mod stream;
 pub(crate) mod wire;
 
 use crate::calls::Calls;
-use crate::calls::message::CallMessage;
 use crate::calls::place::CallRef;
 use crate::calls::slot::CallSlot;
 use ::call::CallId;
@@ -202,10 +201,10 @@ impl Replication {
     /// Sends what the backup of a call lacks; whether the call is protected already.
     fn look_at(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef) -> bool {
         let slot = &call.slot;
-        if slot.replicated_in().is_some_and(|life| life != here.cluster.incarnation()) {
-            // It was given away with a life that is over: its actor sees to that.
-            call.tell(CallMessage::Alarm);
-            return true;
+        if slot.is_of_former_life(here.cluster.incarnation()) {
+            // Nobody keeps it until it is known whose it is.
+            here.takeover.reclaim.wake();
+            return false;
         }
         // Whoever kept it before is gone as well, or carries nothing.
         let Some(backup) = self.backup(id) else { return slot.replica(|replica| replica.newest()) == Wants::Nothing };

@@ -6,6 +6,7 @@
 mod claim;
 mod drain;
 mod heirs;
+pub(crate) mod reclaim;
 mod records;
 mod second_copies;
 
@@ -14,7 +15,7 @@ use crate::calls::place::Place;
 use crate::calls::slot::CallSlot;
 use crate::credit::settling;
 use crate::replication::store::Entry;
-use crate::replication::wire::{Kept, Known, Life, Message, Piece};
+use crate::replication::wire::{Kept, Known, Life, Located, Message, Piece};
 use ::call::CallId;
 use ::call::effect::Moved;
 use claim::Claims;
@@ -23,6 +24,7 @@ use drain::Drain;
 use mesh::{Kind, Reply};
 use parking_lot::Mutex;
 use placement::NodeId;
+use reclaim::Reclaim;
 use records::Records;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -42,6 +44,7 @@ pub(crate) struct Takeover {
     claims: Claims,
     records: Records,
     drain: Drain,
+    pub(crate) reclaim: Reclaim,
     /// When each peer was last up.
     heard: Mutex<BTreeMap<NodeId, Instant>>,
 }
@@ -137,6 +140,9 @@ impl Takeover {
                 known.owes = calls.is_empty() && settling::owes(here);
                 known.encode()
             }
+            Message::Locate { life, calls } => {
+                Located(calls.into_iter().map(|call| reclaim::holding(here, life, call)).collect()).encode()
+            }
         };
         if let Some(reply) = reply {
             reply.send(answer);
@@ -167,10 +173,12 @@ impl Takeover {
         let records = &here.effects.records;
         // One that has ended here is there for a while, though its records may have been left to another node.
         let has = |call| carried(here, call).is_some_and(|it| !it.slot().has_ended() || !records.has_passed_on(call));
+        let in_doubt =
+            |call| here.directory.find(call).is_some_and(|it| it.slot().is_in_doubt(here.cluster.incarnation()));
         for call in calls.iter().copied() {
             if self.claims.has(call) || has(call) || records.has_taken(call) {
                 known.taken.push(call);
-            } else if here.replication.kept.knows(call, asker) {
+            } else if here.replication.kept.knows(call, asker) || in_doubt(call) {
                 known.undecided.push(call);
             }
         }
@@ -186,6 +194,7 @@ impl Takeover {
             heard.extend(peers.iter().filter(|peer| peer.is_heard()).map(|peer| (peer.id, now)));
             drop(heard);
             self.claims.follow(here);
+            self.reclaim.follow(here, now);
             self.drain.follow(here);
         }
         // A node without a cluster gives calls up, too.
@@ -201,8 +210,8 @@ impl Takeover {
     }
 }
 
-/// A call that this node carries and has not given away. One of a life that is over is about to be dropped.
+/// A call that this node carries and has not given away. One of a life that is over is in doubt ([`reclaim`]).
 fn carried(here: &Calls, call: CallId) -> Option<Place> {
-    let is_of_now = |slot: &CallSlot| slot.replicated_in().is_none_or(|life| life == here.cluster.incarnation());
+    let is_of_now = |slot: &CallSlot| !slot.is_of_former_life(here.cluster.incarnation());
     here.directory.find(call).filter(|place| !place.slot().has_left() && is_of_now(place.slot()))
 }

@@ -159,6 +159,12 @@ impl State {
         age < HELD_UP && self.orphans.values().flatten().any(|orphan| orphan.why == Why::Closed)
     }
 
+    /// See [`crate::Handle::waiting_takeovers`].
+    pub(crate) fn waiting_takeovers(&self, call: CallId) -> Option<u32> {
+        let open = self.orphans.get(&call)?.iter().filter_map(|orphan| row_of(self.log.get(&orphan.key)?).ok());
+        open.map(|row| row.takeovers).max()
+    }
+
     /// This process may not be the one that closes a call any more. What was left of that before it was taken over here is superfluous: other rows
     /// have come since.
     pub(crate) fn doubt(&mut self, call: CallId) -> Result<(), Error> {

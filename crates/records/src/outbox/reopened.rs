@@ -18,7 +18,7 @@ impl Outbox {
         self.state().log.next_row()
     }
 
-    /// Opens the final rows of answered calls from this number on, but for those that a file or the ledger has. Answers how many.
+    /// Opens the final rows from this number on, but for those that a file or the ledger has. Answers how many.
     pub(crate) fn reopen(&self, first: u64) -> Result<usize, Error> {
         // No file is written meanwhile: a row is in one, or can be taken back.
         let _files = self.files.lock();
@@ -26,7 +26,7 @@ impl Outbox {
         self.read(&mut Reader::at(from), u64::MAX, |number, value| {
             // What cannot be read is set aside by the export.
             let found = Finished::read(value).ok().filter(|found| found.origin.is_none() && !found.is_booked);
-            let ended = found.map(|found| found.row).filter(|row| row.is_final && row.answered.is_some());
+            let ended = found.map(|found| found.row).filter(|row| row.is_final);
             closed.extend(ended.map(|row| (number, row)));
             true
         })?;

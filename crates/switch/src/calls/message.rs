@@ -39,6 +39,13 @@ pub enum Move {
     Stay,
     /// Another node has it: only its media goes on, for a moment.
     Left,
+    /// This node was fenced, and nobody has taken the call: it goes on here.
+    Resume {
+        /// The life of this node in which that was found out.
+        life: u64,
+    },
+    /// This node was fenced, and another one has taken the call.
+    GiveUp,
 }
 
 /// What the actor of a call is sent.

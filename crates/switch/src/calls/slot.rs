@@ -8,6 +8,7 @@ use super::crash::CrashState;
 use super::directory::{InviteKey, Keys};
 use crate::credit::{Stakes, Unbilled};
 use crate::replication::Replica;
+use ::call::record::Row;
 use ::call::{Call, Effect, Lines};
 use ::credit::Stake;
 use bytes::Bytes;
@@ -84,6 +85,8 @@ pub(crate) struct TurnState {
 pub(crate) struct Memory {
     /// What this node must not do while it has no lease; everything else waits behind it.
     pub(super) stash: Option<Box<Effect>>,
+    /// Finished rows that another node may write as well. They wait until the call is known to be this node's.
+    pub(super) held_rows: Vec<Row>,
     /// The tables that the call is set up by.
     pub(super) view: Option<Weak<View>>,
     /// Until when this node carries the media of a call that has left.
@@ -93,6 +96,11 @@ pub(crate) struct Memory {
 }
 
 impl TurnState {
+    /// The call, unless it has not begun or is over.
+    pub(crate) fn call(&self) -> Option<&Call> {
+        self.call.as_deref()
+    }
+
     /// The lines in the call.
     pub(super) fn lines(&self) -> Lines {
         self.call.as_ref().map_or_else(Lines::new, |call| call.lines())
@@ -222,6 +230,16 @@ impl CallSlot {
     /// The life of this node in which the call was given to a backup, if it ever was.
     pub(crate) fn replicated_in(&self) -> Option<u64> {
         self.replicated(|replica| replica.life())
+    }
+
+    /// Whether the call was given to a backup in another life of this node than `life`.
+    pub(crate) fn is_of_former_life(&self, life: u64) -> bool {
+        self.replicated_in().is_some_and(|then| then != life)
+    }
+
+    /// Whether it is of a former life and goes on here, so that the other nodes have to say whose it is.
+    pub(crate) fn is_in_doubt(&self, life: u64) -> bool {
+        matches!(self.stage(), Stage::New | Stage::Live | Stage::Ended) && self.is_of_former_life(life)
     }
 
     /// Until when effects are held back.

@@ -14,13 +14,14 @@ use super::span;
 use super::voice::Voice;
 use crate::counters;
 use crate::effects::{Performed, Waited};
+use crate::takeover::reclaim::Farewell;
 use ::call::effect::{Event, MediaSide, Point};
-use ::call::record::Record;
+use ::call::record::{Record, Row};
 use ::call::{Call, CallId, Effect, Input};
 use bytes::Bytes;
 use clock::{Instant, Now};
 use ractor::{ActorRef, ActorStatus};
-use sip::{Builder, Flow, Message, Outline};
+use sip::{Builder, Flow, Message, Method, Outline};
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
@@ -99,6 +100,7 @@ impl Turns<'_> {
             }
             Err(panic) => {
                 (state.call, state.memory.stash) = (None, None);
+                state.memory.held_rows.clear();
                 self.fail(state);
                 Err(words(panic.as_ref()))
             }
@@ -137,6 +139,7 @@ impl Turns<'_> {
         if let Some(actor) = self.actor
             && self.slot.stage() == Stage::Ended
             && state.memory.stash.is_none()
+            && state.memory.held_rows.is_empty()
             && call.is_lingering()
         {
             self.slot.set_stage(Stage::Lingering);
@@ -209,6 +212,7 @@ impl Turn<'_> {
             CallMessage::Channel(waited) => self.channel(now, *waited),
             // Its effects go on below.
             CallMessage::Kept => {}
+            CallMessage::Move(Move::GiveUp) if self.is_in_doubt() => return self.give_up(now),
             CallMessage::Move(step) => self.move_on(now, step),
             CallMessage::Fail => panic!("a test asked for it"),
         }
@@ -226,9 +230,35 @@ impl Turn<'_> {
         self.say_over();
     }
 
-    /// Where the parties have ended the call here, whoever has taken it over cannot know. That this node has no money for it is no end there.
+    /// Another node has taken the call of a former life. The messages that would end it are kept, for parties that the other
+    /// node does not reach.
+    fn give_up(&mut self, now: Now) {
+        let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
+        unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
+        for effect in &unsent {
+            if let Effect::Event(event) = effect {
+                self.here.effects.trunks.count(event);
+            }
+        }
+        self.abandon();
+        self.here.contexts.with(|cx| self.call.give_up(cx, now));
+        unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
+        let farewell = |effect| {
+            let Effect::Send { bytes, to, outline, .. } = effect else { return None };
+            let ends = match outline.code {
+                Some(code) => outline.method == Method::Invite && code >= 300,
+                None => matches!(outline.method, Method::Bye | Method::Cancel),
+            };
+            (ends && !to.is_between_calls()).then_some(Farewell { bytes, to })
+        };
+        let farewells = unsent.into_iter().filter_map(farewell).collect();
+        self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), farewells);
+    }
+
+    /// Where a party has ended the call here, the node that has taken it over cannot know. Any other end, such as a media
+    /// timeout, may only mean that the parties have moved to that node.
     fn say_over(&self) {
-        if self.memory.stash.is_some() && self.call.has_ended() && !self.call.has_run_dry() {
+        if self.call.is_ended_by_party() {
             self.here.takeover.say_over(self.here, self.id, true);
         }
     }
@@ -339,6 +369,13 @@ impl Turn<'_> {
                 }
             }
             Move::Stay => self.slot.set_stage(Stage::Live),
+            Move::Resume { life } if self.is_in_doubt() => {
+                self.slot.replica(|replica| replica.resume(life));
+                metrics::counter!("tandem_calls_resumed_total").increment(1);
+                self.checkpoint(now, Point::C4);
+            }
+            // It was decided meanwhile.
+            Move::Resume { .. } | Move::GiveUp => {}
             Move::Left => {
                 self.memory.carries_until = now.mono + FOLLOW;
                 self.slot.set_stage(Stage::Left);
@@ -364,6 +401,10 @@ impl Turn<'_> {
         Voice::of(self.here, self.slot, now.mono, self.memory.carries_until)
     }
 
+    fn is_in_doubt(&self) -> bool {
+        self.slot.is_in_doubt(self.here.cluster.incarnation())
+    }
+
     fn arm(&self, deadline: Option<Instant>) {
         if let Some(at) = self.slot.wants(deadline) {
             self.here.alarms.arm(at, self.id);
@@ -373,12 +414,19 @@ impl Turn<'_> {
     /// Performs everything that the call wants done, as far as it may be seen already, then arms the alarm.
     fn settle(&mut self, now: Now) {
         let voice = self.voice(now);
+        if voice == Voice::Free {
+            for row in std::mem::take(&mut self.memory.held_rows) {
+                self.perform(now, Effect::Record(Record::Close(Box::new(row))));
+            }
+        }
         while voice != Voice::Mute && self.slot.held_until().is_none() {
             let stashed = self.memory.stash.take();
             let is_new = stashed.is_none();
             let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.call.poll_effect()) else { break };
-            if voice.holds_back(&effect, self.asked && is_new) {
-                self.note_end(&effect, is_new);
+            // Once a party has hung up here, the call is over on whichever node it is.
+            let asked = self.asked && is_new || self.call.is_ended_by_party();
+            let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
+            if voice.holds_back(&effect, asked) || outlives_rows {
                 self.memory.stash = Some(Box::new(effect));
                 break;
             }
@@ -388,6 +436,9 @@ impl Turn<'_> {
             }
             match effect {
                 Effect::Ended => self.over = true,
+                Effect::Record(Record::Close(row)) if voice != Voice::Free && self.may_be_written_twice(&row) => {
+                    self.hold_row(*row);
+                }
                 Effect::Checkpoint(point) => self.checkpoint(now, point),
                 Effect::Send { bytes, to, outline, .. } if to.is_between_calls() => {
                     let sent = trace::Sent { bytes: &bytes, to: &to, outline, handed: true };
@@ -421,7 +472,7 @@ impl Turn<'_> {
         }
         if !self.over {
             let waits = voice == Voice::Mute || self.memory.stash.is_some();
-            let look = waits.then(|| now.mono + LOOK);
+            let look = (waits || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
             let own = self.call.poll_timeout().filter(|_| !waits);
             self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
         }
@@ -431,19 +482,22 @@ impl Turn<'_> {
         self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, effect)
     }
 
-    /// The call has ended, and another node may close its record: what is not known yet is who says so, never when it was. Whoever has taken the
-    /// call is told at once, for this node may die before it knows.
-    fn note_end(&self, effect: &Effect, is_new: bool) {
-        let Effect::Record(Record::Close(row)) = effect else { return };
-        if !is_new {
-            return;
-        }
-        if let Err(error) = self.here.effects.records.put_ended(row) {
+    /// Whether a node that takes the call over would write a row with the same `id`. The row of a leg that a transfer has
+    /// replaced is not held: the parties were here for that, and a later checkpoint no longer has the leg.
+    fn may_be_written_twice(&self, row: &Row) -> bool {
+        row.answered.is_none() || self.call.has_ended()
+    }
+
+    /// Stores a finished row until it is known which node writes it. If a party has ended the call, the other nodes are told
+    /// at once, for this one may die before it knows.
+    fn hold_row(&mut self, row: Row) {
+        if let Err(error) = self.here.effects.records.hold(&row) {
             tracing::error!(%error, "the end of a call could not be kept");
         }
-        if !self.call.has_run_dry() {
+        if row.is_final && self.call.is_ended_by_party() {
             self.here.takeover.say_over(self.here, self.id, false);
         }
+        self.memory.held_rows.push(row);
     }
 
     /// Whether this point needs a state of its own on a node alone, which keeps it only to end the call after a panic. With the end of a turn
@@ -459,7 +513,7 @@ impl Turn<'_> {
     /// Keeps what is needed to clean up after a panic of this call, and tells its backup.
     fn checkpoint(&mut self, now: Now, point: Point) {
         let replication = &self.here.replication;
-        let has_backup = replication.has_backup(self.id);
+        let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();
         // Where there are others a backup may come later: what is kept here is sent to it as the newest state.
         let is_alone = !has_backup && self.here.cluster.parts() == 1;
         if is_alone && !self.call.has_ended() && !self.needs_state(point) {

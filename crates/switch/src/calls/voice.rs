@@ -4,7 +4,6 @@
 use super::Calls;
 use super::slot::{CallSlot, Stage};
 use ::call::Effect;
-use ::call::record::Record;
 use clock::Instant;
 
 /// Whether a call may be heard outside.
@@ -12,12 +11,12 @@ use clock::Instant;
 pub(super) enum Voice {
     /// It may.
     Free,
-    /// This node has no lease: what a party asks for is passed on, but nothing is begun within a dialog, and no record of an
-    /// answered call is closed. Another node may take the call.
+    /// This node has no lease, or was fenced and does not know yet whether another node has taken the call. What a party asks
+    /// for is passed on, but nothing is begun within a dialog, and the call's records wait.
     Curbed,
     /// Not at all: this node has just stood still, or asks another one to take the call.
     Mute,
-    /// Never again: another node has taken it, or may have.
+    /// Never again: another node has taken it, or it has ended in a former life of this node.
     Gone,
 }
 
@@ -32,43 +31,17 @@ impl Voice {
             Stage::New | Stage::Live | Stage::Ended | Stage::Lingering | Stage::Failed => {}
         }
         let Some(life) = slot.replicated_in() else { return Self::Free };
-        if !here.cluster.holds_lease(now) {
-            if here.stall.has_just_woken(now) { Self::Mute } else { Self::Curbed }
-        } else if life != here.cluster.incarnation() {
-            Self::Gone
-        } else {
-            Self::Free
+        match (here.cluster.holds_lease(now), life == here.cluster.incarnation()) {
+            (true, true) => Self::Free,
+            (true, false) if slot.stage() == Stage::Lingering => Self::Gone,
+            _ if here.stall.has_just_woken(now) => Self::Mute,
+            _ => Self::Curbed,
         }
     }
 
-    /// Whether an effect has to wait. `asked`: a message of a party has led to it.
+    /// Whether an effect has to wait: it begins something within a dialog, and no party has `asked` for that. A party that
+    /// sends a request here would have sent it elsewhere, had the call been taken.
     pub(super) fn holds_back(self, effect: &Effect, asked: bool) -> bool {
-        self == Self::Curbed && is_curbed(effect, asked)
-    }
-}
-
-/// Whether a node without a lease must not do it: begin something within a dialog, or close the record of an answered call. A
-/// request that a party has just sent here is passed on: it would have gone elsewhere, had the call been taken.
-fn is_curbed(effect: &Effect, asked: bool) -> bool {
-    match effect {
-        Effect::Send { outline, .. } => outline.is_within && !asked,
-        Effect::Record(Record::Close(row)) => row.is_final && row.answered.is_some(),
-        Effect::Record(Record::Open(_) | Record::End(_))
-        | Effect::Admit { .. }
-        | Effect::Delivered(_)
-        | Effect::CheckDelivery(_)
-        | Effect::Seize { .. }
-        | Effect::Reserve { .. }
-        | Effect::Seek(_)
-        | Effect::Leave { .. }
-        | Effect::Surrender { .. }
-        | Effect::Outcome { .. }
-        | Effect::Anchor { .. }
-        | Effect::Steer(_)
-        | Effect::FreeMedia
-        | Effect::Checkpoint(_)
-        | Effect::Event(_)
-        | Effect::Note(_)
-        | Effect::Ended => false,
+        self == Self::Curbed && !asked && matches!(effect, Effect::Send { outline, .. } if outline.is_within)
     }
 }

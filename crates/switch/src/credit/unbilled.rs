@@ -58,7 +58,7 @@ impl Calls {
         let life = self.cluster.incarnation();
         self.directory.each(|slot| {
             // Whoever has the call now counts it.
-            if slot.has_left() || slot.replicated_in().is_some_and(|began| began != life) {
+            if slot.has_left() || slot.is_of_former_life(life) {
                 return;
             }
             slot.unbilled(|unbilled| {

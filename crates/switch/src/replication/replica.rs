@@ -20,8 +20,8 @@ pub(crate) struct Replica {
     kept: u32,
     /// Who keeps it a second time, and the state that this node has confirmed.
     second: Option<(NodeId, u32)>,
-    /// The life of this node in which it was sent last: should that end, the call is another node's. It stays when the backup is
-    /// told that the call is over, since one that does not hear it may take the call all the same.
+    /// The life of this node in which it was sent: should that end, the call may be another node's. Only [`Self::resume`] changes
+    /// it. It stays when the backup is told that the call is over, since one that does not hear it may take the call all the same.
     life: Option<u64>,
     /// Effects are held back until this state is kept, or until then.
     hold: Option<(u32, Instant)>,
@@ -65,7 +65,7 @@ impl Replica {
 
     /// States go to this node from now on; answers the one to which they went before.
     fn go_to(&mut self, backup: NodeId, life: u64) -> Option<NodeId> {
-        self.life = Some(life);
+        self.life.get_or_insert(life);
         let former = self.backup.replace(backup).filter(|former| *former != backup);
         if former.is_some() {
             self.kept = 0;
@@ -171,6 +171,12 @@ impl Replica {
     /// The life of this node in which the call was given to a backup, if it ever was.
     pub(crate) const fn life(&self) -> Option<u64> {
         self.life
+    }
+
+    /// No other node has taken the call, and none keeps a state of it: it belongs to this life of the node.
+    pub(crate) fn resume(&mut self, life: u64) {
+        (self.life, self.kept) = (Some(life), 0);
+        self.second = self.second.map(|(node, _)| (node, 0));
     }
 
     /// What a look finds to be done, if `backup` is the one that should have the state.
@@ -325,6 +331,17 @@ mod tests {
             (Wants::Nothing, None, Some(7)),
             "it may not hear it"
         );
+    }
+
+    #[test]
+    fn a_call_of_a_former_life_belongs_to_the_new_one_only_when_it_resumes() {
+        let mut replica = Replica::default();
+        written(&mut replica, ms(0), Some((2, 1)), Point::C0, ms(20));
+        written(&mut replica, ms(1), Some((2, 2)), Point::C2, ms(20));
+        replica.confirm(2, 2);
+        assert_eq!(replica.life(), Some(1));
+        replica.resume(2);
+        assert_eq!((replica.life(), replica.wants(2)), (Some(2), Wants::State(2, ms(1))));
     }
 
     fn released(replica: &mut Replica) -> Vec<NodeId> {

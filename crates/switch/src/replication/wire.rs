@@ -75,6 +75,38 @@ pub(crate) enum Message {
         /// Their states.
         pieces: Vec<Piece>,
     },
+    /// From a node that was fenced and still has calls: what has the receiver of each? Answered by [`Located`]. Only to
+    /// nodes that speak [`LOCATES`].
+    Locate {
+        /// As of [`Message::Ask`].
+        life: Life,
+        /// The calls, each with how often it had been taken over when the sender had it.
+        calls: Vec<(CallId, u32)>,
+    },
+}
+
+/// The first protocol between nodes that has [`Message::Locate`].
+pub(crate) const LOCATES: u32 = 8;
+
+/// One entry for each call of a [`Message::Locate`], in their order.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Located(pub(crate) Vec<Holding>);
+
+/// What a node has of a call that another one asks about.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Holding {
+    /// Nothing, or only what it had before the asking node took the call.
+    Nothing,
+    /// A checkpoint, from which the call may yet be taken over.
+    Checkpoint,
+    /// It has taken the call over; a party still rings or has not followed.
+    Unsettled,
+    /// It connects the legs with these hashes of their Call-IDs.
+    Connected([u64; 2]),
+    /// It has taken the call over and does not have it any more.
+    Ended,
+    /// It has taken the call over. Stands for [`Known::taken`] of an older release.
+    Taken,
 }
 
 /// What there is to know of one call.
@@ -163,7 +195,7 @@ macro_rules! body {
     )*};
 }
 
-body!(Message, Kept, Known);
+body!(Message, Kept, Known, Located);
 
 #[cfg(test)]
 mod tests {

@@ -8,7 +8,7 @@ use super::PATIENCE;
 use super::heirs::{Choices, Chooser, Heir};
 use super::second_copies::{SecondCopies, Verdict};
 use crate::calls::Calls;
-use crate::calls::message::CallMessage;
+use crate::calls::message::{CallMessage, Move};
 use crate::calls::slot::CallSlot;
 use crate::replication::store::Entry;
 use crate::replication::wire::{Kept, Known, Life, Message, Piece};
@@ -222,9 +222,13 @@ impl Claims {
     fn take(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry) -> Took {
         let now = supervise::now();
         if let Some(place) = here.directory.find(id) {
+            // Its own checkpoint comes back to it: the call that is still here is newer, and resumes once no copy is left.
+            if life.node == here.cluster.me() && place.slot().is_in_doubt(here.cluster.incarnation()) {
+                return Took::Before;
+            }
             // What this node carried in a life that is over is dropped first.
-            if place.slot().replicated_in().is_some_and(|life| life != here.cluster.incarnation()) {
-                place.hand(here, id, CallMessage::Alarm, Handling::Queued);
+            if place.slot().is_of_former_life(here.cluster.incarnation()) {
+                place.hand(here, id, CallMessage::Move(Move::GiveUp), Handling::Queued);
                 return Took::NotYet;
             }
             // It was drained away and comes back while its media still passes here: that is over in a moment.

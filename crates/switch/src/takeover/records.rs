@@ -193,6 +193,19 @@ fn others<'r>(here: &Calls, replicated: &'r placement::Cluster) -> impl Iterator
 
 /// What all others know of these calls; nothing if one of them does not say.
 pub(super) async fn ask_all(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<CallId>, FxHashSet<CallId>)> {
+    let (mut taken, mut undecided) = ask_each(here, calls).await?;
+    // A call may have moved from a node that was asked later to one that was asked before.
+    let unknown: Vec<_> =
+        calls.iter().copied().filter(|call| !taken.contains(call) && !undecided.contains(call)).collect();
+    if !unknown.is_empty() {
+        let again = ask_each(here, &unknown).await?;
+        taken.extend(again.0);
+        undecided.extend(again.1);
+    }
+    Some((taken, undecided))
+}
+
+async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<CallId>, FxHashSet<CallId>)> {
     let mut answers = (FxHashSet::default(), FxHashSet::default());
     let replicated = here.cluster.replicated();
     for member in others(here, &replicated) {

@@ -1,0 +1,341 @@
+//! Decides what becomes of the calls that this node still has after it was fenced.
+//!
+//! Another node may have taken such a call over, or none has: its checkpoint never arrived, or was too old. So once this
+//! node has a lease again it asks all members. A call that nobody has resumes here. Any other is given up, and only the
+//! BYEs that would end it are kept: they go to each party that the new owner does not connect. Until it is decided, a
+//! call goes on as it does without a lease.
+
+use super::PATIENCE;
+use crate::calls::Calls;
+use crate::calls::message::{CallMessage, Move};
+use crate::calls::slot::CallSlot;
+use crate::replication::wire::{Holding, Known, LOCATES, Life, Located, Message};
+use ::call::CallId;
+use bytes::Bytes;
+use clock::Instant;
+use mesh::Kind;
+use parking_lot::Mutex;
+use placement::{Liveness, Member, NodeId};
+use sip::Flow;
+use siphasher::sip::SipHasher13;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// Calls in one question.
+const PAGE: usize = 1_024;
+/// The pause between two rounds of questions doubles from the first to the last.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
+const LAST_PAUSE: Duration = Duration::from_secs(1);
+/// For how many calls BYEs are kept: as many as a node carries.
+const MAX_FAREWELLS: usize = 200_000;
+/// For how long: no call rings for longer.
+const KEPT: Duration = Duration::from_secs(300);
+/// The pauses before a BYE is repeated over UDP. Its response goes to the call's new owner, so none is waited for.
+const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
+
+/// A BYE, CANCEL or failure response that ends one leg of a call that was given up.
+pub(crate) struct Farewell {
+    pub(crate) bytes: Bytes,
+    pub(crate) to: Flow,
+}
+
+struct GivenUp {
+    takeovers: u32,
+    farewells: Vec<Farewell>,
+    since: Instant,
+}
+
+/// What the answers of all members say of a call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Fate {
+    /// A node connects these legs.
+    Connected([u64; 2]),
+    /// A node has it, and has not connected both parties yet.
+    Unsettled,
+    /// A node of an older release has taken it, and says no more.
+    Taken,
+    /// A node has taken it, and it has ended there.
+    Over,
+    /// Nobody has taken it, and nobody can any more.
+    Unclaimed,
+    /// A node keeps a checkpoint of it, or has not answered.
+    Undecided,
+}
+
+impl Fate {
+    /// `answers` has `None` for a member that may have the call and has not answered.
+    fn of(answers: &[Option<Holding>]) -> Self {
+        let any = |holding| answers.contains(&Some(holding));
+        let connected =
+            answers.iter().find_map(|it| if let Some(Holding::Connected(legs)) = it { Some(*legs) } else { None });
+        match connected {
+            Some(legs) => Self::Connected(legs),
+            None if any(Holding::Unsettled) => Self::Unsettled,
+            None if any(Holding::Taken) => Self::Taken,
+            None if any(Holding::Checkpoint) || answers.contains(&None) => Self::Undecided,
+            None if any(Holding::Ended) => Self::Over,
+            None => Self::Unclaimed,
+        }
+    }
+
+    /// Whether it rests on the call being nowhere. Members are asked in turn, and a call may move from one that is asked
+    /// later to one that was asked before; so this counts only if a second round says the same.
+    const fn needs_second_round(self) -> bool {
+        matches!(self, Self::Over | Self::Unclaimed)
+    }
+}
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Reclaim {
+    /// The life of this node at the last look.
+    life: AtomicU64,
+    is_due: AtomicBool,
+    is_running: AtomicBool,
+    /// The members that were fenced when this node last had a lease and no call in doubt.
+    down: Mutex<Vec<Life>>,
+    given_up: Mutex<BTreeMap<CallId, GivenUp>>,
+}
+
+impl Reclaim {
+    /// A call of a former life was found.
+    pub(crate) fn wake(&self) {
+        self.is_due.store(true, Ordering::Release);
+    }
+
+    /// Keeps the messages that end a call which this node gives up.
+    pub(crate) fn keep(&self, call: CallId, takeovers: u32, farewells: Vec<Farewell>) {
+        let mut given_up = self.given_up.lock();
+        if given_up.len() >= MAX_FAREWELLS {
+            metrics::counter!("tandem_queue_full_total", "queue" => "farewells").increment(1);
+        } else if !farewells.is_empty() {
+            given_up.insert(call, GivenUp { takeovers, farewells, since: supervise::now().mono });
+            self.wake();
+        }
+    }
+
+    /// Begins to ask, if there is a reason and a lease.
+    pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
+        let (replicated, is_leased) = (here.cluster.replicated(), here.cluster.holds_lease(now));
+        let life = here.cluster.incarnation();
+        if self.life.swap(life, Ordering::Relaxed) != life {
+            self.wake();
+        }
+        if !is_leased || self.is_running.load(Ordering::Acquire) {
+            return;
+        }
+        if !self.is_due.load(Ordering::Acquire) {
+            *self.down.lock() = replicated.members().values().filter_map(fenced_life).collect();
+            return;
+        }
+        self.is_running.store(true, Ordering::Release);
+        self.is_due.store(false, Ordering::Release);
+        let here = Arc::clone(here);
+        tokio::spawn(async move {
+            let (reclaim, mut pause) = (&here.takeover.reclaim, FIRST_PAUSE);
+            while reclaim.round(&here).await {
+                tokio::time::sleep(pause).await;
+                pause = (pause * 2).min(LAST_PAUSE);
+            }
+            reclaim.is_running.store(false, Ordering::Release);
+        });
+    }
+
+    /// Whether a member was fenced before this node and has been ever since, so that it cannot have taken any of its calls.
+    fn was_down_throughout(&self, member: &Member) -> bool {
+        fenced_life(member).is_some_and(|life| self.down.lock().contains(&life))
+    }
+
+    /// Asks once about everything that waits; returns whether to do so again.
+    async fn round(&self, here: &Arc<Calls>) -> bool {
+        let (life, now) = (Life::of(&here.cluster), supervise::now().mono);
+        if !here.cluster.holds_lease(now) {
+            self.wake();
+            return false;
+        }
+        let mut in_doubt = here.directory.some(usize::MAX);
+        in_doubt.retain(|(_, call)| call.slot.is_in_doubt(life.incarnation));
+        for page in in_doubt.chunks(PAGE) {
+            let calls: Vec<_> = page.iter().map(|(id, call)| (*id, version(&call.slot).0)).collect();
+            for ((_, call), fate) in page.iter().zip(fates(here, life, &calls).await) {
+                let step = match fate {
+                    Fate::Undecided => continue,
+                    Fate::Unclaimed => Move::Resume { life: life.incarnation },
+                    Fate::Connected(_) | Fate::Unsettled | Fate::Taken | Fate::Over => Move::GiveUp,
+                };
+                call.tell(CallMessage::Move(step));
+            }
+        }
+        let given_up: Vec<_> = {
+            let mut given_up = self.given_up.lock();
+            given_up.retain(|_, call| now.since(call.since) < KEPT);
+            given_up.iter().map(|(id, call)| (*id, call.takeovers)).collect()
+        };
+        for page in given_up.chunks(PAGE) {
+            let fates = fates(here, life, page).await;
+            let due = page.iter().zip(fates).flat_map(|((id, _), fate)| self.take_due(*id, fate));
+            send(here, due.collect());
+        }
+        !in_doubt.is_empty() || !given_up.is_empty()
+    }
+
+    /// The messages for those parties of a call that no other node takes care of, once that is known.
+    fn take_due(&self, call: CallId, fate: Fate) -> Vec<Farewell> {
+        if matches!(fate, Fate::Unsettled | Fate::Undecided) {
+            return Vec::new();
+        }
+        let mut farewells = self.given_up.lock().remove(&call).map(|call| call.farewells).unwrap_or_default();
+        farewells.retain(|farewell| is_due(&farewell.bytes, fate));
+        farewells
+    }
+}
+
+fn fenced_life(member: &Member) -> Option<Life> {
+    (member.liveness == Liveness::Fenced).then_some(Life { node: member.id, incarnation: member.incarnation })
+}
+
+/// Whether a message that ends a leg is to be sent.
+fn is_due(message: &Bytes, fate: Fate) -> bool {
+    match fate {
+        Fate::Over | Fate::Unclaimed => true,
+        Fate::Connected(legs) => {
+            sip::Message::parse(message.clone()).is_ok_and(|it| !legs.contains(&leg(it.call_id())))
+        }
+        Fate::Unsettled | Fate::Taken | Fate::Undecided => false,
+    }
+}
+
+/// How nodes name a leg to each other: its Call-ID may be of any length.
+fn leg(call_id: &str) -> u64 {
+    SipHasher13::new().hash(call_id.as_bytes())
+}
+
+fn send(here: &Arc<Calls>, mut farewells: Vec<Farewell>) {
+    if farewells.is_empty() {
+        return;
+    }
+    let outlet = Arc::clone(&here.effects.outlet);
+    tokio::spawn(async move {
+        for pause in std::iter::once(Duration::ZERO).chain(REPEATS) {
+            tokio::time::sleep(pause).await;
+            for Farewell { bytes, to } in &farewells {
+                outlet.send(bytes.clone(), to);
+            }
+            farewells.retain(|farewell| !farewell.to.transport.is_reliable());
+        }
+    });
+}
+
+/// How often a call here was taken over, and its legs if both parties are connected here.
+fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
+    let turn = slot.turn();
+    turn.call().map_or((0, None), |call| (call.takeovers(), call.call_ids().map(|ids| ids.map(leg))))
+}
+
+/// What this node has of a call that the node `asker` had after so many takeovers.
+pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32)) -> Holding {
+    // Two nodes that both were fenced, or have restarted, each may have had the call: the later one has it.
+    let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
+    let records = &here.effects.records;
+    let has_had = match here.directory.find(call).filter(|place| !place.slot().has_left()) {
+        Some(place) => {
+            let (slot, (own, legs)) = (place.slot(), version(place.slot()));
+            let is_owner =
+                here.cluster.holds_lease(supervise::now().mono) && !slot.is_of_former_life(here.cluster.incarnation());
+            if (is_owner || is_later(own)) && !slot.has_ended() {
+                return legs.filter(|_| is_owner).map_or(Holding::Unsettled, Holding::Connected);
+            }
+            is_later(own)
+        }
+        None => records.waiting_takeovers(call).map_or_else(|| records.has_taken(call), is_later),
+    };
+    if here.takeover.claims.has(call) {
+        Holding::Unsettled
+    } else if here.replication.kept.knows(call, asker) {
+        Holding::Checkpoint
+    } else if has_had {
+        Holding::Ended
+    } else {
+        Holding::Nothing
+    }
+}
+
+/// What became of these calls, each given with how often it had been taken over when this node had it.
+async fn fates(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)]) -> Vec<Fate> {
+    let first = ask_all(here, life, calls).await;
+    if !first.iter().any(|fate| fate.needs_second_round()) {
+        return first;
+    }
+    let both = first.into_iter().zip(ask_all(here, life, calls).await);
+    both.map(|(first, second)| if second.needs_second_round() && first != second { Fate::Undecided } else { second })
+        .collect()
+}
+
+async fn ask_all(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)]) -> Vec<Fate> {
+    let mut answers: Vec<_> = calls.iter().map(|call| vec![Some(holding(here, life, *call))]).collect();
+    let replicated = here.cluster.replicated();
+    for member in replicated.members().values().filter(|member| member.id != life.node && !member.witness) {
+        match ask(here, member.id, life, calls).await {
+            Some(said) => answers.iter_mut().zip(said).for_each(|(answers, holding)| answers.push(Some(holding))),
+            None if here.takeover.reclaim.was_down_throughout(member) => {}
+            None => answers.iter_mut().for_each(|answers| answers.push(None)),
+        }
+    }
+    answers.iter().map(|answers| Fate::of(answers)).collect()
+}
+
+/// One answer for each call, in their order.
+async fn ask(here: &Calls, node: NodeId, life: Life, calls: &[(CallId, u32)]) -> Option<Vec<Holding>> {
+    let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
+    if peer.protocol >= LOCATES {
+        let question = Message::Locate { life, calls: calls.to_vec() }.encode();
+        let answer = here.cluster.ask(node, Kind::Checkpoint, question, PATIENCE).await?;
+        return Located::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
+    }
+    let question = Message::Ask { life, calls: calls.iter().map(|(call, _)| *call).collect() }.encode();
+    let known = Known::decode(&here.cluster.ask(node, Kind::Checkpoint, question, PATIENCE).await?)?;
+    let holding = |(call, _): &(CallId, u32)| match call {
+        _ if known.taken.contains(call) => Holding::Taken,
+        _ if known.undecided.contains(call) => Holding::Checkpoint,
+        _ => Holding::Nothing,
+    };
+    Some(calls.iter().map(holding).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Holding::{Checkpoint, Connected, Ended, Nothing, Taken, Unsettled};
+
+    #[test]
+    fn a_call_resumes_only_if_every_member_has_nothing_of_it() {
+        assert_eq!(Fate::of(&[Some(Nothing), Some(Nothing)]), Fate::Unclaimed);
+        assert_eq!(Fate::of(&[Some(Nothing), None]), Fate::Undecided);
+        assert_eq!(Fate::of(&[Some(Checkpoint), Some(Nothing)]), Fate::Undecided);
+        assert_eq!(Fate::of(&[Some(Nothing), Some(Ended)]), Fate::Over);
+    }
+
+    #[test]
+    fn a_call_that_has_ended_on_one_node_may_go_on_at_another() {
+        assert_eq!(Fate::of(&[Some(Ended), Some(Connected([1, 2])), None]), Fate::Connected([1, 2]));
+        assert_eq!(Fate::of(&[Some(Ended), Some(Checkpoint), Some(Unsettled)]), Fate::Unsettled);
+        assert_eq!(Fate::of(&[Some(Ended), Some(Taken)]), Fate::Taken);
+        assert_eq!(Fate::of(&[Some(Ended), Some(Checkpoint)]), Fate::Undecided);
+        assert_eq!(Fate::of(&[Some(Ended), None]), Fate::Undecided);
+    }
+
+    #[test]
+    fn a_bye_goes_only_to_a_leg_that_the_new_owner_does_not_have() {
+        let bye = |call_id: &str| {
+            Bytes::from(format!(
+                "BYE sip:b@192.0.2.2 SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
+                 To: <sip:b@h>;tag=2\r\nCall-ID: {call_id}\r\nCSeq: 2 BYE\r\nContent-Length: 0\r\n\r\n"
+            ))
+        };
+        let called_again = Fate::Connected(["caller", "second callee"].map(leg));
+        assert!(!is_due(&bye("caller"), called_again) && is_due(&bye("first"), called_again));
+        assert!(is_due(&bye("caller"), Fate::Over) && !is_due(&bye("first"), Fate::Taken));
+    }
+}
