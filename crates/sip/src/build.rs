@@ -1,4 +1,4 @@
-//! Writes messages: our own headers in order, foreign ones byte for byte.
+//! Writes messages: our own headers in order, foreign ones byte for byte except for control characters.
 
 use crate::message::{Field, Message};
 use crate::method::Method;
@@ -22,6 +22,14 @@ pub struct Builder {
 const REQUEST_ROOM: usize = 1_024;
 const RESPONSE_ROOM: usize = 768;
 
+/// The first byte of the C1 control characters in UTF-8.
+const C1_LEAD: u8 = 0xc2;
+
+/// A quick test without branches, which the compiler vectorizes. It is also true for tabs and for some letters.
+fn may_have_control(bytes: &[u8]) -> bool {
+    bytes.iter().fold(false, |found, byte| found | (*byte < 0x20) | (*byte == 0x7f) | (*byte == C1_LEAD))
+}
+
 /// Lets `write!` append to bytes.
 struct Sink<'a>(&'a mut Vec<u8>);
 
@@ -43,9 +51,14 @@ impl Builder {
     #[must_use]
     pub fn request_as(method: &str, uri: &str) -> Self {
         let mut builder = Self { out: Vec::with_capacity(REQUEST_ROOM) };
-        for piece in [method, " ", uri, " SIP/2.0\r\n"] {
-            builder.push_str(piece);
+        builder.push_str(method);
+        builder.push_str(" ");
+        if may_have_control(uri.as_bytes()) {
+            builder.push_escaped(uri);
+        } else {
+            builder.push_str(uri);
         }
+        builder.push_str(" SIP/2.0\r\n");
         builder
     }
 
@@ -62,12 +75,9 @@ impl Builder {
         builder.push_str("SIP/2.0 ");
         builder.push_number(code.into());
         builder.push_str(" ");
-        if memchr2(b'\r', b'\n', reason).is_none() {
-            builder.out.extend_from_slice(reason);
-        } else {
-            builder.out.extend(reason.iter().filter(|b| !matches!(b, b'\r' | b'\n')));
-        }
-        builder.push_str("\r\n");
+        let from = builder.out.len();
+        builder.out.extend(reason.iter().filter(|b| !matches!(b, b'\r' | b'\n')));
+        builder.end_line(from);
         builder
     }
 
@@ -83,9 +93,9 @@ impl Builder {
             if field.name == Name::Via && source.is_some() {
                 builder.top_via(request, field, source.take());
             } else if field.name == Name::From {
-                builder.line(request.field_name(field), request.written_value(field));
+                builder.echo(request.field_name(field), request.written_value(field));
             } else if matches!(field.name, Name::Via | Name::CallId | Name::CSeq) {
-                builder.field_ref(request, field);
+                builder.echo(request.field_name(field), request.field_value(field));
             } else if field.name == Name::To {
                 builder.tagged_to(request, field, to_tag);
             }
@@ -170,7 +180,7 @@ impl Builder {
         self
     }
 
-    /// Adds a header of ours, in place. Line ends within the value are written as blanks.
+    /// Adds a header of ours, in place. Control characters in the value become spaces.
     pub fn add(&mut self, name: Name, value: impl Display) {
         self.add_as(name.text(), value);
     }
@@ -222,12 +232,30 @@ impl Builder {
         self.out.extend_from_slice(&digits[from..]);
     }
 
-    /// Ends the header line whose value begins at `from`, in which no line end may be.
+    /// Appends a URI with its control characters percent-encoded (RFC 3261 §19.1.2).
+    fn push_escaped(&mut self, uri: &str) {
+        for sign in uri.chars() {
+            let mut buffer = [0; 4];
+            let text = sign.encode_utf8(&mut buffer);
+            if sign.is_control() {
+                text.bytes().for_each(|byte| self.push_str(&format!("%{byte:02X}")));
+            } else {
+                self.push_str(text);
+            }
+        }
+    }
+
+    /// Ends the line that begins at `from`. Control characters become spaces: one peer's text must not end a line at
+    /// another peer, cut a C string short or steer a terminal.
     fn end_line(&mut self, from: usize) {
-        if memchr2(b'\r', b'\n', &self.out[from..]).is_some() {
-            for byte in &mut self.out[from..] {
-                if matches!(*byte, b'\r' | b'\n') {
-                    *byte = b' ';
+        let line = &mut self.out[from..];
+        if may_have_control(line) {
+            for at in 0..line.len() {
+                match line[at..] {
+                    [b'\t', ..] => {}
+                    [0..=0x1f | 0x7f, ..] => line[at] = b' ',
+                    [C1_LEAD, 0x80..=0x9f, ..] => line[at..at + 2].fill(b' '),
+                    _ => {}
                 }
             }
         }
@@ -243,10 +271,15 @@ impl Builder {
 
     /// Copies one header line byte for byte, in place.
     pub fn field_ref(&mut self, message: &Message, field: &Field) {
-        self.line(message.field_name(field), message.field_value(field));
+        let from = self.out.len();
+        for piece in [message.field_name(field), b": ", message.field_value(field)] {
+            self.out.extend_from_slice(piece);
+        }
+        self.end_line(from);
     }
 
-    fn line(&mut self, name: &[u8], value: &[u8]) {
+    /// Returns a header to its sender unchanged, as RFC 3261 §8.2.6.2 requires.
+    fn echo(&mut self, name: &[u8], value: &[u8]) {
         for piece in [name, b": ", value, b"\r\n"] {
             self.out.extend_from_slice(piece);
         }
@@ -281,8 +314,8 @@ impl Builder {
         }
         let (digits, from) = decimal_digits(u32::try_from(body.len()).unwrap_or(u32::MAX));
         let length = &digits[from..];
-        let pieces: [&[u8]; 6] =
-            [b"Content-Type: ", content_type.as_bytes(), b"\r\nContent-Length: ", length, b"\r\n\r\n", body];
+        self.add_pieces(Name::ContentType, &[content_type]);
+        let pieces: [&[u8]; 4] = [b"Content-Length: ", length, b"\r\n\r\n", body];
         // If it has to grow, then to what it will be.
         self.out.reserve_exact(pieces.iter().map(|piece| piece.len()).sum());
         for piece in pieces {
@@ -385,6 +418,20 @@ mod tests {
         let bytes = Builder::request(Method::Bye, "sip:h").header(Name::Subject, "a\r\nEvil: 1").finish();
         let message = Message::parse(bytes).expect("valid");
         assert_eq!(message.fields().len(), 2);
+    }
+
+    #[test]
+    fn control_characters_are_not_passed_on() {
+        let received = "BYE sip:h SIP/2.0\r\nX-Note: a\0b\u{1b}[2J\u{9b}\u{7f}\t£é\r\n\r\n";
+        let received = Message::parse(Bytes::from(received)).expect("it has a header");
+        let request = Builder::request(Method::Invite, "sip:1\u{1b}\r\n2@h")
+            .header(Name::From, "\"A\0\u{1b}[31m\" <sip:a@h>")
+            .field(&received, &received.fields()[0])
+            .finish_with("text/plain;\u{7}", b"\0");
+        let expected = "INVITE sip:1%1B%0D%0A2@h SIP/2.0\r\nFrom: \"A  [31m\" <sip:a@h>\r\nX-Note: a b [2J   \t£é\r\n\
+                        Content-Type: text/plain; \r\nContent-Length: 1\r\n\r\n\0";
+        assert_eq!(request, expected);
+        assert!(Builder::status_as(486, b"Busy\x1b[2J").finish().starts_with(b"SIP/2.0 486 Busy [2J\r\n"));
     }
 
     #[test]
