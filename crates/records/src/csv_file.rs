@@ -1,5 +1,6 @@
 //! One closed file of records: written under another name, synced, then named.
 
+use super::csv_cell::csv_cell;
 use super::finished::{Finished, Origin};
 use call::record::EndedBy;
 use clock::Wall;
@@ -140,7 +141,7 @@ struct Line {
 
 impl Line {
     fn text(&mut self, text: &str) {
-        self.columns.push_field(text.as_bytes());
+        self.columns.push_field(csv_cell(text).as_bytes());
     }
 
     fn figure(&mut self, figure: fmt::Arguments<'_>) {

@@ -9,6 +9,7 @@
 mod booking;
 mod cluster;
 mod copying;
+mod csv_cell;
 mod csv_file;
 mod error;
 mod finished;
@@ -29,6 +30,7 @@ pub use booking::{Booked, Heard, Ledger};
 use call::record::Record;
 use clock::Instant;
 pub use cluster::{Answer, Cluster, Peer, Whereabouts};
+pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
 pub use folder::Shelf;

@@ -502,7 +502,10 @@ fn columns_are_the_documented_ones_and_text_is_quoted() {
         destination,sell_prefix,buy_prefix,attestation,payer\n";
     assert!(text.starts_with(documented), "{text}");
     let rows = all(dir.path());
-    assert_eq!((rows.len(), rows[0]["caller_in"].as_str(), rows[0]["reason"].as_str()), (1, nasty, "=1+1"));
+    assert_eq!(
+        (rows.len(), rows[0]["caller_in"].as_str(), rows[0]["reason"].as_str()),
+        (1, "%2B44,20 \"7\"%0D%0Aid,final", "%3D1+1")
+    );
     let shown = [
         "id",
         "final",

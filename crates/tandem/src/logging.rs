@@ -100,13 +100,13 @@ fn directives(wanted: &str) -> String {
 
 /// One line on standard error. A reader that stands still does not keep the process from its end.
 pub(crate) fn complain(error: &anyhow::Error) {
-    let lines: String = chain(error).lines().map(|line| format!("tandem: {line}\n")).collect();
+    let lines: String = chain(error).lines().map(|line| format!("tandem: {}\n", printable(line))).collect();
     writer::within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), lines.as_bytes())));
 }
 
 /// Something to know that is neither an answer nor an error.
 pub(crate) fn remark(line: &str) {
-    let line = format!("tandem: {line}\n");
+    let line = format!("tandem: {}\n", printable(line));
     writer::within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
 }
 
@@ -128,6 +128,25 @@ fn chain(error: &anyhow::Error) -> String {
 
 /// A line of an answer. A reader that has gone away is no error of ours.
 pub(crate) fn say(line: &str) {
+    say_styled(&printable(line));
+}
+
+/// Escapes control characters other than tab and line feed, so that text from a caller or a file cannot steer the
+/// terminal. The notation is valid in JSON and TOML strings, so such output keeps its meaning.
+fn printable(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for sign in text.chars() {
+        if sign.is_control() && !matches!(sign, '\t' | '\n') {
+            escaped.push_str(&format!("\\u{:04x}", u32::from(sign)));
+        } else {
+            escaped.push(sign);
+        }
+    }
+    escaped
+}
+
+/// As [`say`], for a line with our own colour codes. The caller must have cleaned any foreign text in it.
+pub(crate) fn say_styled(line: &str) {
     use std::io::Write as _;
     let _ = writeln!(std::io::stdout(), "{line}");
 }
@@ -135,6 +154,15 @@ pub(crate) fn say(line: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn control_characters_are_escaped_without_changing_json() {
+        assert_eq!(printable("a\u{1b}[2J\r\tb\n"), "a\\u001b[2J\\u000d\tb\n");
+        let value = serde_json::json!({ "caller": "\u{9b}2J\u{7f}" });
+        let printed = printable(&value.to_string());
+        assert!(!printed.contains(char::is_control), "{printed:?}");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&printed).expect("JSON"), value);
+    }
 
     #[test]
     fn a_level_is_for_tandem_and_libraries_speak_up_when_they_are_named() {

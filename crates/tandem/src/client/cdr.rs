@@ -13,8 +13,8 @@ use serde_json::Value;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
-use switch::cdr::COLUMNS;
 use switch::cdr::read::Filter;
+use switch::cdr::{COLUMNS, csv_cell};
 
 /// `tandem cdr`
 #[derive(Args)]
@@ -147,7 +147,9 @@ fn csv(rows: &[Value], with_header: bool) -> anyhow::Result<String> {
         lines.write_record(COLUMNS)?;
     }
     for row in rows {
-        lines.write_record(COLUMNS.map(|column| row.get(column).and_then(Value::as_str).unwrap_or_default()))?;
+        // Files of earlier releases hold the caller's text as it came.
+        let cell = |column| csv_cell(row.get(column).and_then(Value::as_str).unwrap_or_default()).into_owned();
+        lines.write_record(COLUMNS.map(cell))?;
     }
     Ok(String::from_utf8(lines.into_inner()?)?)
 }
@@ -240,6 +242,8 @@ mod tests {
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].starts_with("id,call_id,attempt,final,node,") && lines[0].ends_with(",payer"), "{text}");
         assert!(lines[1].starts_with("1.1.a-1,1.1.a,,") && lines[1].contains(",\"no, thanks\","), "{text}");
+        let old = csv(&[json!({ "id": "=A1", "call_id": "+4420" })], false).expect("CSV");
+        assert!(old.starts_with("%3DA1,+4420,"), "{old}");
         assert_eq!(csv(&[], false).expect("nothing"), "");
     }
 }

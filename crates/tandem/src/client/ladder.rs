@@ -6,7 +6,7 @@ mod row;
 
 use super::text_table::{harmless, terminal};
 use super::{Client, escape};
-use crate::logging::say;
+use crate::logging::{say, say_styled};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use console::api;
@@ -53,7 +53,7 @@ pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
     let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(USUAL);
     let paint =
         Paint::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty()));
-    Drawing::new(&call, width).rows().iter().for_each(|row| say(&paint.text(row)));
+    Drawing::new(&call, width).rows().iter().for_each(|row| say_styled(&paint.text(row)));
     if *messages {
         call.ladder.iter().for_each(say_whole);
     }
