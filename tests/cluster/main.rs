@@ -28,4 +28,5 @@ mod strangers;
 mod tables;
 mod traces;
 mod uplink;
+mod uploads;
 mod views;

@@ -11,7 +11,7 @@ mod tables;
 
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments};
 pub use cluster::{Cluster, Drain, Member, Rescue};
-pub use imports::{ImportState, Imported, Imports};
+pub use imports::{ImportColumn, ImportState, Imported, Imports};
 pub use ladder::{CallQuery, MediaSide, Move, Step};
 pub use live::{
     Call, CallFilter, Calls, Cdr, CdrFilter, Cdrs, Gateway, GatewaySite, Missing, Node, Nodes, Number, Numbers,

@@ -7,7 +7,7 @@ use crate::api;
 use crate::problem::Problem;
 use crate::simulate::Past;
 use ::model::Country;
-use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, UserOptions};
+use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, Profile, UserOptions};
 use axum::body::{Body, Bytes, HttpBody as _};
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -79,6 +79,8 @@ pub struct Import {
     pub file: String,
     /// The sheet that is meant, if it is a workbook with several.
     pub sheet: Option<String>,
+    /// What the operator says about its columns, remarks and notes.
+    pub profile: Profile,
     /// Whether rows that it does not list go: those of the deck, or all numbers, or all ported numbers. Of a backup they always do.
     pub replace: bool,
     /// Only say what would change.
@@ -105,9 +107,7 @@ impl Upload {
     /// # Errors
     /// The sender is gone in the middle of it: nothing may be made of what came.
     pub fn read(&mut self) -> Result<Option<Bytes>, Problem> {
-        self.pieces
-            .blocking_recv()
-            .ok_or_else(|| Problem::new(400, "the file ended in the middle").mend("send it again"))
+        self.pieces.blocking_recv().ok_or_else(|| Problem::new(400, "the upload was interrupted").mend("send it again"))
     }
 }
 
@@ -191,7 +191,9 @@ impl Imports {
             return Err(Problem::new(503, "other files are being imported").mend("try again when they are done"));
         }
         if entries.iter().any(|entry| entry.id == id && entry.runs()) {
-            return Err(Problem::new(409, format!("an import `{id}` is under way")).at("id").mend("choose another id"));
+            return Err(Problem::new(409, format!("an import `{id}` is already running"))
+                .at("id")
+                .mend("choose another id"));
         }
         let entry = Entry {
             id: id.to_owned(),
@@ -230,7 +232,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.end(Some(&Problem::new(400, "the sender left")));
+        self.end(Some(&Problem::new(400, "the client disconnected")));
     }
 }
 
@@ -271,6 +273,6 @@ impl Pump {
 }
 
 fn too_long(most: usize) -> Problem {
-    Problem::new(413, format!("the file is longer than {most} bytes"))
-        .mend("split it; each part is a revision of its own")
+    Problem::new(413, format!("the file is larger than {most} bytes"))
+        .mend("split it into several files; each becomes a separate revision")
 }

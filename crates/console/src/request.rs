@@ -3,6 +3,7 @@
 use crate::problem::Problem;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
+use axum::http::Uri;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
@@ -14,9 +15,28 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> 
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        let query = Query::<T>::try_from_uri(&parts.uri);
-        query.map(|Query(value)| Self(value)).map_err(|error| Problem::new(400, error.body_text()).at("the parameters"))
+        parse(&parts.uri).map(Self)
     }
+}
+
+fn parse<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
+    Query::try_from_uri(uri)
+        .map(|Query(value)| value)
+        .map_err(|error| Problem::new(400, error.body_text()).at("the parameters"))
+}
+
+/// Reads the parameters called `names`, which may be repeated, as pairs in order, and the others as `T`.
+pub(crate) fn split_parameters<T: DeserializeOwned>(
+    uri: &Uri,
+    names: &[&str],
+) -> Result<(Vec<(String, String)>, T), Problem> {
+    let part = |is_listed: bool| {
+        let pairs = uri.query().unwrap_or_default().split('&');
+        let pairs = pairs.filter(|pair| names.contains(&pair.split('=').next().unwrap_or_default()) == is_listed);
+        let uri = format!("/?{}", pairs.collect::<Vec<_>>().join("&")).parse::<Uri>();
+        uri.map_err(|error| Problem::new(400, error.to_string()).at("the parameters"))
+    };
+    Ok((parse(&part(true)?)?, parse(&part(false)?)?))
 }
 
 /// Whether a request says that its body is JSON.

@@ -21,6 +21,9 @@ struct Known {
     numbers: FxHashMap<&'static str, u32>,
 }
 
+/// Names in a process beyond which imports add none: about 130 MB.
+const MAX_NAMES: usize = 1_000_000;
+
 static KNOWN: RwLock<Known> = RwLock::new(Known { texts: Vec::new(), numbers: FxHashMap::with_hasher(FxBuildHasher) });
 
 impl Breakout {
@@ -52,6 +55,19 @@ impl Breakout {
         let number = u32::try_from(known.texts.len()).unwrap_or(u32::MAX);
         known.numbers.insert(text, number);
         Self(number)
+    }
+
+    /// As [`Breakout::named`] for an uploaded file. Names are never freed, so there is a limit: `None` for a new name
+    /// beyond it.
+    pub(crate) fn imported(text: &str) -> Option<Self> {
+        let known = KNOWN.read().unwrap_or_else(PoisonError::into_inner);
+        let cut = text[..text.floor_char_boundary(Self::MAX_BYTES)].trim();
+        if let Some(number) = known.numbers.get(cut) {
+            return Some(Self(*number));
+        }
+        let has_room = cut.is_empty() || known.texts.len() < MAX_NAMES;
+        drop(known);
+        has_room.then(|| Self::named(text))
     }
 
     /// Its name.

@@ -105,7 +105,7 @@ impl FromStr for Hours {
 
 /// The names are those that the program carries, so that all nodes take the same tables. The rules are the system's, if it has the zone:
 /// countries change them with days of notice.
-fn zone_of(name: &str) -> Option<TimeZone> {
+pub(crate) fn zone_of(name: &str) -> Option<TimeZone> {
     let carried = TimeZoneDatabase::bundled().get(name).ok()?;
     Some(TimeZone::get(name).unwrap_or(carried))
 }

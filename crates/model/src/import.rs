@@ -1,13 +1,15 @@
-//! Files of rows as people save them: rate decks, served numbers, ported numbers and lines, read whole before a row changes.
+//! Imports rate decks, DIDs, ported numbers and SIP users from CSV files and workbooks. A file is read whole before any
+//! row changes.
 //!
-//! A file is fed in pieces of any size and never kept: [`Rates`], [`Numbers`], [`Ported`] and [`Users`] take its bytes and give a
-//! [`List`], or up to a hundred mistakes, each with its line and column. What could be meant in two ways is a mistake. A
-//! list knows what it would change ([`List::summary`]), becomes a [`crate::Change`], and travels as [`crate::block`]s.
-//! No file is opened here.
+//! [`Rates`], [`Numbers`], [`Ported`] and [`Users`] take a file in pieces of any size and give a [`List`], or up to a
+//! hundred errors with line and column. Anything ambiguous is an error, and so is anything in a rate sheet that is not
+//! understood and may affect money; a [`Profile`] holds the operator's answers. A list knows what it would change
+//! ([`List::summary`]), becomes a [`crate::Change`], and travels as [`crate::block`]s. No file is opened here.
 
 mod cells;
 mod codes;
 mod columns;
+mod currency;
 mod dates;
 mod keyed;
 mod list;
@@ -17,6 +19,7 @@ mod numbers;
 mod opening;
 mod phones;
 mod ported;
+mod profile;
 mod rates;
 mod record;
 mod sheet;
@@ -25,11 +28,13 @@ mod users;
 mod workbook;
 
 pub use dates::DateOrder;
-pub use list::{List, Summary};
+pub use list::{List, Report, Sample, Summary};
 pub use money::DecimalSign;
 pub use numbers::{NumberList, NumberOptions, Numbers};
 pub use ported::{Ported, PortedList};
+pub use profile::{BadOption, Profile};
 pub use rates::{Deleted, RateList, RateOptions, Rates};
+pub use sheet::{ReadWorkbook, Reading};
 pub use users::{UserList, UserOptions, Users};
 
 use clock::Wall;

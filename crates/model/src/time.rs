@@ -9,6 +9,11 @@ pub(crate) fn show(at: Wall) -> String {
     time.map_or_else(|| format!("{} ms", at.0), |time| time.to_string())
 }
 
+/// As [`show`], but only the date if it is midnight UTC.
+pub(crate) fn show_short(at: Wall) -> String {
+    show(at).trim_end_matches("T00:00:00Z").to_owned()
+}
+
 /// Reads an RFC 3339 time; nothing if it is none, or before 1970.
 pub(crate) fn read(text: &str) -> Option<Wall> {
     let time: Timestamp = text.parse().ok()?;

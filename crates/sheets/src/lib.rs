@@ -1,196 +1,187 @@
-//! Files of rows as people save them, read as lines of UTF-8 text.
+//! Turns uploaded files into UTF-8 text, in bounded memory.
 //!
-//! Bytes go in piece by piece, and text comes out as soon as it is certain: of any usual encoding, with the line ends of any
-//! system, packed or not. A workbook is known only as a whole; its sheets are then given as CSV (RFC 4180). What the rows
-//! mean is not known here, and no file is opened.
+//! Bytes go in piece by piece and text comes out as soon as it is decoded: any common encoding and line ending, plain,
+//! gzip or ZIP. A workbook can only be parsed whole, so [`File::finish`] returns its bytes and [`Book::read`] converts
+//! its sheets to CSV (RFC 4180). This crate does not interpret rows and opens no files.
 
 mod book;
-mod spread;
 mod text;
 mod whole;
 
-pub use book::{Book, Sheet};
+pub use book::{Book, MAX_TEXT, NOT_CALCULATED, STRUCK, Sheet};
 
 use flate2::write::MultiGzDecoder;
+use serde::{Deserialize, Serialize};
 use std::io::Write as _;
 use text::Text;
 use whole::Whole;
 
-/// Why a file cannot be read, and what to do about it.
-#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+/// Why a file cannot be read, and how to fix it.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("{what}; {mend}")]
 pub struct Unreadable {
     /// What is wrong.
     pub what: String,
-    /// How to mend it.
+    /// How to fix it.
     pub mend: String,
 }
 
 impl Unreadable {
-    fn new(what: impl Into<String>, mend: impl Into<String>) -> Self {
+    /// An error and its fix.
+    pub fn new(what: impl Into<String>, mend: impl Into<String>) -> Self {
         Self { what: what.into(), mend: mend.into() }
     }
 }
 
-/// What a file was, once it has ended.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum End {
-    /// Text, all of which has been given.
-    Text,
-    /// A workbook, of which nothing was given before.
-    Book(Book),
+impl From<Unreadable> for String {
+    fn from(error: Unreadable) -> Self {
+        error.to_string()
+    }
 }
 
-/// So many bytes tell what a file is.
-const SIGNS: usize = 512;
+/// What a file turned out to be.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum End {
+    /// Text, all of which went to the sink.
+    Text,
+    /// The bytes of a workbook, for [`Book::read`]. Nothing went to the sink.
+    Workbook(Vec<u8>),
+}
 
-/// How often a file may be packed: some hold themselves, and would never end.
-const PACKINGS: u8 = 4;
+/// Receives decoded text, a few megabytes at most at a time. An error stops decompression.
+pub type Sink<'s, E> = dyn FnMut(&str) -> Result<(), E> + 's;
 
-/// So many packed bytes are unpacked at a time: a thousand times as many may come of them.
-const PIECE: usize = 16 << 10;
+/// Bytes needed to recognize a file type.
+const SIGNATURE: usize = 512;
 
-/// The most text that comes of a packed file at once.
-const MOST_AT_ONCE: usize = 1 << 30;
+/// Levels of nested compression. Some archives contain themselves.
+const MAX_NESTING: u8 = 4;
+
+/// Compressed bytes inflated at a time. Deflate expands by a factor of 1,032 at most.
+const COMPRESSED_PIECE: usize = 1 << 10;
+
+/// Bytes of text decoded at a time.
+const TEXT_PIECE: usize = 1 << 20;
 
 /// A file being read.
 #[derive(Debug)]
 pub struct File {
-    /// Bytes that may still come, packed ones counted as they are unpacked.
+    /// Bytes still allowed, counted after decompression.
     left: u64,
-    /// How often it may be packed.
-    packings: u8,
+    /// Levels of compression still allowed.
+    nesting: u8,
     state: State,
 }
 
 #[derive(Debug)]
 enum State {
-    /// Too little to tell what it is.
+    /// Too few bytes to recognize the file type.
     Begin(Vec<u8>),
     Text(Text),
-    Packed(Box<Packed>),
+    Gzip(Box<Gzip>),
     Whole(Whole),
 }
 
 #[derive(Debug)]
-struct Packed {
+struct Gzip {
     outer: MultiGzDecoder<Vec<u8>>,
     inner: File,
 }
 
 impl File {
-    /// `most`: bytes that it may have, unpacked.
+    /// `most` is the size limit in bytes, after decompression.
     #[must_use]
     pub const fn new(most: u64) -> Self {
-        Self { left: most, packings: PACKINGS, state: State::Begin(Vec::new()) }
+        Self { left: most, nesting: MAX_NESTING, state: State::Begin(Vec::new()) }
     }
 
-    /// One out of a packed file that may be packed so often.
-    fn within(left: u64, packings: u8) -> Result<Self, Unreadable> {
-        let over = || Unreadable::new("the file is packed over and over", "unpack it, and send what is in it");
-        Ok(Self { left, packings: packings.checked_sub(1).ok_or_else(over)?, state: State::Begin(Vec::new()) })
+    /// The content of a compressed file.
+    fn within(left: u64, nesting: u8) -> Result<Self, Unreadable> {
+        let too_deep = || Unreadable::new("the file is compressed too many times", "extract it and import its content");
+        Ok(Self { left, nesting: nesting.checked_sub(1).ok_or_else(too_deep)?, state: State::Begin(Vec::new()) })
     }
 
-    /// Takes the next bytes, and adds what they say to `text`.
+    /// Takes the next bytes and passes their text to `sink`.
     ///
     /// # Errors
-    /// Nothing can be read of such a file, or nothing more.
-    pub fn feed(&mut self, bytes: &[u8], text: &mut String) -> Result<(), Unreadable> {
+    /// The file is damaged, too large or of an unsupported type, or the sink failed.
+    pub fn feed<E: From<Unreadable>>(&mut self, bytes: &[u8], sink: &mut Sink<'_, E>) -> Result<(), E> {
         self.left = self.left.checked_sub(bytes.len() as u64).ok_or_else(too_large)?;
         if let State::Begin(head) = &mut self.state {
             head.extend_from_slice(bytes);
-            if head.len() < SIGNS {
-                return Ok(());
-            }
-            let head = std::mem::take(head);
-            self.state = State::of(&head, self.left, self.packings)?;
-            return self.state.feed(&head, text);
+            return if head.len() < SIGNATURE { Ok(()) } else { self.recognize(sink) };
         }
-        self.state.feed(bytes, text)
+        self.state.feed(bytes, sink)
     }
 
-    /// The file has ended.
+    /// Ends the file.
     ///
     /// # Errors
-    /// It is cut off, or no workbook that can be read.
-    pub fn finish(self, text: &mut String) -> Result<End, Unreadable> {
-        let Self { left, packings, state } = self;
-        match state {
-            State::Begin(head) => {
-                let mut state = State::of(&head, left, packings)?;
-                state.feed(&head, text)?;
-                Self { left, packings, state }.finish_known(text)
-            }
-            state @ (State::Text(_) | State::Packed(_) | State::Whole(_)) => {
-                Self { left, packings, state }.finish_known(text)
-            }
-        }
-    }
-
-    fn finish_known(self, text: &mut String) -> Result<End, Unreadable> {
+    /// As [`File::feed`], or the file is truncated.
+    pub fn finish<E: From<Unreadable>>(mut self, sink: &mut Sink<'_, E>) -> Result<End, E> {
+        self.recognize(sink)?;
         match self.state {
             State::Begin(_) => Ok(End::Text),
             State::Text(mut decoder) => {
-                decoder.finish(text);
-                Ok(End::Text)
+                let mut text = String::new();
+                decoder.finish(&mut text);
+                sink(&text).map(|()| End::Text)
             }
-            State::Packed(mut packed) => {
-                packed.outer.try_finish().map_err(cut_off)?;
-                packed.pass(text)?;
-                packed.inner.finish(text)
+            State::Gzip(mut gzip) => {
+                gzip.outer.try_finish().map_err(truncated)?;
+                gzip.pass(sink)?;
+                gzip.inner.finish(sink)
             }
-            State::Whole(whole) => whole.read(self.left, self.packings, text),
+            State::Whole(whole) => whole.read(self.left, self.nesting, sink),
         }
+    }
+
+    /// Chooses the decoder by the bytes collected so far, unless one is chosen already.
+    fn recognize<E: From<Unreadable>>(&mut self, sink: &mut Sink<'_, E>) -> Result<(), E> {
+        let State::Begin(head) = &mut self.state else { return Ok(()) };
+        let head = std::mem::take(head);
+        self.state = if head.starts_with(b"\x1f\x8b") {
+            let inner = Self::within(self.left, self.nesting)?;
+            State::Gzip(Box::new(Gzip { outer: MultiGzDecoder::new(Vec::new()), inner }))
+        } else {
+            Whole::begins(&head)?.map_or_else(|| State::Text(Text::begins(&head)), State::Whole)
+        };
+        self.state.feed(&head, sink)
     }
 }
 
 impl State {
-    /// What a file is that begins so.
-    fn of(head: &[u8], left: u64, packings: u8) -> Result<Self, Unreadable> {
-        if head.starts_with(b"\x1f\x8b") {
-            let packed = Packed { outer: MultiGzDecoder::new(Vec::new()), inner: File::within(left, packings)? };
-            return Ok(Self::Packed(Box::new(packed)));
-        }
-        Ok(match Whole::begins(head)? {
-            Some(whole) => Self::Whole(whole),
-            None => Self::Text(Text::begins(head)),
-        })
-    }
-
-    fn feed(&mut self, bytes: &[u8], text: &mut String) -> Result<(), Unreadable> {
+    fn feed<E: From<Unreadable>>(&mut self, bytes: &[u8], sink: &mut Sink<'_, E>) -> Result<(), E> {
         match self {
             Self::Begin(_) => Ok(()),
-            Self::Text(decoder) => {
-                decoder.feed(bytes, text);
-                Ok(())
-            }
-            Self::Packed(packed) => {
-                for piece in bytes.chunks(PIECE) {
-                    packed.outer.write_all(piece).map_err(cut_off)?;
-                    packed.pass(text)?;
-                }
-                Ok(())
-            }
-            Self::Whole(whole) => whole.feed(bytes),
+            Self::Text(decoder) => bytes.chunks(TEXT_PIECE).try_for_each(|piece| {
+                let mut text = String::new();
+                decoder.feed(piece, &mut text);
+                sink(&text)
+            }),
+            Self::Gzip(gzip) => bytes.chunks(COMPRESSED_PIECE).try_for_each(|piece| {
+                gzip.outer.write_all(piece).map_err(truncated)?;
+                gzip.pass(sink)
+            }),
+            Self::Whole(whole) => Ok(whole.feed(bytes)?),
         }
     }
 }
 
-impl Packed {
-    /// Hands on what is unpacked.
-    fn pass(&mut self, text: &mut String) -> Result<(), Unreadable> {
+impl Gzip {
+    /// Passes on what has been inflated.
+    fn pass<E: From<Unreadable>>(&mut self, sink: &mut Sink<'_, E>) -> Result<(), E> {
         let bytes = std::mem::take(self.outer.get_mut());
-        self.inner.feed(&bytes, text)?;
-        if text.len() > MOST_AT_ONCE { Err(too_large()) } else { Ok(()) }
+        self.inner.feed(&bytes, sink)
     }
 }
 
-fn cut_off(error: std::io::Error) -> Unreadable {
-    Unreadable::new(format!("the packed file is damaged or cut off ({error})"), "send it again")
+fn truncated(error: std::io::Error) -> Unreadable {
+    Unreadable::new(format!("the gzip file is damaged or truncated ({error})"), "get a new copy")
 }
 
 fn too_large() -> Unreadable {
-    Unreadable::new("the file is too large", "send it in parts")
+    Unreadable::new("the file is too large", "split it into several files")
 }
 
 #[cfg(test)]
@@ -198,21 +189,36 @@ mod tests {
     use super::*;
     use flate2::Compression;
     use flate2::write::GzEncoder;
+    use std::io::Cursor;
 
-    /// The text of a file, which comes in pieces of `size` bytes.
+    /// Feeds a file in pieces of `size` bytes.
+    fn stream(bytes: &[u8], size: usize, most: u64, sink: &mut Sink<'_, Unreadable>) -> Result<End, Unreadable> {
+        let mut file = File::new(most);
+        bytes.chunks(size).try_for_each(|piece| file.feed(piece, sink))?;
+        file.finish(sink)
+    }
+
     fn read(bytes: &[u8], size: usize) -> Result<String, Unreadable> {
-        let (mut file, mut text) = (File::new(1 << 20), String::new());
-        for piece in bytes.chunks(size) {
-            file.feed(piece, &mut text)?;
-        }
-        assert_eq!(file.finish(&mut text)?, End::Text);
+        let mut text = String::new();
+        let end = stream(bytes, size, 1 << 20, &mut |piece| {
+            text.push_str(piece);
+            Ok(())
+        });
+        assert_eq!(end?, End::Text);
         Ok(text)
     }
 
-    fn packed(bytes: &[u8]) -> Vec<u8> {
-        let mut packer = GzEncoder::new(Vec::new(), Compression::default());
-        packer.write_all(bytes).expect("in memory");
-        packer.finish().expect("in memory")
+    fn gzip(bytes: &[u8]) -> Vec<u8> {
+        let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+        encoder.write_all(bytes).expect("in memory");
+        encoder.finish().expect("in memory")
+    }
+
+    fn zip(bytes: &[u8]) -> Vec<u8> {
+        let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
+        archive.start_file("r.csv", zip::write::SimpleFileOptions::default()).expect("in memory");
+        archive.write_all(bytes).expect("in memory");
+        archive.finish().expect("in memory").into_inner()
     }
 
     #[test]
@@ -228,8 +234,9 @@ mod tests {
             [b"\xfe\xff".to_vec(), wide(u16::to_be_bytes)].concat(),
             wide(u16::to_le_bytes),
             text.replace('\n', "\r").into_bytes(),
-            packed(text.as_bytes()),
-            packed(&packed(text.as_bytes())),
+            gzip(text.as_bytes()),
+            gzip(&gzip(text.as_bytes())),
+            zip(text.as_bytes()),
         ];
         for (at, way) in ways.iter().enumerate() {
             for size in [1, 7, 600, 100_000] {
@@ -241,12 +248,48 @@ mod tests {
     }
 
     #[test]
-    fn a_packed_file_has_a_limit_and_an_end() {
-        let bomb = packed(&vec![b'1'; 2 << 20]);
+    fn compressed_files_are_limited_in_size_and_nesting() {
+        let bomb = gzip(&vec![b'1'; 2 << 20]);
         assert_eq!(read(&bomb, 1000).expect_err("too large").what, "the file is too large");
-        let whole = packed("44;1\n".repeat(1000).as_bytes());
-        assert!(read(&whole[..whole.len() - 9], 1000).expect_err("cut").what.contains("cut off"));
-        let again = (0..6).fold(whole, |file, _| packed(&file));
-        assert_eq!(read(&again, 1000).expect_err("no end").what, "the file is packed over and over");
+        let whole = gzip("44;1\n".repeat(1000).as_bytes());
+        assert!(read(&whole[..whole.len() - 9], 1000).expect_err("cut").what.contains("truncated"));
+        let again = (0..6).fold(whole, |file, _| gzip(&file));
+        assert_eq!(read(&again, 1000).expect_err("no end").what, "the file is compressed too many times");
+    }
+
+    #[test]
+    fn a_bomb_is_inflated_in_small_pieces_and_only_until_the_sink_stops() {
+        let line = vec![b'1'; 8 << 20];
+        for bomb in [gzip(&line), gzip(&gzip(&line)), zip(&line), gzip(&zip(&line))] {
+            let mut received = 0;
+            let end = stream(&bomb, usize::MAX, u64::MAX, &mut |piece| {
+                received += piece.len();
+                if received > 0 { Err(Unreadable::new("enough", "")) } else { Ok(()) }
+            });
+            assert_eq!(end.expect_err("stopped").what, "enough");
+            assert!(received <= TEXT_PIECE, "{received}");
+        }
+    }
+
+    #[test]
+    fn unsupported_archives_are_named() {
+        let tar = [&[b'a'; 257][..], b"ustar\0", &[0; 300]].concat();
+        // The general purpose flags and the method, in the local and in the central header.
+        let patched = |offset: usize, value: u8| {
+            let mut archive = zip(b"prefix,rate\n");
+            let central = memchr::memmem::find(&archive, b"PK\x01\x02").expect("a central header");
+            archive[offset] = value;
+            archive[central + offset + 2] = value;
+            archive
+        };
+        for (bytes, expected) in [
+            (gzip(&tar), "tar archives are not supported"),
+            (b"\xfd7zXZ\0....".to_vec(), "xz archives are not supported"),
+            (b"7z\xbc\xaf\x27\x1c..".to_vec(), "7z archives are not supported"),
+            (patched(6, 1), "the archive is password-protected"),
+            (patched(8, 14), "the archive uses an unsupported compression method"),
+        ] {
+            assert_eq!(read(&bytes, 1000).expect_err(expected).what, expected);
+        }
     }
 }

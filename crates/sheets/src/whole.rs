@@ -1,21 +1,30 @@
-//! Files that can only be read as a whole: workbooks, and archives with a file in them.
+//! Files that can only be read once they are complete: workbooks and ZIP archives.
 
-use crate::book::{Book, Form};
-use crate::spread::Spread;
-use crate::{End, File, Unreadable};
-use std::io::{self, Cursor, Read as _};
+use crate::book::{COMPOUND, Form, damaged};
+use crate::{End, File, Sink, Unreadable};
+use std::io::{Cursor, Read as _};
 use zip::ZipArchive;
 
-/// The most bytes of a workbook or archive as it is sent.
-const MOST: usize = 64 << 20;
+/// Size limit of a workbook or archive as uploaded, in bytes.
+const MAX_BYTES: usize = 64 << 20;
 
-/// The most bytes of a workbook or archive, unpacked.
-const MOST_UNPACKED: u64 = 1 << 30;
+/// Size limit of the file in an archive, in bytes.
+const MAX_EXTRACTED: u64 = 1 << 30;
 
-/// The most bytes of the texts of a workbook, which are held while it is read.
-const MOST_TEXTS: u64 = 256 << 20;
+/// Entries of an archive. Its directory is held in memory, at several times its size.
+const MAX_ENTRIES: usize = 10_000;
 
-/// A file whose end must be there before it can be read.
+/// Unsupported archive formats, each with the offset of its signature.
+const UNSUPPORTED: [(&str, usize, &[u8]); 6] = [
+    ("tar", 257, b"ustar"),
+    ("xz", 0, b"\xfd7zXZ\0"),
+    ("bzip2", 4, b"1AY&SY"),
+    ("7z", 0, b"7z\xbc\xaf\x27\x1c"),
+    ("RAR", 0, b"Rar!\x1a\x07"),
+    ("Zstandard", 0, b"\x28\xb5\x2f\xfd"),
+];
+
+/// A file that is buffered until it ends.
 #[derive(Debug)]
 pub(crate) struct Whole {
     bytes: Vec<u8>,
@@ -23,108 +32,76 @@ pub(crate) struct Whole {
 }
 
 impl Whole {
-    /// Whether a file that begins so is one.
+    /// Returns a buffer if a file that starts with `head` needs one.
     ///
     /// # Errors
-    /// It has no rows at all.
+    /// The file type is not supported.
     pub(crate) fn begins(head: &[u8]) -> Result<Option<Self>, Unreadable> {
         let is_archive = head.starts_with(b"PK\x03\x04");
-        if is_archive || head.starts_with(b"\xd0\xcf\x11\xe0") {
+        if is_archive || head.starts_with(COMPOUND) {
             return Ok(Some(Self { bytes: Vec::new(), is_archive }));
+        }
+        for (name, offset, signature) in UNSUPPORTED {
+            if head.get(offset..).is_some_and(|rest| rest.starts_with(signature)) {
+                let what = format!("{name} archives are not supported");
+                return Err(Unreadable::new(what, "extract the file, or use ZIP or gzip"));
+            }
         }
         let begin = head.trim_ascii_start();
         let begin = begin.strip_prefix(b"\xef\xbb\xbf").unwrap_or(begin);
         let is = |sign: &str| begin.get(..sign.len()).is_some_and(|is| is.eq_ignore_ascii_case(sign.as_bytes()));
-        let mend = "open it in a spreadsheet and save it as a workbook or as CSV";
+        let mend = "open it in a spreadsheet and save it as XLSX or CSV";
         match () {
-            () if is("%PDF") => {
-                Err(Unreadable::new("this is a PDF, which has no cells", "ask for the workbook or CSV"))
-            }
+            () if is("%PDF") => Err(Unreadable::new("the file is a PDF", "ask the sender for XLSX or CSV")),
             () if ["<html", "<!doctype", "<table", "<meta"].into_iter().any(is) => {
-                Err(Unreadable::new("this is a web page, whatever it is named", mend))
+                Err(Unreadable::new("the file contains HTML", mend))
             }
-            () if is("<?xml") => Err(Unreadable::new("this is XML, whatever it is named", mend)),
+            () if is("<?xml") => Err(Unreadable::new("the file contains XML", mend)),
             () => Ok(None),
         }
     }
 
     pub(crate) fn feed(&mut self, bytes: &[u8]) -> Result<(), Unreadable> {
-        if self.bytes.len() + bytes.len() > MOST {
-            let what = format!("a workbook or archive of more than {} MB", MOST >> 20);
-            return Err(Unreadable::new(what, "save its sheet as CSV, or send it in parts"));
+        if self.bytes.len() + bytes.len() > MAX_BYTES {
+            let what = format!("the workbook or archive is larger than {} MB", MAX_BYTES >> 20);
+            return Err(Unreadable::new(what, "save the sheet as CSV, or split it into several files"));
         }
         self.bytes.extend_from_slice(bytes);
         Ok(())
     }
 
-    /// Reads what it holds; the text of an archive goes into `text`.
-    pub(crate) fn read(self, left: u64, packings: u8, text: &mut String) -> Result<End, Unreadable> {
+    /// Returns a workbook as it is, or streams the only file of an archive to `sink`.
+    pub(crate) fn read<E: From<Unreadable>>(self, left: u64, nesting: u8, sink: &mut Sink<'_, E>) -> Result<End, E> {
         if !self.is_archive {
-            return Book::read(self.bytes, Form::Xls).map(End::Book);
+            return Ok(End::Workbook(self.bytes));
         }
-        let damaged = |error| Unreadable::new(format!("the archive or workbook is damaged ({error})"), "send it again");
-        let broken = |error: io::Error| Unreadable::new(format!("the archive is damaged ({error})"), "send it again");
+        if memchr::memmem::find_iter(&self.bytes, b"PK\x01\x02").nth(MAX_ENTRIES).is_some() {
+            let what = format!("the archive has more than {MAX_ENTRIES} files");
+            return Err(Unreadable::new(what, "import one file at a time").into());
+        }
         let mut archive = ZipArchive::new(Cursor::new(&*self.bytes)).map_err(damaged)?;
         let names = archive.file_names().map(|name| name.map(String::from)).collect::<Result<Vec<_>, _>>();
         let names = names.map_err(damaged)?;
-        if let Some(form) = form_of(&names) {
-            weigh(&mut archive, &names).map_err(broken)??;
+        if Form::of_archive(&names).is_some() {
             drop(archive);
-            return Book::read(self.bytes, form).map(End::Book);
+            return Ok(End::Workbook(self.bytes));
         }
-        // What Apple's own packer adds is nobody's.
+        // macOS adds a folder of metadata.
         let files: Vec<&String> =
             names.iter().filter(|name| !name.ends_with('/') && !name.starts_with("__MACOSX/")).collect();
         let [name] = &files[..] else {
             let names = files.iter().take(5).map(|name| name.as_str()).collect::<Vec<_>>().join(", ");
             let what = format!("the archive has {} files ({names})", files.len());
-            return Err(Unreadable::new(what, "send the one that is meant"));
+            return Err(Unreadable::new(what, "extract the one to import").into());
         };
-        let mut inner = File::within(left.min(MOST_UNPACKED), packings)?;
-        let mut packed = archive.by_name(name).map_err(damaged)?;
+        let mut inner = File::within(left.min(MAX_EXTRACTED), nesting)?;
+        let mut entry = archive.by_name(name).map_err(damaged)?;
         let mut piece = vec![0; 64 << 10];
         loop {
-            match packed.read(&mut piece) {
-                Ok(0) => return inner.finish(text),
-                Ok(len) => inner.feed(&piece[..len], text)?,
-                Err(error) => return Err(broken(error)),
+            match entry.read(&mut piece).map_err(|error| damaged(error.into()))? {
+                0 => return inner.finish(sink),
+                len => inner.feed(&piece[..len], sink)?,
             }
         }
     }
-}
-
-/// The kind of workbook whose archive holds these files.
-fn form_of(names: &[String]) -> Option<Form> {
-    let has = |wanted: &str| names.iter().any(|name| name == wanted);
-    match () {
-        () if has("xl/workbook.bin") => Some(Form::Xlsb),
-        () if names.iter().any(|name| name.starts_with("xl/")) => Some(Form::Xlsx),
-        () if has("content.xml") => Some(Form::Ods),
-        () => None,
-    }
-}
-
-/// Whether a workbook is small enough once it is unpacked: what it says of its sizes itself may be wrong.
-fn weigh(archive: &mut ZipArchive<Cursor<&[u8]>>, names: &[String]) -> io::Result<Result<(), Unreadable>> {
-    let mut room = MOST_UNPACKED;
-    for (at, name) in names.iter().enumerate() {
-        let Ok(file) = archive.by_index(at) else { continue };
-        let (is_texts, is_cells) = (name.ends_with("sharedStrings.xml"), name == "content.xml");
-        let most = if is_texts { room.min(MOST_TEXTS) } else { room };
-        let mut spread = Spread::default();
-        let size = if is_cells {
-            io::copy(&mut file.take(most), &mut spread)?
-        } else {
-            io::copy(&mut file.take(most), &mut io::sink())?
-        };
-        room -= size;
-        if size == most {
-            return Ok(Err(Unreadable::new("the workbook is too large when it is unpacked", "save its sheet as CSV")));
-        }
-        if let Some((rows, columns)) = spread.too_wide() {
-            let what = format!("the workbook has cells over {rows} rows and {columns} columns, most of them empty");
-            return Ok(Err(Unreadable::new(what, "delete what stands far away from the rows, and save it again")));
-        }
-    }
-    Ok(Ok(()))
 }

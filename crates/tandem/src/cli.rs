@@ -117,7 +117,7 @@ enum Command {
     },
     /// Make the tables as a backup has them: checked first, then one atomic revision.
     Restore(client::backup::Restore),
-    /// Import a file of CSV: one atomic revision, or nothing.
+    /// Import a CSV file or workbook as one atomic revision.
     #[command(subcommand)]
     Import(client::imports::Import),
     /// Call records.

@@ -20,6 +20,7 @@ mod switchboard;
 mod system;
 mod top;
 mod watchdog;
+mod workbook;
 
 use clap::Parser;
 use std::process::ExitCode;
@@ -29,6 +30,9 @@ use std::process::ExitCode;
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
+    if let Some(code) = workbook::run_if_child() {
+        return code;
+    }
     let cli = match cli::Cli::try_parse() {
         Ok(cli) => cli,
         Err(error) => return ExitCode::from(cli::tell(&error)),

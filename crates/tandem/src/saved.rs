@@ -33,19 +33,17 @@ pub(crate) fn each(path: &Path, most: u64, mut take: impl FnMut(&str) -> Result<
     }
     let unreadable = |error: std::io::Error| why(&error);
     let mut from = std::fs::File::open(path).map_err(unreadable)?;
-    let (mut file, mut piece, mut text) = (sheets::File::new(most), vec![0; PIECE], String::new());
+    let (mut file, mut piece) = (sheets::File::new(most), vec![0; PIECE]);
     loop {
         let count = from.read(&mut piece).map_err(unreadable)?;
         if count == 0 {
             break;
         }
-        file.feed(&piece[..count], &mut text).map_err(|error| error.to_string())?;
-        take(&text)?;
-        text.clear();
+        file.feed(&piece[..count], &mut take)?;
     }
-    match file.finish(&mut text).map_err(|error| error.to_string())? {
-        End::Text => take(&text),
-        End::Book(_) => Err("it is a workbook; `tandem import` reads those, and this wants TOML".to_owned()),
+    match file.finish(&mut take)? {
+        End::Text => Ok(()),
+        End::Workbook(_) => Err("it is a workbook; `tandem import` reads those, and this wants TOML".to_owned()),
     }
 }
 

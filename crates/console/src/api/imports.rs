@@ -1,6 +1,7 @@
 //! Imports of many rows from a file of CSV.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 /// What an import did, or would do.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -21,12 +22,34 @@ pub struct Imported {
     pub same: u64,
     /// All this, and what the rows span, in one line.
     pub summary: String,
+    /// The columns of the file, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<ImportColumn>,
+    /// Up to five rows as they were understood, by field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub samples: Vec<BTreeMap<String, String>>,
+    /// What was skipped or counted, and how prices change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+    /// What the operator should check.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
     /// Of a backup: the difference, a line a row, beginning with `+`, `~` or `-`; the first thousand.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
     /// What it would have done to calls that were made, a line each, if that was asked for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub simulated: Vec<String>,
+}
+
+/// A column of an imported file.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ImportColumn {
+    /// Its header, or its number if it has none.
+    pub header: String,
+    /// The field that it was read as; absent if it was not imported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field: Option<String>,
 }
 
 /// The imports under way, and the last ones that ended.

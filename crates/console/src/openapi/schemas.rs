@@ -114,8 +114,10 @@ const SCHEMAS: &[(&str, &str)] = &[
     (
         "Imported",
         "revision: integer, dry_run: boolean, rows: integer, added: integer, changed: integer, removed: integer, \
-         same: integer, summary: string, changes?: string[], simulated?: string[]",
+         same: integer, summary: string, columns?: ImportColumn[], samples?: object[], notes?: string[], \
+         warnings?: string[], changes?: string[], simulated?: string[]",
     ),
+    ("ImportColumn", "header: string, field?: string"),
     ("Imports", "imports: ImportState[]"),
     (
         "ImportState",
@@ -269,7 +271,15 @@ mod tests {
         let member = api::Member { registrations: Some(1), relay_sessions: Some(1), revision: Some(1), ..member };
         compare("Member", &api::Member { uplink_lost: true, via: text(), version: text(), digest: text(), ..member });
         let lines = || vec![String::new()];
-        compare("Imported", &api::Imported { changes: lines(), simulated: lines(), ..api::Imported::default() });
+        let column = api::ImportColumn { field: text(), ..api::ImportColumn::default() };
+        compare("ImportColumn", &column);
+        let report = api::Imported {
+            columns: vec![column],
+            samples: vec![Default::default()],
+            notes: lines(),
+            ..Default::default()
+        };
+        compare("Imported", &api::Imported { warnings: lines(), changes: lines(), simulated: lines(), ..report });
         compare("Imports", &api::Imports::default());
         compare("ImportState", &api::ImportState { error: text(), ..api::ImportState::default() });
     }

@@ -5,10 +5,10 @@ use crate::api::{Imported, Imports};
 use crate::auth::Scope;
 use crate::imports::{Import, ImportOf, upload};
 use crate::problem::Problem;
-use crate::request::Parameters;
+use crate::request::{Parameters, split_parameters};
 use crate::simulate::Past;
 use crate::time::show_time;
-use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, UserOptions, date};
+use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, Profile, UserOptions};
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
@@ -17,6 +17,7 @@ use axum::response::IntoResponse;
 use axum::routing::{MethodRouter, get, post};
 use clock::Wall;
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::fmt::Display;
 use std::str::FromStr;
@@ -26,31 +27,37 @@ use tokio::sync::{Semaphore, mpsc};
 
 type Meaning = (&'static str, &'static str, &'static str);
 
-const DECK: Meaning = ("deck", "string", "The deck, which must be in the tables: a file does not say its currency");
-const FROM: Meaning = ("from", "string", "From when rows are valid that do not say (a date, or RFC 3339)");
-const DATES: Meaning = ("dates", "string", "`day-first` or `month-first`, where the file leaves it open");
-const DECIMAL: Meaning = ("decimal", "string", "`comma` or `point`: the decimal sign, where prices leave it open");
+const DECK: Meaning = ("deck", "string", "The deck. It must exist, because it sets the currency");
+const FROM: Meaning = ("from", "string", "Effective date for rows without one (a date, or RFC 3339)");
+const DATES: Meaning = ("dates", "string", "`day-first` or `month-first`, if the dates of the file are ambiguous");
+const DECIMAL: Meaning = ("decimal", "string", "`comma` or `point`: the decimal sign, if the prices are ambiguous");
 const DELETED: Meaning = (
     "deleted",
     "string",
-    "Codes that the file marks as deleted: `closed` to all calls, as without this, or `removed`, so that a shorter code holds",
+    "Prefixes that the file marks as deleted: `closed` (default) blocks them, `removed` lets a shorter prefix apply",
 );
-const SIMULATE: Meaning = (
-    "simulate",
-    "string",
-    "With `dry_run`: say what the prices would have done to the calls of the last `30m`, `1h` or `1d`",
-);
-const ACCOUNT: Meaning = ("account", "string", "Whose the rows are that do not say");
-const TO: Meaning = ("to", "string", "Where the numbers lead that do not say, such as `trunk:acme-pbx`");
-const COUNTRY: Meaning = ("country", "string", "The country of numbers that are written without one, such as `GB`");
-const REPLACE: Meaning = ("replace", "boolean", "Rows that the file does not list go");
-const DRY_RUN: Meaning = ("dry_run", "boolean", "Only say what would change");
-const EXPECT: Meaning = ("expect", "integer", "Refuse unless the tables are at this revision");
-const SHEET: Meaning = ("sheet", "string", "The sheet with the rows, where a workbook has several");
+const COLUMN: Meaning =
+    ("column", "string", "`HEADER=FIELD`: read a column, given by header or number, as a field. Repeatable");
+const IGNORE_COLUMN: Meaning = ("ignore_column", "string", "Skip a column, given by header or number. Repeatable");
+const REMARK: Meaning =
+    ("remark", "string", "`TEXT=MEANING`: a remark means `open`, `closed` or `deleted`. Repeatable");
+const IGNORE_NOTE: Meaning =
+    ("ignore_note", "string", "Skip titles and notes that contain this text, or the sheet of this name. Repeatable");
+const INCREMENT: Meaning = ("increment", "string", "Billing increment for rows without one, such as `60/1`");
+const TIMEZONE: Meaning = ("timezone", "string", "Time zone of dates without an offset, such as `Europe/Berlin`");
+const SIMULATE: Meaning =
+    ("simulate", "string", "With `dry_run`: show the effect on the calls of the last `30m`, `1h` or `1d`");
+const ACCOUNT: Meaning = ("account", "string", "Account for rows without one");
+const TO: Meaning = ("to", "string", "Destination for rows without one, such as `trunk:acme-pbx`");
+const COUNTRY: Meaning = ("country", "string", "Country of numbers without a country code, such as `GB`");
+const REPLACE: Meaning = ("replace", "boolean", "Delete rows that are not in the file");
+const DRY_RUN: Meaning = ("dry_run", "boolean", "Only show what would change");
+const EXPECT: Meaning = ("expect", "integer", "Fail unless the tables are at this revision");
+const SHEET: Meaning = ("sheet", "string", "The sheet to import, if a workbook has several");
 const FILE: Meaning = ("file", "string", "The name of the file, for messages");
-const WHO: Meaning = ("who", "string", "Who imports it");
-const COMMENT: Meaning = ("comment", "string", "Why");
-const ID: Meaning = ("id", "string", "What /api/v1/imports calls it");
+const WHO: Meaning = ("who", "string", "Author of the revision");
+const COMMENT: Meaning = ("comment", "string", "Comment stored with the revision");
+const ID: Meaning = ("id", "string", "The ID under which /api/v1/imports lists it");
 
 /// What a backup is sent as.
 const OF_A_BACKUP: &str = "application/x-tandem-backup";
@@ -60,11 +67,34 @@ static BACKUPS: Semaphore = Semaphore::const_new(2);
 const PIECES: usize = 4;
 
 const OF_BACKUP: &[Meaning] = &[DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
-const OF_RATES: &[Meaning] =
-    &[DECK, FROM, DATES, DECIMAL, DELETED, SHEET, REPLACE, DRY_RUN, SIMULATE, EXPECT, FILE, WHO, COMMENT, ID];
-const OF_NUMBERS: &[Meaning] = &[ACCOUNT, TO, COUNTRY, SHEET, REPLACE, DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
-const OF_PORTED: &[Meaning] = &[COUNTRY, SHEET, REPLACE, DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
-const OF_USERS: &[Meaning] = &[ACCOUNT, COUNTRY, SHEET, REPLACE, DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
+const OF_RATES: &[Meaning] = &[
+    DECK,
+    FROM,
+    DATES,
+    DECIMAL,
+    DELETED,
+    REMARK,
+    IGNORE_NOTE,
+    INCREMENT,
+    TIMEZONE,
+    SHEET,
+    COLUMN,
+    IGNORE_COLUMN,
+    REPLACE,
+    DRY_RUN,
+    SIMULATE,
+    EXPECT,
+    FILE,
+    WHO,
+    COMMENT,
+    ID,
+];
+const OF_NUMBERS: &[Meaning] =
+    &[ACCOUNT, TO, COUNTRY, SHEET, COLUMN, IGNORE_COLUMN, REPLACE, DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
+const OF_PORTED: &[Meaning] =
+    &[COUNTRY, SHEET, COLUMN, IGNORE_COLUMN, REPLACE, DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
+const OF_USERS: &[Meaning] =
+    &[ACCOUNT, COUNTRY, SHEET, COLUMN, IGNORE_COLUMN, REPLACE, DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
 
 pub(super) fn routes() -> Vec<Route> {
     let import = |path, summary, parameters, handler: fn() -> MethodRouter<Desk>| Route {
@@ -126,6 +156,7 @@ struct OfRates {
 
 /// What every import is asked for.
 struct How {
+    profile: Profile,
     sheet: Option<String>,
     replace: bool,
     dry_run: bool,
@@ -156,11 +187,11 @@ macro_rules! parameters {
         }
 
         impl $name {
-            fn how(&mut self) -> How {
+            fn how(&mut self, profile: Profile) -> How {
                 let Self { sheet, replace, dry_run, expect, file, who, comment, id, .. } = self;
                 let (sheet, file, who) = (sheet.take(), file.take(), who.take());
                 let (replace, dry_run, expect) = (*replace, *dry_run, *expect);
-                How { sheet, replace, dry_run, expect, file, who, comment: comment.take(), id: id.take() }
+                How { profile, sheet, replace, dry_run, expect, file, who, comment: comment.take(), id: id.take() }
             }
         }
     };
@@ -184,28 +215,40 @@ struct OfBackup {
 
 type Answered = Result<Json<Imported>, Problem>;
 
-async fn rates(desk: State<Desk>, Parameters(asked): Parameters<OfRates>, request: Request) -> Answered {
+/// The parameters of an import: the `options` of its profile, which may be repeated, and the others.
+fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Result<(Profile, T), Problem> {
+    let (pairs, asked) = split_parameters(request.uri(), options)?;
+    let mut profile = Profile::default();
+    for (option, value) in pairs {
+        profile.set(&option, &value).map_err(|error| Problem::new(400, error.what).at(option).mend(error.mend))?;
+    }
+    Ok((profile, asked))
+}
+
+async fn rates(desk: State<Desk>, request: Request) -> Answered {
+    let (profile, asked) = with_profile(&request, Profile::RATE_OPTIONS)?;
     let OfRates { deck, from, dates, decimal, deleted, simulate, .. } = asked;
     let OfRates { sheet, replace, dry_run, expect, file, who, comment, id, .. } = asked;
-    let from = from.map(|from| day_or_time(&from)).transpose()?;
+    let from = from.map(|from| day_or_time(&from, &profile)).transpose()?;
     let dates = word("dates", dates, DateOrder::of_word, "write `day-first` or `month-first`")?;
     let decimal = word("decimal", decimal, DecimalSign::of_word, "write `comma` or `point`")?;
     let deleted = word("deleted", deleted, Deleted::of_word, "write `closed` or `removed`")?.unwrap_or_default();
     let past = Past::asked(&*desk.board, simulate.as_deref(), dry_run).await?;
-    let how = How { sheet, replace, dry_run, expect, file, who, comment, id };
+    let how = How { profile, sheet, replace, dry_run, expect, file, who, comment, id };
     import(desk, ImportOf::Rates { deck, from, dates, decimal, deleted, past }, how, request).await
 }
 
 /// A parameter that is one of few words.
 fn word<T>(name: &str, text: Option<String>, read: fn(&str) -> Option<T>, mend: &str) -> Result<Option<T>, Problem> {
     let known = |word: String| {
-        read(&word).ok_or_else(|| Problem::new(400, format!("`{word}` is not known here")).at(name).mend(mend))
+        read(&word).ok_or_else(|| Problem::new(400, format!("`{word}` is not valid")).at(name).mend(mend))
     };
     text.map(known).transpose()
 }
 
-async fn numbers(desk: State<Desk>, Parameters(mut asked): Parameters<OfNumbers>, request: Request) -> Answered {
-    let how = asked.how();
+async fn numbers(desk: State<Desk>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
     // Also with a blank behind the colon.
     let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
     let (to, country) = (given("to", to)?, given("country", asked.country)?);
@@ -213,13 +256,15 @@ async fn numbers(desk: State<Desk>, Parameters(mut asked): Parameters<OfNumbers>
     import(desk, ImportOf::Numbers(options), how, request).await
 }
 
-async fn ported(desk: State<Desk>, Parameters(mut asked): Parameters<OfPorted>, request: Request) -> Answered {
-    let how = asked.how();
+async fn ported(desk: State<Desk>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfPorted) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
     import(desk, ImportOf::Ported(given("country", asked.country)?), how, request).await
 }
 
-async fn users(desk: State<Desk>, Parameters(mut asked): Parameters<OfUsers>, request: Request) -> Answered {
-    let how = asked.how();
+async fn users(desk: State<Desk>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfUsers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
     let country = given("country", asked.country)?;
     let options = UserOptions { replace: how.replace, account: asked.account.map(Into::into), country };
     import(desk, ImportOf::Users(options), how, request).await
@@ -233,7 +278,7 @@ where
 {
     let read = |text: String| {
         text.parse().map_err(|error: T::Err| {
-            Problem::new(400, format!("`{text}` cannot be read")).at(name).mend(error.to_string())
+            Problem::new(400, format!("`{text}` is not valid")).at(name).mend(error.to_string())
         })
     };
     text.map(read).transpose()
@@ -241,7 +286,7 @@ where
 
 async fn restore(desk: State<Desk>, Parameters(asked): Parameters<OfBackup>, request: Request) -> Answered {
     let OfBackup { dry_run, expect, file, who, comment, id } = asked;
-    let how = How { sheet: None, replace: true, dry_run, expect, file, who, comment, id };
+    let how = How { profile: Profile::default(), sheet: None, replace: true, dry_run, expect, file, who, comment, id };
     import(desk, ImportOf::Backup, how, request).await
 }
 
@@ -273,14 +318,14 @@ async fn list(State(desk): State<Desk>) -> Json<Imports> {
 async fn import(State(desk): State<Desk>, what: ImportOf, how: How, request: Request) -> Answered {
     let kind = if matches!(what, ImportOf::Backup) { OF_A_BACKUP } else { "text/csv" };
     let body = sent_as(request, kind)?;
-    let How { sheet, replace, dry_run, expect, file, who, comment, id } = how;
+    let How { profile, sheet, replace, dry_run, expect, file, who, comment, id } = how;
     let file = file.unwrap_or_else(|| "the body".to_owned());
     let (who, id) = (who.unwrap_or_default(), id.unwrap_or_default());
     let running = desk.imports.begin(&id, &what, &file, &who)?;
     let progress = running.progress();
     let (upload, pump) = upload(body, IMPORT_MAX, progress.clone());
     let by = Signature { who, comment: comment.unwrap_or_default() };
-    let import = Import { what, file, sheet, replace, dry_run, expect, by, upload, progress };
+    let import = Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress };
     // Together: the one reads what the other moves, and a file that is wrong is still taken to its end.
     let (moved, imported) = tokio::join!(pump.run(), desk.board.import(import));
     let result = moved.and(imported);
@@ -299,7 +344,7 @@ fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
     Ok(request.into_body())
 }
 
-fn day_or_time(text: &str) -> Result<clock::Wall, Problem> {
+fn day_or_time(text: &str, profile: &Profile) -> Result<clock::Wall, Problem> {
     let mend = "write it as 2026-01-31 or 2026-01-31T12:00:00Z";
-    date(text).ok_or_else(|| Problem::new(400, format!("`{text}` is no date")).at("from").mend(mend))
+    profile.date(text).ok_or_else(|| Problem::new(400, format!("`{text}` is not a date")).at("from").mend(mend))
 }

@@ -3,6 +3,7 @@
 use super::{BODY_MAX, Desk, PATIENCE_IMPORT, PATIENCE_TABLES, Route, TABLES_MAX, blocking};
 use crate::api::{Applied, Apply, History, Revision, RevisionDetail, Rollback, RouteQuery};
 use crate::auth::Scope;
+use crate::memory::upload_memory;
 use crate::problem::Problem;
 use crate::request::{Body, Parameters};
 use crate::simulate::Past;
@@ -28,6 +29,8 @@ type Answered<T> = Result<Json<T>, Problem>;
 static READING: Semaphore = Semaphore::const_new(2);
 /// From how many bytes on a document is large. Of smaller ones as many may come as the queue of the tables takes.
 const LARGE: usize = 1 << 20;
+/// Peak memory per byte of TOML while a document is read and applied.
+const MEMORY_PER_BYTE: u64 = 14;
 
 /// Beside the TOML: the revision that it shows, and the digest of its rows.
 const REVISION_HEADER: &str = "x-tandem-revision";
@@ -141,7 +144,12 @@ async fn apply(State(desk): State<Desk>, Parameters(how): Parameters<How>, reque
     let early = preview::is_large(&request).then(place).transpose()?;
     let Body(asked) = Body::<Apply>::from_request(preview::look(request, TABLES_MAX).await?, &()).await?;
     let Apply { files, who, comment } = asked;
-    let is_large = files.iter().map(|file| file.text.len()).sum::<usize>() >= LARGE;
+    let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
+    let is_large = bytes >= LARGE;
+    if is_large && bytes as u64 * MEMORY_PER_BYTE > upload_memory() {
+        let mend = "apply them in parts, use `tandem import` for long lists, or give the node more memory";
+        return Err(Problem::new(413, "the files are too large for the free memory of this node").mend(mend));
+    }
     let _place = if is_large && early.is_none() { Some(place()?) } else { early };
     let How { dry_run, prune, expect, since, simulate } = how;
     let view = desk.tables.view();

@@ -49,6 +49,9 @@ fn what_is_no_import_is_refused_before_its_body() {
     for (path, kind, expected) in [
         ("import/rates", "text/csv", 400),
         ("import/rates?deck=a&from=soon", "text/csv", 400),
+        ("import/rates?deck=a&column=A%3Dclosed&column=B", "text/csv", 400),
+        ("import/rates?deck=a&timezone=Mars", "text/csv", 400),
+        ("import/numbers?remark=x%3Dopen", "text/csv", 400),
         ("import/numbers?deck=a", "text/csv", 400),
         ("import/numbers", "text/plain", 415),
         ("import/words", "text/csv", 404),

@@ -23,7 +23,17 @@ pub(super) fn problem<T>(what: impl Display, mend: impl Display) -> Read<T> {
 }
 
 /// What people and spreadsheets write where there is nothing.
-const NOTHING: [&str; 6] = ["-", "–", "n/a", "#n/a", "none", "null"];
+const NOTHING: [&str; 5] = ["-", "–", "n/a", "none", "null"];
+
+/// Whether a cell says that it has no value. A spreadsheet error such as `#N/A` does not.
+pub(super) fn is_nothing(text: &str) -> bool {
+    NOTHING.iter().any(|word| word.eq_ignore_ascii_case(text))
+}
+
+/// Whether a workbook shows a cell struck through.
+pub(super) fn is_struck(text: &str) -> bool {
+    text.starts_with(sheets::STRUCK) && text.ends_with(sheets::STRUCK)
+}
 
 /// A row of a file whose mistakes have been told: it gives nothing.
 pub(super) struct Told;
@@ -68,7 +78,14 @@ impl Cells<'_> {
         if text.is_empty() {
             return Ok(None);
         }
-        match read(text) {
+        let read = match text {
+            sheets::NOT_CALCULATED => {
+                problem("the formula has no stored result", "open the workbook in a spreadsheet and save it again")
+            }
+            _ if is_struck(text) => problem("the cell is struck through", "remove the row or the strikethrough"),
+            _ => read(text),
+        };
+        match read {
             Ok(value) => Ok(Some(value)),
             Err(_) if nothing.iter().any(|word| word.eq_ignore_ascii_case(text)) => Ok(None),
             Err(Problem { what, mend }) => {
@@ -88,13 +105,13 @@ impl Cells<'_> {
         if let Some(value) = self.read(column, mistakes, read, &[])? {
             return Ok(value);
         }
-        self.wrong(column, mistakes, "it is empty", "write it");
+        self.wrong(column, mistakes, "the cell is empty", "fill it in");
         Err(Told)
     }
 
     /// Tells that the key of a row has stood on a line above.
     pub(super) fn twice(&self, column: usize, mistakes: &mut Mistakes, key: impl Display, first: u32) {
-        let what = format!("{key} stands twice, first on line {first}");
+        let what = format!("{key} is a duplicate of line {first}");
         self.wrong(column, mistakes, what, "remove one of the lines");
     }
 
@@ -129,13 +146,15 @@ pub(super) fn whole(text: &str) -> Cow<'_, str> {
 
 /// Whole seconds of a step.
 pub(super) fn seconds(text: &str, least: u32, most: u32) -> Read<u32> {
-    let text = whole(text);
+    let unit = ["seconds", "secs", "sec", "s"].iter().find_map(|unit| text.strip_suffix(unit));
+    let text = whole(unit.map_or(text, str::trim_end));
     let plain = text.bytes().all(|byte| byte.is_ascii_digit());
     match text.parse() {
         Ok(seconds) if plain && (least..=most).contains(&seconds) => Ok(seconds),
-        Ok(_) | Err(_) => {
-            problem(format!("{text:?} is no number of seconds here"), format!("write a number from {least} to {most}"))
-        }
+        Ok(_) | Err(_) => problem(
+            format!("{text:?} is not a valid number of seconds"),
+            format!("write a number from {least} to {most}"),
+        ),
     }
 }
 
@@ -146,7 +165,7 @@ pub(super) const DAY: u32 = 86_400;
 pub(super) fn name(text: &str) -> Read<Name> {
     match is_name(text) {
         true => Ok(text.into()),
-        false => problem(format!("{text:?} is no name"), "use 1 to 64 letters, digits, `.`, `_`, `-` or `+`"),
+        false => problem(format!("{text:?} is not a valid name"), "use 1 to 64 letters, digits, `.`, `_`, `-` or `+`"),
     }
 }
 
@@ -163,7 +182,7 @@ pub(super) fn words(text: &str) -> Read<String> {
     let text = &*on_one_line(text);
     match check_words(text) {
         Ok(()) if !text.contains('\u{fffd}') => Ok(text.into()),
-        Ok(()) => problem("it is not UTF-8", "save the file as UTF-8"),
+        Ok(()) => problem("the cell is not valid UTF-8", "save the file as UTF-8"),
         Err((what, mend)) => problem(what, mend),
     }
 }

@@ -1,6 +1,7 @@
 //! Codes of destinations as senders dress them: with signs, with the way to dial abroad, several in a cell.
 
 use super::cells::{Read, problem, whole};
+use crate::country::code_of;
 use crate::digits::{BadDigits, Prefix};
 use smallvec::{SmallVec, smallvec};
 
@@ -21,23 +22,26 @@ pub(super) fn codes(text: &str, country: &str) -> Read<Codes> {
     }
     let text = &*whole(text);
     if is_shortened(text) {
-        let mend = "set the column to Text where it was made and save it again, or send the workbook itself";
-        return problem(format!("a spreadsheet has shortened it to {text:?}, and digits are lost"), mend);
+        let mend = "format the column as text and save it again, or import the workbook itself";
+        return problem(format!("{text:?} is in scientific notation and has lost digits"), mend);
     }
     if let Some(whole) = grouped(text).filter(|_| country.is_empty()) {
         // No country has one of the other digits alone: a spreadsheet has parted the thousands.
         if !text.starts_with(['1', '7']) && text.find(',') == Some(1) {
             return Ok(smallvec![code(&whole, "")?]);
         }
-        let what = format!("{text:?} can be the code {whole}, or {}", text.replace(',', " and "));
-        return problem(what, "write the code without a comma, or a blank behind each comma");
+        let what = format!("{text:?} can be the prefix {whole}, or {}", text.replace(',', " and "));
+        return problem(what, "remove the comma, or put a space after it");
     }
     let mut codes = Codes::new();
     for part in text.split([',', ';', '/', '|', '&', '\n', '\u{2028}']).map(str::trim).filter(|part| !part.is_empty()) {
         part_of(part, country, &mut codes)?;
     }
     if codes.is_empty() {
-        return problem(format!("{text:?} is no code"), "write leading digits, for example 44");
+        return problem(
+            format!("{text:?} is not a prefix"),
+            "write digits that start with a country code, for example 44",
+        );
     }
     Ok(codes)
 }
@@ -88,15 +92,15 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
         _ => false,
     };
     if !is_one {
-        let mend = "write a comma between codes, and no space within one";
-        return problem(format!("{part:?} can be one code or several"), mend);
+        let mend = "separate prefixes with commas, and remove spaces inside them";
+        return problem(format!("{part:?} can be one prefix or several"), mend);
     }
     let text = runs.concat();
     match text.split_once('-') {
         None => codes.push(code(&text, country)?),
         // `420-601` can be the countries from 420 to 601, or an area of the first.
         Some((first, last))
-            if first.len() == last.len() && first < last && (first.len() > 3 || !country.is_empty()) =>
+            if first.len() == last.len() && first < last && (is_one_country(first, last) || !country.is_empty()) =>
         {
             let (first, last) = (code(first, country)?, code(last, country)?);
             range(first, last, codes)?;
@@ -110,10 +114,19 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
         Some((first, last)) => {
             let long = first.get(..first.len().saturating_sub(last.len())).unwrap_or_default();
             let what = format!("{part:?} can be {first} to {long}{last}, or {first}{last}");
-            return problem(what, "write the one that is meant in full");
+            return problem(
+                what,
+                "write the range with both ends in full and in one country, or the prefix without a dash",
+            );
         }
     }
     Ok(())
+}
+
+/// Whether two long codes can be the ends of a range. `1876-2100` is Jamaica and an exchange, not 225 prefixes.
+fn is_one_country(first: &str, last: &str) -> bool {
+    let [first, last] = [first, last].map(|code| Prefix::leading(abroad(code)));
+    first.len() > 3 && code_of(first).unwrap_or(first.first(3)).begins(last)
 }
 
 fn range(first: Prefix, last: Prefix, codes: &mut Codes) -> Read<()> {
@@ -121,8 +134,8 @@ fn range(first: Prefix, last: Prefix, codes: &mut Codes) -> Read<()> {
     let (from, to) = (number(first), number(last));
     if codes.len() as u64 + to.saturating_sub(from) >= MOST {
         return problem(
-            format!("{first} to {last} are more than {MOST} codes"),
-            "write the shorter code that they begin with",
+            format!("{first} to {last} is more than {MOST} prefixes"),
+            "use the shorter prefix that they share",
         );
     }
     let width = first.len();
@@ -143,14 +156,17 @@ fn code(text: &str, country: &str) -> Read<Prefix> {
     let text = if country.is_empty() { abroad(text) } else { text };
     // It would be the price of every number.
     if country.is_empty() && text.is_empty() {
-        return problem("it has no digits", "write leading digits, for example 44");
+        return problem("the prefix has no digits", "write digits that start with a country code, for example 44");
     }
     if country.is_empty() && text.starts_with('0') {
-        let what = format!("{text:?} begins with 0, and no country does");
-        return problem(what, "write the code of the country before it, or put that into a column `country_code`");
+        let what = format!("{text:?} starts with 0, so it has no country code");
+        return problem(what, "add the country code, or put it in a `country_code` column");
     }
     [country, text].concat().parse().or_else(|error: BadDigits| {
-        problem(format!("{text:?} is no code: {error}"), "write leading digits, for example 44")
+        problem(
+            format!("{text:?} is not a prefix: {error}"),
+            "write digits that start with a country code, for example 44",
+        )
     })
 }
 
@@ -210,16 +226,17 @@ mod tests {
     #[test]
     fn what_is_lost_or_unclear_is_refused() {
         for (text, expected) in [
-            ("8.82166E+11", "a spreadsheet has shortened it to \"8.82166E+11\", and digits are lost"),
-            ("44,207", "\"44,207\" can be the code 44207, or 44 and 207"),
-            ("0151", "\"0151\" begins with 0, and no country does"),
+            ("8.82166E+11", "\"8.82166E+11\" is in scientific notation and has lost digits"),
+            ("44,207", "\"44,207\" can be the prefix 44207, or 44 and 207"),
+            ("0151", "\"0151\" starts with 0, so it has no country code"),
             ("34615-17", "\"34615-17\" can be 34615 to 34617, or 3461517"),
-            ("1000000-2000000", "1000000 to 2000000 are more than 10000 codes"),
-            ("4x", "\"4x\" is no code: it holds `x`, which is no digit"),
-            (" ;", "\" ;\" is no code"),
-            ("-", "it has no digits"),
-            ("1 809 829", "\"1 809 829\" can be one code or several"),
-            ("1246 1345", "\"1246 1345\" can be one code or several"),
+            ("1868-2900", "\"1868-2900\" can be 1868 to 2900, or 18682900"),
+            ("1000000-1900000", "1000000 to 1900000 is more than 10000 prefixes"),
+            ("4x", "\"4x\" is not a prefix: it holds `x`, which is no digit"),
+            (" ;", "\" ;\" is not a prefix"),
+            ("-", "the prefix has no digits"),
+            ("1 809 829", "\"1 809 829\" can be one prefix or several"),
+            ("1246 1345", "\"1246 1345\" can be one prefix or several"),
             ("420-601", "\"420-601\" can be 420 to 601, or 420601"),
         ] {
             assert_eq!(read(text, ""), expected, "{text}");

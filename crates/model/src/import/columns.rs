@@ -1,215 +1,318 @@
-//! The header of a file: which column means what, in whichever words its sender uses.
+//! The header of a file: which column holds which field.
 
-use super::mistakes::Mistakes;
+use super::cells::{Read, problem};
+use super::currency;
+use super::mistakes::{Mistakes, begin};
+use super::profile::{Profile, normalized, quoted};
 use super::record::Record;
 
-/// A column that a form knows.
+/// Columns of a header, not counting empty ones at its end.
+const MAX_COLUMNS: usize = 1_024;
+
+/// A field that a column can hold.
 #[derive(Debug)]
 pub(super) struct Column {
-    /// The word of our own documentation.
+    /// Its name in the manual and in `--column`.
     pub(super) name: &'static str,
-    /// Other words for it, as [`plain`] writes them.
+    /// Other headers that mean the same, as [`plain`] writes them.
     pub(super) spellings: &'static [&'static str],
     /// Whether a file must have it.
     pub(super) needed: bool,
+    /// Whether several columns may hold it.
+    repeats: bool,
 }
 
 impl Column {
     /// One that a file must have.
     pub(super) const fn needed(name: &'static str, spellings: &'static [&'static str]) -> Self {
-        Self { name, spellings, needed: true }
+        Self { name, spellings, needed: true, repeats: false }
     }
 
     /// One that a file may have.
     pub(super) const fn optional(name: &'static str, spellings: &'static [&'static str]) -> Self {
-        Self { name, spellings, needed: false }
+        Self { name, spellings, needed: false, repeats: false }
+    }
+
+    /// One that a file may have several times.
+    pub(super) const fn repeated(name: &'static str, spellings: &'static [&'static str]) -> Self {
+        Self { name, spellings, needed: false, repeats: true }
     }
 }
 
-/// What stands in a file for people to read, and changes no row.
-const FOR_PEOPLE: [&str; 29] = [
-    "destination",
-    "destinationname",
-    "description",
-    "country",
-    "countryname",
-    "zone",
-    "region",
-    "areaname",
-    "location",
-    "breakout",
-    "name",
-    "network",
-    "operator",
-    "city",
-    "currentrate",
-    "currentprice",
-    "oldrate",
-    "oldprice",
-    "previousrate",
-    "currency",
-    "land",
-    "ziel",
-    "zielland",
-    "pays",
-    "pais",
-    "destino",
-    "destinazione",
-    "bestimmung",
-    "no",
+/// Required fields that an option can supply instead.
+const BY_OPTION: [(&str, &str); 1] = [("to", "--to")];
+
+/// Words of a unit, which do not change which field a header names.
+const UNITS: [&str; 19] = [
+    "per", "min", "mins", "minute", "minuten", "in", "us", "cent", "cents", "ct", "cts", "p", "pence", "s", "sec",
+    "secs", "seconds", "net", "the",
 ];
 
-/// Columns that a file need not have where it is said beside it what they would hold.
-const BESIDE: [(&str, &str); 1] = [("to", "--to")];
+/// The fields of one kind of file, and the operator's mapping of headers to them.
+#[derive(Debug)]
+pub(super) struct Schema {
+    pub(super) columns: &'static [Column],
+    /// A header or column number as the operator wrote it, and what it holds.
+    mapped: Vec<(String, Found)>,
+}
 
-/// Words of a unit, which say nothing of what a column is.
-const UNITS: [&str; 27] = [
-    "per", "min", "mins", "minute", "minuten", "in", "eur", "euro", "euros", "usd", "us", "gbp", "chf", "dollar",
-    "dollars", "cent", "cents", "ct", "p", "pence", "s", "sec", "secs", "seconds", "vat", "net", "the",
-];
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Found {
+    /// An index into the fields.
+    Column(usize),
+    Ignored,
+    Nothing,
+}
 
-/// Where in a record each column of a form stands.
+impl Schema {
+    pub(super) const fn unmapped(columns: &'static [Column]) -> Self {
+        Self { columns, mapped: Vec::new() }
+    }
+
+    pub(super) fn new(columns: &'static [Column], profile: &Profile) -> Read<Self> {
+        let mut schema = Self::unmapped(columns);
+        for (header, field) in &profile.columns {
+            let found =
+                match field.as_ref().map(|field| (field, columns.iter().position(|column| column.name == field))) {
+                    None => Found::Ignored,
+                    Some((_, Some(at))) => Found::Column(at),
+                    Some((field, None)) => {
+                        return problem(format!("--column names the unknown field `{field}`"), schema.fields());
+                    }
+                };
+            if schema.by_header(header).is_some_and(|before| before != found) {
+                return problem(format!("the options give column `{header}` two meanings"), "remove one of them");
+            }
+            schema.mapped.push((header.clone(), found));
+        }
+        Ok(schema)
+    }
+
+    /// The list of fields, for messages.
+    pub(super) fn fields(&self) -> String {
+        format!("the fields are {}", self.columns.iter().map(|column| column.name).collect::<Vec<_>>().join(", "))
+    }
+
+    /// The highest column number in the mapping, if it gives a required field by number: the file then needs no header.
+    pub(super) fn numbered_width(&self) -> Option<usize> {
+        let numbered = || self.mapped.iter().filter_map(|(key, found)| Some((key.parse::<usize>().ok()?, *found)));
+        let is_needed = |found: Found| matches!(found, Found::Column(at) if self.columns[at].needed);
+        let width = numbered().map(|(number, _)| number.min(MAX_COLUMNS)).max();
+        width.filter(|_| numbered().any(|(_, found)| is_needed(found)))
+    }
+
+    fn by_header(&self, text: &str) -> Option<Found> {
+        let text = (!self.mapped.is_empty()).then(|| normalized(text))?;
+        self.mapped.iter().find(|(header, _)| normalized(header) == text).map(|(_, found)| *found)
+    }
+
+    fn by_number(&self, place: usize) -> Option<Found> {
+        self.mapped.iter().find(|(key, _)| key.parse() == Ok(place + 1)).map(|(_, found)| *found)
+    }
+
+    /// Case, spaces and punctuation make no difference: `Dial Code` and `dial_code` are the same. Nor do units: `Rate
+    /// (EUR/min)`.
+    fn by_spelling(&self, text: &str) -> Found {
+        let is_unit = |word: &&str| UNITS.contains(&&*plain(word)) || currency::of_word(word).is_some();
+        let bare: String = text.split(|sign: char| !sign.is_alphanumeric()).filter(|word| !is_unit(word)).collect();
+        let field = |plain: String| {
+            let is_name = |column: &Column| column.name.bytes().filter(|byte| *byte != b'_').eq(plain.bytes());
+            self.columns.iter().position(|column| is_name(column) || column.spellings.contains(&&*plain))
+        };
+        field(plain(text)).or_else(|| field(plain(&bare))).map_or(Found::Nothing, Found::Column)
+    }
+
+    /// The fields that a record would name if it were the header.
+    pub(super) fn named(&self, record: &Record) -> Vec<usize> {
+        let field = |text: &str| match self.by_header(text).unwrap_or_else(|| self.by_spelling(text)) {
+            Found::Column(at) => Some(at),
+            Found::Ignored | Found::Nothing => None,
+        };
+        record.written().take(MAX_COLUMNS).filter_map(field).collect()
+    }
+
+    /// Whether these fields include every required one.
+    pub(super) fn is_complete(&self, fields: &[usize]) -> bool {
+        (0..self.columns.len()).all(|at| !self.columns[at].needed || fields.contains(&at))
+    }
+}
+
+/// Where each field is in a record. A place is a column counted from 0.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
-    /// By the place of the column in the form.
+    /// By field.
     places: Vec<Option<usize>>,
+    /// Field and place of the second and further columns of a repeated field.
+    further: Vec<(usize, usize)>,
+    /// Fields that [`Layout::rename`] moved: from, to.
+    renamed: Vec<(usize, usize)>,
+    /// Places that the operator mapped.
+    explicit: Vec<usize>,
     /// As the file writes them.
     pub(super) headers: Vec<String>,
-    /// Places of columns without a name: nothing may be written there.
+    /// Places without a header, which must be empty.
     pub(super) unnamed: Vec<usize>,
+    /// Places with a header that is neither a field nor ignored.
+    pub(super) unmapped: Vec<usize>,
     /// The line of the header.
     pub(super) line: u32,
-    /// What parts the columns.
     pub(super) separator: u8,
-    /// Headers of which nothing is known.
-    pub(super) unknown: Vec<String>,
 }
 
 impl Layout {
-    /// Where a column of the form stands in the file.
+    /// The place of a field.
     pub(super) fn place(&self, column: usize) -> Option<usize> {
         self.places.get(column).copied().flatten()
     }
 
-    /// The header of a column of the form, as the file writes it.
+    /// All places of a repeated field.
+    pub(super) fn places(&self, column: usize) -> impl Iterator<Item = usize> + '_ {
+        let further = self.further.iter().filter(move |(field, _)| *field == column).map(|(_, place)| *place);
+        self.place(column).into_iter().chain(further)
+    }
+
+    /// The header of a field, as the file writes it.
     pub(super) fn header(&self, column: usize) -> Option<&str> {
         self.place(column).map(|place| &*self.headers[place])
     }
 
-    /// Those of the columns that the file does not have.
+    /// Whether the operator mapped a column to this field.
+    pub(super) fn is_explicit(&self, column: usize) -> bool {
+        self.place(column).is_some_and(|place| self.explicit.contains(&place))
+    }
+
+    /// Those of these fields that the file does not have.
     pub(super) fn lacks(&self, columns: &[usize]) -> Vec<usize> {
         columns.iter().copied().filter(|column| self.place(*column).is_none()).collect()
     }
 
-    /// Lets a column take the place of another that the file has too, or has not.
+    /// Reads the column of one field, if the file has it, as another field.
     pub(super) fn rename(&mut self, from: usize, to: usize) {
-        self.places[to] = self.places[from].take();
+        if let Some(place) = self.places[from].take() {
+            self.places[to] = Some(place);
+            self.renamed.push((from, to));
+        }
     }
 
-    /// Reads a header; everything wrong with it is told. `settle` sees the columns before any is missed, and those that are `given` are not.
+    /// The field that a column had before [`Layout::rename`].
+    pub(super) fn origin(&self, column: usize) -> usize {
+        self.renamed.iter().find(|(_, to)| *to == column).map_or(column, |(from, _)| *from)
+    }
+
+    /// Takes an unmapped column for a field.
+    pub(super) fn adopt(&mut self, column: usize, place: usize) {
+        self.unmapped.retain(|unmapped| *unmapped != place);
+        self.places[column] = Some(place);
+    }
+
+    /// How options refer to a column: by its header if that is short and unique, else by its number.
+    fn key(&self, place: usize) -> String {
+        let header = &self.headers[place];
+        let is_unique = self.headers.iter().filter(|other| other.eq_ignore_ascii_case(header)).count() == 1;
+        let is_plain =
+            (1..=64).contains(&header.len()) && !header.contains(|sign: char| sign.is_control() && sign != '\n');
+        if is_unique && is_plain { header.clone() } else { (place + 1).to_string() }
+    }
+
+    /// The option that maps a column to `field`.
+    pub(super) fn map_option(&self, place: usize, field: &str) -> String {
+        format!("--column{}", quoted(&format!("{}={field}", self.key(place))))
+    }
+
+    /// The option that ignores a column.
+    pub(super) fn ignore_option(&self, place: usize) -> String {
+        format!("--ignore-column{}", quoted(&self.key(place)))
+    }
+
+    /// Each column that has a header or a field, with the name of that field.
+    pub(super) fn describe(&self, schema: &Schema) -> Vec<(String, Option<&'static str>)> {
+        let describe = |(place, header): (usize, &String)| {
+            let field = (0..self.places.len()).find(|column| self.places(*column).any(|known| known == place));
+            let field = field.map(|column| schema.columns[column].name);
+            let name = if header.is_empty() { (place + 1).to_string() } else { begin(header) };
+            (field.is_some() || !header.is_empty()).then_some((name, field))
+        };
+        self.headers.iter().enumerate().filter_map(describe).collect()
+    }
+
+    /// Reads a header and reports everything that is wrong with it. `settle` runs before required fields are looked
+    /// for; those in `given` come from options.
     pub(super) fn read(
-        columns: &[Column],
+        schema: &Schema,
         header: &Record,
         settle: fn(&mut Self),
         given: &[usize],
         mistakes: &mut Mistakes,
     ) -> Self {
-        let mut layout = Self { places: vec![None; columns.len()], line: header.line, ..Self::default() };
-        for place in 0..header.len() {
-            let text = header.field(place).unwrap_or_default();
-            layout.headers.push(text.to_owned());
-            match find(columns, text) {
-                Found::Column(column) => layout.assign(column, place, &columns[column], header.line, mistakes),
-                Found::ForPeople => {}
-                Found::Nothing if text.is_empty() => layout.unnamed.push(place),
-                Found::Nothing => layout.unknown.push(text.to_owned()),
+        let mut layout = Self { places: vec![None; schema.columns.len()], line: header.line, ..Self::default() };
+        let text = |place: usize| header.field(place).unwrap_or_default();
+        layout.headers = (0..header.len()).map(|place| text(place).to_owned()).collect();
+        if layout.headers.iter().skip(MAX_COLUMNS).any(|text| !text.is_empty()) {
+            mistakes.fatal(header.line, &format!("the header has more than {MAX_COLUMNS} columns"), "remove some");
+        }
+        layout.headers.truncate(MAX_COLUMNS);
+        for place in 0..layout.headers.len() {
+            let mapped = schema.by_number(place).or_else(|| schema.by_header(text(place)));
+            layout.explicit.extend(mapped.map(|_| place));
+            match mapped.unwrap_or_else(|| schema.by_spelling(text(place))) {
+                Found::Column(column) => layout.assign(column, place, &schema.columns[column], mistakes),
+                Found::Ignored => {}
+                Found::Nothing if text(place).is_empty() => layout.unnamed.push(place),
+                Found::Nothing => layout.unmapped.push(place),
             }
         }
         settle(&mut layout);
-        let names = || columns.iter().map(|column| column.name).collect::<Vec<_>>().join(", ");
-        for (at, column) in columns.iter().enumerate().filter(|(at, column)| column.needed && !given.contains(at)) {
-            if layout.places[at].is_none() {
-                let mut what = format!("no column is `{}`", column.name);
-                if !layout.unknown.is_empty() {
-                    what += &format!(", and nothing is known of `{}`", layout.unknown.join("`, `"));
-                }
-                let beside = BESIDE.iter().find(|(name, _)| *name == column.name);
-                let beside = beside.map_or_else(String::new, |(_, option)| format!(", or say {option} for all rows"));
-                let mend = format!("name the one that is meant `{}`{beside}; known are {}", column.name, names());
-                mistakes.line(header.line, what, mend);
-            }
-        }
+        layout.report_missing(schema, given, mistakes);
         layout
     }
 
-    fn assign(&mut self, at: usize, place: usize, column: &Column, line: u32, mistakes: &mut Mistakes) {
+    fn assign(&mut self, at: usize, place: usize, column: &Column, mistakes: &mut Mistakes) {
         match self.places[at] {
             None => self.places[at] = Some(place),
+            Some(_) if column.repeats => self.further.push((at, place)),
             Some(first) => {
-                let what = format!("columns {} and {} both mean `{}`", first + 1, place + 1, column.name);
-                let text = self.headers[place].clone();
-                mistakes.cell(line, place, &text, what, "remove one of them".into());
+                let what = format!("columns {} and {} both hold `{}`", first + 1, place + 1, column.name);
+                let mend = format!("skip one with {} or {}", self.ignore_option(first), self.ignore_option(place));
+                mistakes.cell(self.line, place, &self.headers[place], what, mend);
             }
         }
     }
-}
 
-/// How much of a record can be a header: nothing unless it names a column of the form.
-pub(super) fn known(columns: &[Column], header: &Record) -> usize {
-    let found = |at: usize| match find(columns, header.field(at).unwrap_or_default()) {
-        Found::Column(_) => 10,
-        Found::ForPeople => 1,
-        Found::Nothing => 0,
-    };
-    let known: usize = (0..header.len()).map(found).sum();
-    if known < 10 { 0 } else { known }
-}
-
-/// Whether a record names every column that a file must have.
-pub(super) fn is_whole(columns: &[Column], header: &Record) -> bool {
-    let names = |wanted: usize| {
-        let is_it =
-            |at| matches!(find(columns, header.field(at).unwrap_or_default()), Found::Column(at) if at == wanted);
-        (0..header.len()).any(is_it)
-    };
-    (0..columns.len()).filter(|at| columns[*at].needed).all(names)
-}
-
-enum Found {
-    /// The place in the form.
-    Column(usize),
-    ForPeople,
-    Nothing,
-}
-
-/// Case, spaces and signs make no difference: `Dial Code`, `dial_code` and `DialCode` are one. Nor do units: `Rate (EUR/min)`.
-fn find(columns: &[Column], text: &str) -> Found {
-    let whole = plain(text);
-    if whole.is_empty() {
-        return Found::Nothing;
-    }
-    let is = |column: &Column, plain: &str| {
-        column.name.bytes().filter(|byte| *byte != b'_').eq(plain.bytes()) || column.spellings.contains(&plain)
-    };
-    let words = words(text).filter(|word| !UNITS.contains(&&**word)).collect::<String>();
-    for plain in [&*whole, &*words] {
-        if let Some(at) = columns.iter().position(|column| is(column, plain)) {
-            return Found::Column(at);
+    /// Reports options that name no column, and required fields that no column holds.
+    fn report_missing(&self, schema: &Schema, given: &[usize], mistakes: &mut Mistakes) {
+        let list = |places: &mut dyn Iterator<Item = usize>| {
+            places.take(30).map(|place| format!("`{}`", begin(&self.headers[place]))).collect::<Vec<_>>().join(", ")
+        };
+        for (key, _) in &schema.mapped {
+            let is_number = key.parse().is_ok_and(|number| (1..=self.headers.len()).contains(&number));
+            if !is_number && !self.headers.iter().any(|header| normalized(header) == normalized(key)) {
+                let mend = format!("correct the option; the columns are {}", list(&mut (0..self.headers.len())));
+                mistakes.line(self.line, format!("the file has no column `{}`", begin(key)), mend);
+            }
         }
-        if FOR_PEOPLE.contains(&plain) {
-            return Found::ForPeople;
+        for (at, column) in schema.columns.iter().enumerate() {
+            if !column.needed || given.contains(&at) || self.places[at].is_some() {
+                continue;
+            }
+            let mut what = format!("no column holds `{}`", column.name);
+            if !self.unmapped.is_empty() {
+                what += &format!(" (unmapped: {})", list(&mut self.unmapped.iter().copied()));
+            }
+            let option = BY_OPTION.iter().find(|(name, _)| *name == column.name);
+            let option = option.map_or_else(String::new, |(_, option)| format!(", or give {option} for all rows"));
+            let mend = format!("map one with --column \"HEADER={}\"{option}; {}", column.name, schema.fields());
+            mistakes.line(self.line, what, mend);
         }
     }
-    Found::Nothing
 }
 
-/// The words of a header in small letters without accents.
+/// The words of a text, in lower case and without accents.
 pub(super) fn words(text: &str) -> impl Iterator<Item = String> + '_ {
     text.split(|sign: char| !sign.is_alphanumeric()).map(plain).filter(|word| !word.is_empty())
 }
 
-/// Letters and digits alone, small and without accents.
-fn plain(text: &str) -> String {
+/// Only the letters and digits, in lower case and without accents.
+pub(super) fn plain(text: &str) -> String {
     let bare = |sign: char| match sign {
         'à'..='å' => 'a',
         'ç' => 'c',

@@ -3,8 +3,13 @@
 
 use super::cells::{Read, problem};
 use clock::Wall;
+use jiff::Timestamp;
+use jiff::tz::{Offset, TimeZone};
 
-const DAY_MS: u64 = 86_400_000;
+/// From this second of a day on, an end time means the end of the day.
+const LAST_MINUTE: u32 = 86_340;
+
+pub(super) const DAY_MS: u64 = 86_400_000;
 
 /// What comes first in a date of two numbers and a year.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,9 +32,19 @@ impl DateOrder {
     }
 }
 
-/// The day or moment of a cell.
+/// The date of a cell, with its time of day.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Day {
+pub(super) struct Stamp {
+    day: Day,
+    /// Since midnight.
+    seconds: u32,
+    /// Whether the cell itself says UTC.
+    is_utc: bool,
+}
+
+/// A day, or a moment with its offset.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Day {
     /// Midnight UTC of a day.
     Whole(Wall),
     Moment(Wall),
@@ -45,8 +60,10 @@ pub(super) enum Day {
 #[derive(Debug, Default)]
 pub(super) struct Dates {
     /// Of each column: most rows have the same one.
-    last: [Option<(String, Day)>; 2],
+    last: [Option<(String, Stamp)>; 2],
     order: Option<DateOrder>,
+    /// Without it a date begins at midnight UTC, and a time of day is an error.
+    pub(super) zone: Option<TimeZone>,
 }
 
 impl Dates {
@@ -58,37 +75,53 @@ impl Dates {
         self.order
     }
 
-    /// Reads a cell of the first or the second column of dates.
-    pub(super) fn read(&mut self, column: usize, text: &str) -> Read<Day> {
-        if let Some((last, day)) = &self.last[column]
+    /// Reads a cell of the column of start dates (0) or of end dates (1).
+    pub(super) fn read(&mut self, column: usize, text: &str) -> Read<Stamp> {
+        if let Some((last, stamp)) = &self.last[column]
             && last == text
         {
-            return Ok(*day);
+            return Ok(*stamp);
         }
-        let day = self.day(text)?;
-        self.last[column] = Some((text.to_owned(), day));
-        Ok(day)
+        let stamp = self.stamp(text)?;
+        let is_end_of_day = column == 1 && stamp.seconds >= LAST_MINUTE;
+        if stamp.seconds > 0 && !stamp.is_utc && self.zone.is_none() && !is_end_of_day {
+            let mend = "give it with --timezone, for example --timezone UTC or --timezone Europe/Berlin";
+            return problem(format!("{text:?} has a time of day but no time zone"), mend);
+        }
+        self.last[column] = Some((text.to_owned(), stamp));
+        Ok(stamp)
+    }
+
+    fn stamp(&mut self, text: &str) -> Read<Stamp> {
+        if let Some(at) = super::date(text) {
+            let day = if text.len() == 10 { Day::Whole(at) } else { Day::Moment(at) };
+            return Ok(Stamp { day, seconds: 0, is_utc: false });
+        }
+        let Some(colon) = text.find(':') else {
+            return Ok(Stamp { day: self.day(text)?, seconds: 0, is_utc: false });
+        };
+        let date = text[..colon].trim_end_matches(|sign: char| sign.is_ascii_digit());
+        let Some((seconds, is_utc)) = time_of_day(&text[date.len()..]) else {
+            return problem(format!("{text:?} is not a valid date and time"), EXAMPLES);
+        };
+        Ok(Stamp { day: self.day(date.trim_end())?, seconds, is_utc })
     }
 
     fn day(&mut self, text: &str) -> Read<Day> {
-        if let Some(at) = super::date(text) {
-            return Ok(if text.len() == 10 { Day::Whole(at) } else { Day::Moment(at) });
-        }
         // The `T` of a moment parts as a blank does; that of `Oct` does not.
         let parts_time = |(at, sign): (usize, char)| at == 10 && sign == 'T';
         let bare: String = text.char_indices().map(|sign| if parts_time(sign) { ' ' } else { sign.1 }).collect();
         let parts: Vec<&str> =
             bare.split(|sign: char| !sign.is_alphanumeric()).filter(|part| !part.is_empty()).collect();
         let numbers: Vec<Option<u32>> = parts.iter().map(|part| part.parse().ok()).collect();
-        let no_date = || problem(format!("{text:?} is no date"), "write 2026-01-31, or 2026-01-31T00:00:00Z");
+        let no_date = || problem(format!("{text:?} is not a date"), EXAMPLES);
         let whole = |year: u32, month: u32, day: u32| match midnight(year, month, day) {
             Some(at) => Ok(Day::Whole(at)),
             None => no_date(),
         };
         // A time of midnight says nothing; any other would need its offset from UTC.
         if parts.len() > 3 && numbers[3..].iter().any(|number| *number != Some(0)) {
-            let what = format!("{text:?} is no moment with its offset from UTC since 1970");
-            return problem(what, "write 2026-01-31, or 2026-01-31T00:00:00Z");
+            return no_date();
         }
         match (&parts[..], &numbers[..]) {
             // Spreadsheets count the days since the end of 1899.
@@ -104,7 +137,10 @@ impl Dates {
             (_, [Some(first), Some(second), Some(year), ..]) => {
                 // `27-02-14` may begin with its year as well.
                 if *year < 100 && text.contains('-') {
-                    return problem(format!("{text:?} does not tell its year"), "write 2026-01-31");
+                    return problem(
+                        format!("{text:?} is ambiguous: the year can be first or last"),
+                        "write 2026-01-31",
+                    );
                 }
                 let year = full(*year);
                 let told = match (first, second) {
@@ -118,8 +154,8 @@ impl Dates {
                     && told != order
                 {
                     return problem(
-                        format!("{text:?} has day and month the other way round than other dates of the file"),
-                        "write all dates alike, best as 2026-01-31",
+                        format!("{text:?} has day and month in a different order than other dates in the file"),
+                        "use one format for all dates, preferably 2026-01-31",
                     );
                 }
                 self.order = self.order.or(told);
@@ -144,14 +180,66 @@ impl Dates {
     }
 }
 
-impl Day {
-    /// Whether it waits for the order of the file.
-    pub(super) const fn is_open(self) -> bool {
-        matches!(self, Self::Either { .. })
+const EXAMPLES: &str = "write 2026-01-31 or 2026-01-31T12:00:00Z";
+
+/// Reads `14:30`, `2:30:00 PM` or `14:30 UTC`: the seconds since midnight, and whether it says UTC.
+fn time_of_day(text: &str) -> Option<(u32, bool)> {
+    let (clock, rest) =
+        text.split_at(text.find(|sign: char| !sign.is_ascii_digit() && !":.".contains(sign)).unwrap_or(text.len()));
+    let numbers: Vec<u32> = clock.split('.').next()?.split(':').map(|part| part.parse().ok()).collect::<Option<_>>()?;
+    let (mut hour, minute, second) = match numbers[..] {
+        [hour, minute] => (hour, minute, 0),
+        [hour, minute, second] => (hour, minute, second),
+        _ => return None,
+    };
+    let mut is_utc = false;
+    for word in rest.to_lowercase().split_whitespace() {
+        match word {
+            "am" | "pm" if hour <= 12 => hour = hour % 12 + if word == "pm" { 12 } else { 0 },
+            "z" | "utc" | "gmt" | "+00" | "+0000" | "+00:00" => is_utc = true,
+            _ => return None,
+        }
+    }
+    (hour < 24 && minute < 60 && second < 60).then(|| (hour * 3600 + minute * 60 + second, is_utc))
+}
+
+/// The moment at which clocks in `zone` show what clocks in UTC show at `local`.
+pub(super) fn in_zone(local: Wall, zone: Option<&TimeZone>) -> Option<Wall> {
+    let Some(zone) = zone else { return Some(local) };
+    let civil = Offset::UTC.to_datetime(Timestamp::from_millisecond(i64::try_from(local.0).ok()?).ok()?);
+    Some(Wall(u64::try_from(zone.to_timestamp(civil).ok()?.as_millisecond()).unwrap_or(0)))
+}
+
+impl Stamp {
+    /// Whether it depends on the order of day and month.
+    pub(super) const fn is_ambiguous(self) -> bool {
+        matches!(self.day, Day::Either { .. })
     }
 
+    /// The moment that it names; `None` if there is no such day in this order.
+    pub(super) fn begin(self, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
+        self.after_midnight(u64::from(self.seconds) * 1000, order, zone)
+    }
+
+    /// The first moment after it, if it is the last day of validity.
+    pub(super) fn end(self, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
+        match self.seconds {
+            0 | LAST_MINUTE.. => self.after_midnight(DAY_MS, order, zone),
+            _ => self.begin(order, zone),
+        }
+    }
+
+    fn after_midnight(self, ms: u64, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
+        if let Day::Moment(at) = self.day {
+            return Some(at);
+        }
+        in_zone(Wall(self.day.settled(order)?.0 + ms), zone.filter(|_| !self.is_utc))
+    }
+}
+
+impl Day {
     /// Its begin, if days and months stand in this order; nothing if there is no such day.
-    pub(super) fn settled(self, order: DateOrder) -> Option<Wall> {
+    fn settled(self, order: DateOrder) -> Option<Wall> {
         match (self, order) {
             (Self::Whole(at) | Self::Moment(at), _) => Some(at),
             (Self::Either { first, second, year }, DateOrder::DayFirst) => {
@@ -162,15 +250,9 @@ impl Day {
             }
         }
     }
-
-    /// The first moment behind it, if it is the last day on which something holds.
-    pub(super) fn end(self, order: DateOrder) -> Option<Wall> {
-        let day = if matches!(self, Self::Moment(_)) { 0 } else { DAY_MS };
-        self.settled(order).map(|at| Wall(at.0 + day))
-    }
 }
 
-fn midnight(year: u32, month: u32, day: u32) -> Option<Wall> {
+pub(super) fn midnight(year: u32, month: u32, day: u32) -> Option<Wall> {
     crate::time::read(&format!("{year:04}-{month:02}-{day:02}T00:00:00Z"))
 }
 
@@ -180,7 +262,7 @@ const fn full(year: u32) -> u32 {
 }
 
 /// The number of a month by its name in English, German, French or Spanish, of which the first three letters tell.
-fn month(name: &str) -> Option<u32> {
+pub(super) fn month(name: &str) -> Option<u32> {
     const NAMES: [&[&str]; 12] = [
         &["jan", "ene"],
         &["feb", "fév", "fev"],
@@ -206,9 +288,8 @@ mod tests {
 
     fn read(dates: &mut Dates, text: &str) -> String {
         match dates.read(0, text) {
-            Ok(Day::Whole(at)) => crate::time::show(at)[..10].to_owned(),
-            Ok(Day::Moment(at)) => crate::time::show(at),
-            Ok(Day::Either { .. }) => "?".into(),
+            Ok(stamp) if stamp.is_ambiguous() => "?".into(),
+            Ok(stamp) => stamp.begin(DateOrder::DayFirst, None).map(crate::time::show_short).unwrap_or_default(),
             Err(problem) => problem.what,
         }
     }
@@ -230,11 +311,13 @@ mod tests {
             ("2027-01-01T12:00:00+01:00", "2027-01-01T11:00:00Z"),
             ("5/5/2027", "2027-05-05"),
             ("5/6/2027", "?"),
-            ("31/02/2027", "\"31/02/2027\" is no date"),
-            ("20/25/2027", "\"20/25/2027\" is no date"),
-            ("2027-01-01 12:00:00", "\"2027-01-01 12:00:00\" is no moment with its offset from UTC since 1970"),
-            ("27-02-14", "\"27-02-14\" does not tell its year"),
-            ("soon", "\"soon\" is no date"),
+            ("31/02/2027", "\"31/02/2027\" is not a date"),
+            ("20/25/2027", "\"20/25/2027\" is not a date"),
+            ("2027-01-01 12:00:00", "\"2027-01-01 12:00:00\" has a time of day but no time zone"),
+            ("2/14/2027 2:30 PM UTC", "2027-02-14T14:30:00Z"),
+            ("2/14/2027 12:00:00 AM", "2027-02-14"),
+            ("27-02-14", "\"27-02-14\" is ambiguous: the year can be first or last"),
+            ("soon", "\"soon\" is not a date"),
         ] {
             assert_eq!(read(&mut Dates::default(), text), expected, "{text}");
         }
@@ -247,9 +330,10 @@ mod tests {
             ["3/2/2027", "18/2/2027", "3/2/2027", "4/2/2027"].map(|text| read(&mut dates, text)),
             ["?", "2027-02-18", "2027-02-03", "2027-02-04"]
         );
-        assert!(read(&mut dates, "2/18/2027").contains("the other way round"));
-        let open = Day::Either { first: 3, second: 2, year: 2027 };
-        let days = [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| open.end(order).map(crate::time::show));
+        assert!(read(&mut dates, "2/18/2027").contains("a different order"));
+        let open = Dates::default().read(1, "3/2/2027").expect("a date");
+        let days =
+            [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| open.end(order, None).map(crate::time::show));
         assert_eq!(days.map(Option::unwrap_or_default), ["2027-02-04T00:00:00Z", "2027-03-03T00:00:00Z"]);
     }
 }

@@ -7,6 +7,7 @@ use crate::row::Row;
 use crate::rows::Name;
 use crate::runs::{Entry, Runs};
 use crate::tables::Tables;
+use crate::time::show_short;
 use clock::Wall;
 use std::fmt;
 
@@ -18,10 +19,11 @@ pub trait List {
     /// How many rows there are, what they span, and what they would change in these tables.
     fn summary(&self, tables: &Tables) -> Summary;
 
-    /// What an operator should know of the file: what was passed over, what it leaves open.
-    fn notes(&self) -> &[String] {
-        &[]
-    }
+    /// How the file was read.
+    fn report(&self) -> &Report;
+
+    /// A few rows as they were understood, for the operator to compare with the file.
+    fn samples(&self) -> Vec<Sample>;
 
     /// Takes from the tables what the file has no columns for, so that it stays.
     fn complete(&mut self, _tables: &Tables) {}
@@ -65,6 +67,31 @@ pub trait List {
     fn batches(&self, size: usize) -> impl Iterator<Item = Vec<Row>> + '_ {
         batches(self.rows(), size)
     }
+}
+
+/// How a file was read.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Report {
+    /// Each header, with its field if the column was imported.
+    pub columns: Vec<(String, Option<&'static str>)>,
+    /// What was skipped or counted.
+    pub notes: Vec<String>,
+    /// What the operator should check.
+    pub warnings: Vec<String>,
+}
+
+/// One row: the name and value of each field.
+pub type Sample = Vec<(&'static str, String)>;
+
+/// The first and the last of `count` rows, and three evenly between them.
+pub(super) fn spread<T>(rows: impl Iterator<Item = T>, count: usize) -> impl Iterator<Item = T> {
+    let picked: [usize; 5] = std::array::from_fn(|at| at * count.saturating_sub(1) / 4);
+    rows.enumerate().filter(move |(at, _)| picked.contains(at)).map(|(_, row)| row)
+}
+
+/// A value of a [`Sample`] that may be absent.
+pub(super) fn optional(value: Option<impl fmt::Display>) -> String {
+    value.map_or_else(String::new, |value| value.to_string())
 }
 
 /// Cuts rows into pieces of `size`, the last one shorter.
@@ -123,19 +150,19 @@ impl Summary {
 /// As an operator reads it before saying yes.
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} rows", self.rows)?;
+        write!(f, "{} {}", self.rows, if self.rows == 1 { "row" } else { "rows" })?;
         if let (Some(first), Some(last)) = (self.first, self.last) {
             write!(f, ", {first} to {last}")?;
         }
         match self.begins {
-            Some((earliest, latest)) if earliest == latest => write!(f, ", from {}", crate::time::show(earliest))?,
+            Some((earliest, latest)) if earliest == latest => write!(f, ", effective {}", show_short(earliest))?,
             Some((earliest, latest)) => {
-                write!(f, ", from {} to {}", crate::time::show(earliest), crate::time::show(latest))?;
+                write!(f, ", effective between {} and {}", show_short(earliest), show_short(latest))?;
             }
             None => {}
         }
         let Self { added, changed, removed, same, .. } = self;
-        write!(f, ": {added} added, {changed} changed, {removed} removed, {same} as they were")
+        write!(f, ": {added} added, {changed} changed, {removed} removed, {same} unchanged")
     }
 }
 
@@ -169,11 +196,6 @@ impl Seen {
             self.lines.put(Line { key, line });
         }
         before
-    }
-
-    /// How many keys there were.
-    pub(super) const fn count(&self) -> usize {
-        self.lines.len()
     }
 
     pub(super) fn line(&self, digits: Prefix) -> Option<u32> {

@@ -8,14 +8,25 @@ use std::sync::Arc;
 const MAX: usize = 100;
 
 /// How much is shown of what a cell holds.
-const MAX_TEXT: usize = 200;
+const MAX_TEXT: usize = 300;
 
-/// The begin of a text, as far as it can be shown among others.
+/// Characters of any other message.
+const MAX_MESSAGE: usize = 2_000;
+
+/// The start of a text from a file, safe to print on one line.
+pub(super) fn excerpt(text: &str, length: usize) -> String {
+    let printable = |sign: char| match sign {
+        _ if sign.is_whitespace() => ' ',
+        _ if sign.is_control() => char::REPLACEMENT_CHARACTER,
+        _ => sign,
+    };
+    let rest = text.chars().nth(length).map(|_| '…');
+    text.chars().take(length).map(printable).chain(rest).collect()
+}
+
+/// An [`excerpt`] that is short enough to be listed among others.
 pub(super) fn begin(text: &str) -> String {
-    const SHOWN: usize = 40;
-    let plain = |sign: char| if sign.is_control() { '\u{fffd}' } else { sign };
-    let rest = text.chars().nth(SHOWN).map(|_| '…');
-    text.chars().take(SHOWN).map(plain).chain(rest).collect()
+    excerpt(text, 40)
 }
 
 /// The mistakes of one file.
@@ -32,8 +43,9 @@ impl Mistakes {
         Self { file: file.into(), errors: Vec::new(), fatal: false }
     }
 
-    pub(super) fn file(&self) -> &Path {
-        &self.file
+    /// A line of the file.
+    pub(super) fn place(&self, line: u32) -> Place {
+        Place { file: self.file.clone(), line }
     }
 
     /// The lines that follow are those of a sheet.
@@ -44,16 +56,18 @@ impl Mistakes {
     /// In one cell; `place` is counted from 0, as records count.
     pub(super) fn cell(&mut self, line: u32, place: usize, header: &str, what: String, mend: String) {
         let column = u32::try_from(place + 1).unwrap_or(u32::MAX);
-        let header = header.chars().take(64).collect();
-        let what = if what.len() > MAX_TEXT { what.chars().take(MAX_TEXT).chain(['…']).collect() } else { what };
-        let place = Place { file: self.file.clone(), line };
-        self.push(Error::Cell { place, column, header, what, mend });
+        let (header, what, mend) = (excerpt(header, 64), excerpt(&what, MAX_TEXT), excerpt(&mend, MAX_MESSAGE));
+        self.push(Error::Cell { place: self.place(line), column, header, what, mend });
     }
 
     /// In a whole line.
     pub(super) fn line(&mut self, line: u32, what: String, mend: String) {
-        let place = Place { file: self.file.clone(), line };
-        self.push(Error::Written { place, what, mend });
+        self.at(self.place(line), what, mend);
+    }
+
+    /// In a line of any sheet.
+    pub(super) fn at(&mut self, place: Place, what: String, mend: String) {
+        self.push(Error::Written { place, what: excerpt(&what, MAX_MESSAGE), mend: excerpt(&mend, MAX_MESSAGE) });
     }
 
     /// After which nothing more is read.
@@ -87,8 +101,8 @@ impl Mistakes {
         if errors.len() >= MAX
             && let Some(Error::Written { place, .. } | Error::Cell { place, .. }) = errors.last().cloned()
         {
-            let what = format!("{MAX} mistakes are shown, and what follows was not read");
-            errors.push(Error::Written { place, what, mend: "mend those first".into() });
+            let what = format!("stopped after {MAX} errors");
+            errors.push(Error::Written { place, what, mend: "fix these and import again".into() });
         }
         errors
     }

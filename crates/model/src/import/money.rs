@@ -2,13 +2,14 @@
 
 use super::cells::{Read, problem};
 use super::columns::words;
+use super::currency;
 use rust_decimal::Decimal;
 
 /// What a cell for a price holds.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Money {
-    /// An amount, and the currency that is written beside it.
-    Amount(Decimal, Option<&'static str>),
+    /// An amount, and the unit that is written next to it.
+    Amount(Decimal, Unit),
     /// A dash or `N/A`: there is none.
     None,
 }
@@ -34,106 +35,92 @@ impl DecimalSign {
     }
 }
 
-/// What the header of a column says of its prices.
-#[derive(Clone, Copy, Debug, Default)]
+/// The unit that a header or a cell gives its amounts.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Unit {
     /// They are hundredths.
     pub(super) is_cents: bool,
     pub(super) currency: Option<&'static str>,
 }
 
-/// Signs and names of currencies that stand beside prices. `$` is said of several; who uses it calls them all dollars.
-const CURRENCIES: [(&str, &str); 16] = [
-    ("€", "EUR"),
-    ("eur", "EUR"),
-    ("euro", "EUR"),
-    ("euros", "EUR"),
-    ("us$", "USD"),
-    ("usd", "USD"),
-    ("$", "$"),
-    ("dollar", "$"),
-    ("dollars", "$"),
-    ("£", "GBP"),
-    ("gbp", "GBP"),
-    ("chf", "CHF"),
-    ("cad", "CAD"),
-    ("aud", "AUD"),
-    ("jpy", "JPY"),
-    ("inr", "INR"),
-];
+/// Words for a hundredth of the currency.
+const CENTS: [&str; 7] = ["c", "ct", "cts", "cent", "cents", "eurocent", "eurocents"];
+const PENCE: [&str; 2] = ["p", "pence"];
 
-/// Words that mean "there is no price".
-const NONE: [&str; 9] = ["-", "–", "—", "n/a", "na", "n.a.", "x", "#n/a", "none"];
+/// Words that mean "there is not a price".
+const NONE: [&str; 8] = ["-", "–", "—", "n/a", "na", "n.a.", "x", "none"];
 
 impl Unit {
     /// `Rate (¢/min)`, `Price (EUR)`.
     pub(super) fn of_header(text: &str) -> Self {
-        let named = |name: &str| CURRENCIES.iter().find(|(known, _)| *known == name).map(|(_, currency)| *currency);
-        let low = text.to_lowercase();
-        let sign = ["€", "£", "us$", "$"].into_iter().find(|sign| low.contains(sign)).and_then(named);
-        let word = words(text).find_map(|word| named(&word));
-        let is_pence = words(text).any(|word| matches!(&*word, "p" | "pence"));
-        let is_cents = text.contains('¢') || words(text).any(|word| matches!(&*word, "cent" | "cents" | "ct"));
-        // `$ (CAD)` says which dollars.
-        let currency = word.filter(|word| *word != "$").or(sign).or(word).or(is_pence.then_some("GBP"));
+        let is_pence = words(text).any(|word| PENCE.contains(&&*word));
+        let is_cents = text.contains('¢') || words(&text.replace("C$", "")).any(|word| CENTS.contains(&&*word));
+        let currency = currency::mentioned(text).first().copied().or(is_pence.then_some("GBP"));
         Self { is_cents: is_cents || is_pence, currency }
     }
 
-    /// Whether prices in a deck's currency can be written so.
-    pub(super) fn fits(currency: &str, deck: &str) -> bool {
-        currency == deck || currency == "$" && matches!(deck, "USD" | "CAD" | "AUD" | "NZD" | "SGD" | "HKD" | "MXN")
+    /// Adds what stands before or after an amount, in lower case. `None` if that is not a unit.
+    fn and(self, text: &str) -> Option<Self> {
+        match text.trim_matches(|sign: char| sign.is_whitespace() || "'’".contains(sign)) {
+            "" => Some(self),
+            text if text == "¢" || CENTS.contains(&text) => Some(Self { is_cents: true, ..self }),
+            text if PENCE.contains(&text) => Some(Self { is_cents: true, currency: Some("GBP") }),
+            text => {
+                let named = currency::named(text)?;
+                let is_consistent = self.currency.is_none_or(|before| currency::fits(before, named));
+                is_consistent.then_some(Self { currency: Some(named), ..self })
+            }
+        }
     }
 }
 
-/// The currency that a cell names.
-pub(super) fn currency_of(text: &str) -> String {
-    let low = text.to_lowercase();
-    let known = CURRENCIES.iter().find(|(name, _)| *name == low);
-    known.map_or_else(|| text.to_uppercase(), |(_, currency)| (*currency).to_owned())
+/// Splits a cell in lower case into its figure and its unit.
+fn without_unit(text: &str) -> Option<(&str, Unit)> {
+    let per_minute =
+        ["/min", "/ min", "/minute", "per min", "per minute"].iter().find_map(|unit| text.strip_suffix(unit));
+    let text = per_minute.unwrap_or(text);
+    let is_figure = |sign: char| sign.is_ascii_digit() || "-–—".contains(sign);
+    let (before, rest) = text.split_at(text.find(|sign| is_figure(sign) || ".,".contains(sign))?);
+    let figure = rest.trim_end_matches(|sign| !is_figure(sign));
+    Some((figure, Unit::default().and(before)?.and(&rest[figure.len()..])?))
 }
 
 /// Reads a price from nothing upwards. A comma whose meaning is not certain is refused, unless somebody has said the decimal sign.
 pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
     if let Some(amount) = plain(text).filter(|_| !may_part_thousands(text, sign)) {
-        return Ok(Money::Amount(amount, None));
+        return Ok(Money::Amount(amount, Unit::default()));
     }
     let low = text.to_lowercase();
-    let (mut rest, mut currency) = (low.trim(), None);
-    for (sign, known) in CURRENCIES {
-        if let Some(bare) = rest.strip_prefix(sign).or_else(|| rest.strip_suffix(sign)) {
-            (rest, currency) = (bare.trim(), Some(known));
-            break;
-        }
-    }
+    let mend = "write digits with one decimal point, for example 0.0100";
+    let (rest, unit) = without_unit(low.trim()).unwrap_or((low.trim(), Unit::default()));
     if NONE.contains(&rest) {
         return Ok(Money::None);
     }
-    let mend = "write digits and one decimal point, for example 0.0100";
     if may_part_thousands(rest, sign) {
         return problem(
-            format!("{text:?} can be read in two ways: its point may part thousands"),
-            "write it without the point, or with a decimal comma",
+            format!("{text:?} is ambiguous: the point may separate thousands"),
+            "remove the point, or use a decimal comma",
         );
     }
     let Some(digits) = decimal_point(rest, sign) else {
         return match sign {
-            Some(DecimalSign::Comma) => problem(format!("{text:?} is no price with a decimal comma"), mend),
-            Some(DecimalSign::Point) => problem(format!("{text:?} is no price with a decimal point"), mend),
+            Some(DecimalSign::Comma) => problem(format!("{text:?} is not a price with a decimal comma"), mend),
+            Some(DecimalSign::Point) => problem(format!("{text:?} is not a price with a decimal point"), mend),
             None => {
                 // To say the sign helps only where it can be one.
                 let can_be_said = decimal_point(rest, Some(DecimalSign::Point)).is_some();
-                let what = format!("{text:?} can be read in two ways: its comma may part thousands");
-                problem(what, if can_be_said { "say which: --decimal comma, or --decimal point" } else { mend })
+                let what = format!("{text:?} is ambiguous: the comma may separate thousands");
+                problem(what, if can_be_said { "choose with --decimal comma or --decimal point" } else { mend })
             }
         };
     };
     if digits.starts_with('-') {
-        return problem(format!("{text} is below zero"), "write zero or more");
+        return problem(format!("{text} is negative"), "write zero or more");
     }
     match plain(&digits).or_else(|| Decimal::from_scientific(&digits).ok().filter(|amount| !amount.is_sign_negative()))
     {
-        Some(amount) => Ok(Money::Amount(amount, currency)),
-        None => problem(format!("{text:?} is no price"), mend),
+        Some(amount) => Ok(Money::Amount(amount, unit)),
+        None => problem(format!("{text:?} is not a price"), mend),
     }
 }
 
@@ -199,19 +186,23 @@ mod tests {
             ("1,234.56", "1234.56", None),
             ("1 234,56", "1234.56", None),
             ("8.5E-05", "0.000085", None),
+            ("0,45 kr/min", "0.45", Some("kr")),
+            ("$0.02 CAD", "0.02", Some("CAD")),
         ] {
-            let expected = Money::Amount(amount.parse().expect("a decimal"), currency);
+            let expected = Money::Amount(amount.parse().expect("a decimal"), Unit { is_cents: false, currency });
             assert!(money(text, None).is_ok_and(|read| read == expected), "{text}");
         }
         let is_none = |text: &str| money(text, None).is_ok_and(|read| read == Money::None);
         assert!(["-", "$ -   ", "N/A", "x"].into_iter().all(is_none));
         for (text, said) in [
-            ("1,250", "\"1,250\" can be read in two ways: its comma may part thousands"),
-            ("0.01,0.05", "\"0.01,0.05\" can be read in two ways: its comma may part thousands"),
-            ("0.05 60", "\"0.05 60\" is no price"),
-            ("-1", "-1 is below zero"),
-            ("1.2.3", "\"1.2.3\" is no price"),
-            ("free", "\"free\" is no price"),
+            ("1,250", "\"1,250\" is ambiguous: the comma may separate thousands"),
+            ("0.01,0.05", "\"0.01,0.05\" is ambiguous: the comma may separate thousands"),
+            ("0.05 60", "\"0.05 60\" is not a price"),
+            ("-1", "-1 is negative"),
+            ("1.2.3", "\"1.2.3\" is not a price"),
+            ("#N/A", "\"#N/A\" is not a price"),
+            ("5%", "\"5%\" is not a price"),
+            ("free", "\"free\" is not a price"),
         ] {
             assert!(money(text, None).is_err_and(|problem| problem.what == said), "{text}");
         }
@@ -228,10 +219,10 @@ mod tests {
             ("1,250", "1.250", "1250"),
             ("0.0100", "0.0100", "0.0100"),
             ("1.234,56", "1234.56", "1234.56"),
-            ("1,234,567", "\"1,234,567\" is no price with a decimal comma", "1234567"),
-            ("0,25", "0.25", "\"0,25\" is no price with a decimal point"),
-            ("1.250 €", "\"1.250 €\" can be read in two ways: its point may part thousands", "1.250"),
-            ("1.250", "\"1.250\" can be read in two ways: its point may part thousands", "1.250"),
+            ("1,234,567", "\"1,234,567\" is not a price with a decimal comma", "1234567"),
+            ("0,25", "0.25", "\"0,25\" is not a price with a decimal point"),
+            ("1.250 €", "\"1.250 €\" is ambiguous: the point may separate thousands", "1.250"),
+            ("1.250", "\"1.250\" is ambiguous: the point may separate thousands", "1.250"),
         ] {
             assert_eq!([DecimalSign::Comma, DecimalSign::Point].map(|sign| read(text, sign)), [comma, point], "{text}");
         }
@@ -251,6 +242,6 @@ mod tests {
         assert_eq!(unit("Rate $ (CAD)"), (false, Some("CAD")));
         assert_eq!(unit("Price $"), (false, Some("$")));
         assert_eq!(unit("Rate per minute"), (false, None));
-        assert!(Unit::fits("$", "USD") && Unit::fits("EUR", "EUR") && !Unit::fits("$", "EUR"));
+        assert_eq!(unit("Rate (US cents)"), (true, Some("USD")));
     }
 }

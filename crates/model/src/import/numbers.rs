@@ -3,11 +3,11 @@
 use super::cells::{Cells, Read, Told, name, problem, seconds, words};
 use super::columns::{Column, Layout};
 use super::keyed::ByKey;
-use super::list::{List, Seen, Summary};
+use super::list::{List, Report, Sample, Seen, Summary, optional, spread};
 use super::mistakes::Mistakes;
 use super::phones::{Phones, range};
 use super::ported::NUMBERS;
-use super::sheet::{Form, Sheet, reader};
+use super::sheet::{Form, Sheet, reader, reject_switches};
 use crate::change::Change;
 use crate::country::Country;
 use crate::digits::E164;
@@ -54,7 +54,7 @@ pub struct NumberList {
     /// What it was read from.
     file: Option<Arc<Path>>,
     seen: Seen,
-    notes: Vec<String>,
+    report: Report,
     /// Columns that the file does not have: what they would say stays as it was.
     silent: Vec<usize>,
 }
@@ -64,7 +64,7 @@ impl NumberList {
     #[must_use]
     pub fn new(replace: bool) -> Self {
         let (numbers, seen) = (ByKey::new(replace), Seen::default());
-        Self { numbers, file: None, seen, notes: Vec::new(), silent: Vec::new() }
+        Self { numbers, file: None, seen, report: Report::default(), silent: Vec::new() }
     }
 
     /// Whether the table is to become exactly these.
@@ -86,8 +86,19 @@ impl NumberList {
 }
 
 impl List for NumberList {
-    fn notes(&self) -> &[String] {
-        &self.notes
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |row: &Arc<Number>| {
+            vec![
+                ("number", row.number.to_string()),
+                ("account", optional(row.account.as_ref())),
+                ("to", row.to.to_string()),
+            ]
+        };
+        spread(self.numbers().values(), self.numbers().len()).map(sample).collect()
     }
 
     fn complete(&mut self, tables: &Tables) {
@@ -173,11 +184,14 @@ impl Form for NumberForm {
 
     const MAX_ROWS: usize = 10_000_000;
 
+    const ROW_BYTES: usize = 1_000;
+
     fn given(&self) -> Vec<usize> {
         self.to.iter().map(|_| TO).collect()
     }
 
-    fn check(&mut self, layout: &Layout, _mistakes: &mut Mistakes) {
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        reject_switches(layout, mistakes);
         self.list.silent = layout.lacks(&KEPT);
         self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
     }
@@ -187,10 +201,6 @@ impl Form for NumberForm {
     }
 
     fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        // A line may stand for ten thousand numbers.
-        if self.list.numbers().len() > Self::MAX_ROWS {
-            return mistakes.fatal(cells.line(), "the file has too many numbers", "import it in parts");
-        }
         let row = self.read(cells, mistakes);
         let last = cells.get(LAST, mistakes, |text| self.phones.read(text, cells.line()));
         let (Ok(row), Ok(last)) = (row, last) else { return };
@@ -209,10 +219,14 @@ impl Form for NumberForm {
         }
     }
 
-    fn finish(&mut self, notes: Vec<String>, mistakes: &mut Mistakes) {
+    fn rows(&self) -> usize {
+        self.list.numbers().len()
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
         self.phones.finish(mistakes);
-        self.list.notes = notes;
-        self.list.notes.extend(self.phones.note());
+        self.list.report = report;
+        self.list.report.warnings.extend(self.phones.note());
     }
 }
 
@@ -265,9 +279,9 @@ fn destination(text: &str) -> Read<Destination> {
     match bare.parse() {
         Ok(destination) => Ok(destination),
         Err(_) if is_name(&bare) => {
-            let mend = format!("write `trunk:{bare}`, or `user:{bare}` if it is a phone");
-            problem(format!("{text:?} does not say what it is the name of"), mend)
+            let mend = format!("write `trunk:{bare}`, or `user:{bare}` for a SIP user");
+            problem(format!("{text:?} can be a trunk or a user"), mend)
         }
-        Err(error) => problem(format!("{text:?} cannot be read"), error),
+        Err(error) => problem(format!("{text:?} is not a valid destination"), error),
     }
 }

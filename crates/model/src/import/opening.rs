@@ -1,91 +1,69 @@
-//! The begin of a file: what parts its columns, and which line names them. Companies write titles, notices and empty lines
-//! above that one.
+//! The start of a file: its separator, its header line, and the title lines above the header.
 
-use super::columns::{Column, is_whole, known};
+use super::columns::Schema;
 use super::record::{Broken, Record, Records};
 
-/// Lines in which the header is looked for.
-const ABOVE: u32 = 60;
+/// The header must be within this many lines.
+const MAX_TITLE_LINES: u32 = 60;
 
-/// What may part the columns.
 const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
 
 /// A header that was found.
 #[derive(Debug)]
 pub(super) struct Opening {
     pub(super) separator: u8,
+    /// The lines above the header that are not empty.
+    pub(super) titles: Vec<Record>,
+    /// All its fields are empty if the file has no header and the operator mapped columns by number.
     pub(super) header: Record,
-    /// Bytes up to its end.
+    /// The offset and line at which the rows begin.
     pub(super) end: usize,
-    /// How much of it is known.
-    known: usize,
+    pub(super) next_line: u32,
+    /// Whether it names every required field, and how many fields it names.
+    score: (bool, usize),
 }
 
 /// Why there is no header.
 #[derive(Debug)]
 pub(super) enum Closed {
-    /// Nothing is written there.
     Empty,
-    /// Two separators do equally well.
+    /// Two separators fit equally well.
     Unclear(u32),
-    /// No line names a column: the first one that is not empty.
+    /// No line names a field. Holds the first line that is not empty.
     Nameless(Record),
-    /// The first line cannot be read.
+    /// The first line cannot be parsed.
     Broken(Broken, u32),
 }
 
-/// Finds the header in the begin of a file.
-pub(super) fn open(columns: &[Column], head: &[u8]) -> Result<Opening, Closed> {
-    let (separators, said) = match separator_said(head) {
+/// Finds the header in the first bytes of a file.
+pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<Opening, Closed> {
+    let (separators, start) = match declared_separator(head) {
         Some((separator, end)) => (vec![separator], end),
         None => (SEPARATORS.to_vec(), 0),
     };
-    let mut openings = Vec::new();
-    let (mut first, mut broken) = (None::<Record>, None);
-    for separator in separators {
-        let mut records = Records::new(separator, if said > 0 { 2 } else { 1 });
-        let mut rest = &head[said..];
-        let mut best = None::<Opening>;
-        while !rest.is_empty() && records.line() <= ABOVE {
-            let record = match records.next(&mut rest) {
-                Ok(Some(record)) => record,
-                Ok(None) => match records.last() {
-                    Ok(Some(record)) => record,
-                    Ok(None) => break,
-                    Err(why) => {
-                        broken = broken.or(Some((why, records.line())));
-                        break;
-                    }
-                },
-                Err(why) => {
-                    broken = broken.or(Some((why, records.line())));
-                    break;
-                }
-            };
-            if !record.is_blank()
-                && first.as_ref().is_none_or(|first| first.line == record.line && first.len() < record.len())
-            {
-                first = Some(record.clone());
-            }
-            let known = known(columns, record);
-            if known > best.as_ref().map_or(0, |best| best.known) {
-                best = Some(Opening { separator, header: record.clone(), end: head.len() - rest.len(), known });
-                // What looks like one further below begins another table.
-                if is_whole(columns, record) {
-                    break;
-                }
-            }
-        }
-        openings.extend(best);
+    let first_line = if start > 0 { 2 } else { 1 };
+    let scans: Vec<Scan> =
+        separators.into_iter().map(|separator| Scan::of(schema, head, start, first_line, separator)).collect();
+    let broken = scans.iter().find_map(|scan| scan.broken);
+    // A record without a header is split best by the separator that gives it the most fields.
+    let widest = scans.iter().rev().filter_map(|scan| Some((scan.separator, scan.first.clone()?)));
+    let first = widest.max_by_key(|(_, record)| record.len());
+    let mut openings: Vec<Opening> = scans.into_iter().filter_map(|scan| scan.best).collect();
+    openings.sort_by_key(|opening| std::cmp::Reverse(opening.score));
+    // One field name alone may be a value in a row, such as `Closed`.
+    let has_header = openings.first().is_some_and(|best| best.score > (false, 1));
+    if let (false, Some(width), Some((separator, first))) = (has_header, schema.numbered_width(), &first) {
+        let header = Record::empty(width.max(first.len()), first.line);
+        let (separator, titles) = (*separator, Vec::new());
+        return Ok(Opening { separator, titles, header, end: start, next_line: first_line, score: (false, 0) });
     }
-    openings.sort_by_key(|opening| std::cmp::Reverse(opening.known));
     if let [best, second, ..] = &openings[..]
-        && best.known == second.known
+        && best.score == second.score
     {
-        // Of a list with one column nothing is parted: a sign that it does not have parts it into itself.
-        let (most, line) = (best.known, best.header.line);
+        // A list with one column fits every separator that it does not contain.
+        let (most, line) = (best.score, best.header.line);
         let is_alone = |opening: &Opening| {
-            opening.known == most && opening.header.len() == 1 && !head.contains(&opening.separator)
+            opening.score == most && opening.header.len() == 1 && !head.contains(&opening.separator)
         };
         let alone = openings.iter().position(is_alone);
         return alone.map(|at| openings.swap_remove(at)).ok_or(Closed::Unclear(line));
@@ -93,13 +71,53 @@ pub(super) fn open(columns: &[Column], head: &[u8]) -> Result<Opening, Closed> {
     match (openings.into_iter().next(), broken, first) {
         (Some(best), ..) => Ok(best),
         (None, Some((why, line)), _) => Err(Closed::Broken(why, line)),
-        (None, None, Some(first)) => Err(Closed::Nameless(first)),
+        (None, None, Some((_, first))) => Err(Closed::Nameless(first)),
         (None, None, None) => Err(Closed::Empty),
     }
 }
 
-/// `sep=;`, which Excel understands, and the bytes up to the end of that line.
-fn separator_said(head: &[u8]) -> Option<(u8, usize)> {
+/// The first lines of a file, read with one separator.
+struct Scan {
+    separator: u8,
+    best: Option<Opening>,
+    first: Option<Record>,
+    broken: Option<(Broken, u32)>,
+}
+
+impl Scan {
+    fn of(schema: &Schema, head: &[u8], start: usize, line: u32, separator: u8) -> Self {
+        let mut scan = Self { separator, best: None, first: None, broken: None };
+        let (mut records, mut rest, mut above) = (Records::new(separator, line), &head[start..], Vec::new());
+        while !rest.is_empty() && records.line() <= MAX_TITLE_LINES {
+            let next = records.next(&mut rest).map(|record| record.cloned());
+            let record = match next.transpose().or_else(|| records.last().map(|record| record.cloned()).transpose()) {
+                Some(Ok(record)) if record.is_blank() => continue,
+                Some(Ok(record)) => record,
+                Some(Err(why)) => {
+                    scan.broken = Some((why, records.line()));
+                    break;
+                }
+                None => break,
+            };
+            scan.first.get_or_insert_with(|| record.clone());
+            let fields = schema.named(&record);
+            let score = (schema.is_complete(&fields), fields.len());
+            if score > scan.best.as_ref().map_or((false, 0), |best| best.score) {
+                let (titles, header, end) = (above.clone(), record.clone(), head.len() - rest.len());
+                scan.best = Some(Opening { separator, titles, header, end, next_line: records.line(), score });
+            }
+            // A complete header further down would begin another table.
+            if score.0 {
+                break;
+            }
+            above.push(record);
+        }
+        scan
+    }
+}
+
+/// Excel's `sep=;` line, and the offset of its end.
+fn declared_separator(head: &[u8]) -> Option<(u8, usize)> {
     let end = head.iter().position(|byte| *byte == b'\n')? + 1;
     let line = std::str::from_utf8(&head[..end]).ok()?.trim_matches(['"', '\r', '\n']);
     match line.as_bytes() {

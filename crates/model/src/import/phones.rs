@@ -43,8 +43,7 @@ impl Phones {
     /// What an operator should know of them.
     pub(super) fn note(&self) -> Option<String> {
         let (count, first, line) = self.odd?;
-        let what = "have not as many digits as those of their country";
-        Some(format!("{count} numbers {what}, the first {first} on line {line}"))
+        Some(format!("numbers of unusual length for their country: {count} (first {first} on line {line})"))
     }
 
     /// Reads `+44 (0)20 7946 0103`, `0044-20-7946-0102`, `442079460104`, `(202) 555-0143`.
@@ -55,8 +54,8 @@ impl Phones {
             return Ok(number);
         }
         if is_shortened(text) {
-            let mend = "set the column to Text where it was made and save it again, or send the workbook itself";
-            return problem(format!("a spreadsheet has shortened it to {text:?}, and digits are lost"), mend);
+            let mend = "format the column as text and save it again, or import the workbook itself";
+            return problem(format!("{text:?} is in scientific notation and has lost digits"), mend);
         }
         let bare: String = text.replace("(0)", "").chars().filter(|sign| !is_dress(*sign)).collect();
         // A shorter one that begins with 011 is a number within a country: `0113 496 0000` is one of Leeds.
@@ -76,7 +75,7 @@ impl Phones {
             .map_or(Err(BadDigits::Local), |digits| ["+", digits].concat().parse())
             .or_else(|error| unread(text, error))?;
         if may_be_block(text, number) {
-            let mend = "write each on a line of its own, or the last one in a column `last_number`";
+            let mend = "write one number per line, or put the last one in a `last_number` column";
             return problem(format!("{text:?} may be a block of numbers"), mend);
         }
         self.is_american |= number.digits().symbols().next() == Some(b'1');
@@ -87,8 +86,8 @@ impl Phones {
     pub(super) fn finish(&self, mistakes: &mut Mistakes) {
         if let (Some((number, line)), false) = (self.assumed, self.is_american) {
             let bare = &number.to_string()[2..];
-            let what = format!("{bare} has no country; it can be {number}, and no number of the file tells");
-            mistakes.line(line, what, format!("write the country before it, for example {number}"));
+            let what = format!("{bare} has no country code, and no other number in the file shows that it is {number}");
+            mistakes.line(line, what, format!("write it as {number}, or give --country"));
         }
     }
 }
@@ -105,18 +104,23 @@ fn within(country: Country, digits: &str, text: &str) -> Read<E164> {
     found.dedup();
     match found[..] {
         [rest] => ["+", code, rest].concat().parse().or_else(|error| unread(text, error)),
-        [] => problem(format!("{text:?} is no number of {country}"), "write it in full, for example +442071230000"),
+        [] => problem(
+            format!("{text:?} is not a number in {country}"),
+            "write it in E.164 format, for example +442071230000",
+        ),
         _ => {
             let ways = found.iter().map(|rest| format!("+{code}{rest}")).collect::<Vec<_>>().join(" or ");
-            problem(format!("{text:?} can be {ways}"), "write the one that is meant in full")
+            problem(format!("{text:?} can be {ways}"), "write it in E.164 format")
         }
     }
 }
 
 fn unread<T>(text: &str, error: BadDigits) -> Read<T> {
-    let beside =
-        if matches!(error, BadDigits::Local) { ", or say the country of all such rows by --country" } else { "" };
-    problem(format!("{text:?} is no number: {error}"), format!("write it in full, for example +442071230000{beside}"))
+    let beside = if matches!(error, BadDigits::Local) { ", or give --country" } else { "" };
+    problem(
+        format!("{text:?} is not a valid number: {error}"),
+        format!("write it in E.164 format, for example +442071230000{beside}"),
+    )
 }
 
 /// Ten digits as North America dials them: neither area nor exchange begins with 0 or 1.
@@ -135,8 +139,8 @@ pub(super) fn range(first: E164, last: E164) -> Read<Vec<E164>> {
     let number = |of: E164| of.to_string().trim_start_matches('+').parse::<u64>().unwrap_or(0);
     let (from, to) = (number(first), number(last));
     if first.digits().len() != last.digits().len() || to < from || to - from >= MOST {
-        let mend = format!("write the last number of a block of at most {MOST}");
-        return problem(format!("{last} does not end a block that begins with {first}"), mend);
+        let mend = format!("a block has up to {MOST} ascending numbers of the same length");
+        return problem(format!("{first} to {last} is not a valid block"), mend);
     }
     Ok((from..=to).filter_map(|number| format!("+{number}").parse().ok()).collect())
 }
@@ -165,10 +169,10 @@ mod tests {
         for text in ["(202) 555-0143", "1 202 555 0143", "+1.202.555.0143", "2025550143", "2025550143.0"] {
             assert_eq!(read(text), "+12025550143", "{text}");
         }
-        assert!(read("4.42079E+11").contains("digits are lost"));
+        assert!(read("4.42079E+11").contains("has lost digits"));
         assert!(read("+442079460103-9").contains("may be a block"));
-        assert!(read("020 7946 0103").contains("is no number"));
-        assert!(read("0113 496 0000").contains("is no number"));
+        assert!(read("020 7946 0103").contains("is not a valid number"));
+        assert!(read("0113 496 0000").contains("is not a valid number"));
     }
 
     #[test]
@@ -183,7 +187,7 @@ mod tests {
         assert_eq!(read("US", "(202) 555-0143"), "+12025550143");
         assert_eq!(read("US", "1 202 555 0143"), "+12025550143");
         assert_eq!(read("IT", "06 1234 5678"), "+390612345678", "Italy keeps its 0");
-        assert_eq!(read("GB", "112"), "\"112\" is no number of GB");
+        assert_eq!(read("GB", "112"), "\"112\" is not a number in GB");
         assert_eq!(read("DE", "49112345"), "\"49112345\" can be +49112345 or +4949112345");
     }
 

@@ -1,11 +1,11 @@
 //! Ported numbers: `number,lrn`.
 
 use super::cells::{Cells, Told};
-use super::columns::Column;
-use super::list::{List, Seen, Summary, batches};
+use super::columns::{Column, Layout};
+use super::list::{List, Report, Sample, Seen, Summary, batches, spread};
 use super::mistakes::Mistakes;
 use super::phones::Phones;
-use super::sheet::{Form, Sheet, reader};
+use super::sheet::{Form, Sheet, reader, reject_switches};
 use crate::block::{self, BadBlock};
 use crate::country::Country;
 use crate::row::Row;
@@ -32,14 +32,14 @@ impl Ported {
 pub struct PortedList {
     replace: bool,
     ported: PortedRows,
-    notes: Vec<String>,
+    report: Report,
 }
 
 impl PortedList {
     /// An empty one, to be filled from blocks.
     #[must_use]
     pub fn new(replace: bool) -> Self {
-        Self { replace, ported: PortedRows::default(), notes: Vec::new() }
+        Self { replace, ported: PortedRows::default(), report: Report::default() }
     }
 
     /// Whether the table is to become exactly these.
@@ -70,8 +70,13 @@ impl PortedList {
 }
 
 impl List for PortedList {
-    fn notes(&self) -> &[String] {
-        &self.notes
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |row: Line| vec![("number", row.number.to_string()), ("lrn", row.lrn.to_string())];
+        spread(self.ported.iter(), self.ported.len()).map(sample).collect()
     }
 
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
@@ -131,9 +136,19 @@ impl Form for PortedForm {
 
     const MAX_ROWS: usize = 100_000_000;
 
-    fn finish(&mut self, notes: Vec<String>, mistakes: &mut Mistakes) {
+    const ROW_BYTES: usize = 200;
+
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        reject_switches(layout, mistakes);
+    }
+
+    fn rows(&self) -> usize {
+        self.list.ported.len()
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
         self.phones.finish(mistakes);
-        self.list.notes = notes;
+        self.list.report = report;
     }
 
     fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
@@ -153,8 +168,13 @@ impl PortedForm {
     fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Line, Told> {
         let number = cells.need(NUMBER, mistakes, |text| self.phones.read(text, cells.line()));
         if cells.text(LRN).is_empty() {
-            let what = "it has no routing number, as a number that went back to its first network";
-            cells.wrong(LRN, mistakes, what, "leave such numbers out of a whole list, and import that with --replace");
+            let what = "the number has no LRN";
+            cells.wrong(
+                LRN,
+                mistakes,
+                what,
+                "to remove numbers that were ported back, import the full list without them and with --replace",
+            );
             return Err(Told);
         }
         let lrn = cells.need(LRN, mistakes, |text| self.phones.read(text, cells.line()));

@@ -1,13 +1,20 @@
 //! Rate decks as carriers send them.
 
+mod figures;
 mod form;
 mod header;
+mod notes;
+mod prefixes;
 mod remark;
+mod review;
+mod schedule;
 mod spellings;
+mod vocabulary;
 
+use super::currency;
 use super::dates::DateOrder;
-use super::list::{List, Summary, batches};
-use super::money::{DecimalSign, Unit};
+use super::list::{List, Report, Sample, Summary, batches, optional, spread};
+use super::money::DecimalSign;
 use super::sheet::{Sheet, reader};
 use crate::block::{self, BadBlock};
 use crate::breakout::Breakout;
@@ -16,8 +23,10 @@ use crate::error::Error;
 use crate::row::{Row, RowKey};
 use crate::rows::{Name, Price};
 use crate::tables::{Rates as Body, Tables};
+use crate::time::show_short;
 use clock::Wall;
 use form::RateForm;
+use schedule::{END_OF_TIME, rate_at};
 use std::path::Path;
 
 /// What a price list means by a code that it marks as deleted. Carriers mean both.
@@ -83,11 +92,26 @@ pub struct RateList {
     /// Codes that are taken out, and since when.
     removed: Vec<(Prefix, Option<Wall>)>,
     now: Wall,
-    notes: Vec<String>,
+    /// The effective date of rows that have none.
+    begin: Option<Wall>,
+    /// Rates of the deck that go, although the list does not replace it.
+    superseded: Body,
+    report: Report,
+    /// The rates of the file alone, once rates of the deck have been merged into `rates`.
+    listed: Option<Body>,
     /// What the file says nothing of, so that it stays as it was.
     silent: Silent,
-    /// A currency that the file names, and where.
-    currency: Option<(String, String)>,
+    currency: Option<Denomination>,
+}
+
+/// A currency that the file names.
+#[derive(Clone, Debug)]
+struct Denomination {
+    currency: String,
+    /// Where, for messages.
+    place: String,
+    /// The option that ignores it, if it is only in a note.
+    ignore: Option<String>,
 }
 
 /// Columns that a file does not have.
@@ -102,9 +126,19 @@ impl RateList {
     /// An empty one, to be filled from blocks.
     #[must_use]
     pub fn new(deck: Name, replace: bool) -> Self {
-        let (silent, notes) = (Silent::default(), Vec::new());
-        let (rates, removed) = (Body::default(), Vec::new());
-        Self { deck, replace, rates, removed, now: Wall(0), notes, silent, currency: None }
+        Self {
+            deck,
+            replace,
+            rates: Body::default(),
+            removed: Vec::new(),
+            now: Wall(0),
+            begin: None,
+            superseded: Body::default(),
+            report: Report::default(),
+            listed: None,
+            silent: Silent::default(),
+            currency: None,
+        }
     }
 
     /// The deck that they are of.
@@ -148,92 +182,26 @@ impl RateList {
             let mut rates = Body::default();
             self.prices().for_each(|price| rates.put(&Price { destination: Breakout::NONE, ..price }));
             self.rates = rates;
-            self.notes.push("the names of destinations are left out until all nodes run this version".to_owned());
+            self.report.notes.push("destination names are not imported until all nodes are upgraded".to_owned());
         }
         self
     }
 
-    /// Takes from the tables what the file has no columns for.
-    fn fill_silent(&mut self, there: Option<&Body>) {
-        let Silent { connect_fee, steps, destination } = self.silent;
-        if !connect_fee && !steps && !destination {
-            return;
+    /// The same change as a list that only puts rates or [replaces](Self::replaces) the deck, which is all that a
+    /// staged import can do.
+    #[must_use]
+    pub fn into_staged(mut self, tables: &Tables) -> Self {
+        if let Some(deck) = tables.decks().get(&self.deck).filter(|_| self.superseded.len() > 0) {
+            let mut rates = deck.body().clone();
+            std::mem::take(&mut self.superseded).iter().for_each(|was| rates.delete(was.prefix, was.from));
+            self.prices().for_each(|price| rates.put(&price));
+            (self.rates, self.replace) = (rates, true);
         }
-        let (mut rates, mut new) = (Body::default(), 0);
-        for mut price in self.prices() {
-            let at = price.from.unwrap_or(Wall(u64::MAX >> 1));
-            match there.and_then(|there| there.price(price.prefix, at)).filter(|was| was.prefix == price.prefix) {
-                Some(was) => {
-                    if connect_fee {
-                        price.connect_fee = was.connect_fee;
-                    }
-                    if steps {
-                        (price.initial, price.next) = (was.initial, was.next);
-                    }
-                    if destination {
-                        price.destination = was.destination;
-                    }
-                }
-                None => new += 1,
-            }
-            rates.put(&price);
-        }
-        self.rates = rates;
-        if steps && new > 0 {
-            self.notes.push(format!("the file has no column for steps, so {new} new codes are billed by the second"));
-        }
+        self
     }
 
-    /// The codes of which the deck has a price and a list that replaces it has none.
-    fn left_out(&self, there: &Body) -> Option<String> {
-        let mut new = self.rates.iter().peekable();
-        let mut codes: Vec<Prefix> = Vec::new();
-        for was in there.iter().filter(|was| was.to.is_none_or(|to| to > self.now)) {
-            while new.next_if(|new| new.prefix < was.prefix).is_some() {}
-            if new.peek().is_none_or(|new| new.prefix != was.prefix) {
-                codes.push(was.prefix);
-            }
-        }
-        codes.dedup();
-        match codes[..] {
-            [] => None,
-            [code] => Some(format!("{code} is not in the list, so its price ends")),
-            [first, ..] => {
-                Some(format!("{} codes are not in the list, so their prices end, the first is {first}", codes.len()))
-            }
-        }
-    }
-
-    /// Ends the prices of codes that are taken out, unless the list has others for them.
-    fn end_removed(&mut self, there: &Body) {
-        for (code, since) in std::mem::take(&mut self.removed) {
-            let end = since.unwrap_or(self.now);
-            let Some(was) = there.price(code, end).filter(|was| was.prefix == code) else { continue };
-            let is_listed = self.rates.get(code, was.from).is_some();
-            // What replaces the deck at once has no row for it anyway.
-            let goes = self.replace && end <= self.now;
-            if !is_listed && !goes && was.from.is_none_or(|from| from < end) {
-                self.rates.put(&Price { to: Some(end), ..was });
-            }
-        }
-    }
-
-    /// Leaves the prices of today in force until those of the list begin: who sends next month's list takes nothing away this month. A
-    /// code that the list does not have ends when its first price begins.
-    fn keep_until_begun(&mut self, there: &Body) {
-        let first = self.prices().map(|price| price.from).min().flatten();
-        let mut new = self.rates.iter().peekable();
-        let mut kept = Vec::new();
-        for was in there.iter().filter(|was| was.to.is_none_or(|to| to > self.now)) {
-            while new.next_if(|new| new.prefix < was.prefix).is_some() {}
-            let begin = new.peek().filter(|new| new.prefix == was.prefix).map_or(first, |new| new.from);
-            let Some(begin) = begin.filter(|begin| *begin > self.now) else { continue };
-            if was.from.is_none_or(|from| from < begin) {
-                kept.push(Price { to: Some(was.to.map_or(begin, |to| to.min(begin))), ..was });
-            }
-        }
-        drop(new);
-        kept.iter().for_each(|price| self.rates.put(price));
+    fn listed(&self) -> &Body {
+        self.listed.as_ref().unwrap_or(&self.rates)
     }
 
     /// Adds the rates of a block.
@@ -253,35 +221,47 @@ impl List for RateList {
 
     fn summary(&self, tables: &Tables) -> Summary {
         let mut summary = Summary::default();
-        for price in self.prices() {
+        let none = Body::default();
+        let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
+        for price in self.listed().iter() {
+            summary.same += usize::from(there.get(price.prefix, price.from) == Some(price));
             summary.span(price.prefix);
             price.from.into_iter().for_each(|from| summary.begin(from));
         }
-        let there = tables.decks().get(&self.deck);
-        let none = Body::default();
-        there.map_or(&none, |deck| deck.body()).differences(&self.rates, |was, is| {
+        there.differences(&self.rates, |was, is| {
             if is.is_some() || self.replace {
                 summary.count(was.is_some(), is.is_some(), false);
             }
         });
-        summary.same = summary.rows - summary.added - summary.changed;
+        summary.removed += self.superseded.len();
         summary
     }
 
-    fn notes(&self) -> &[String] {
-        &self.notes
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |price: Price| {
+            let open = |text: String| if price.closed { String::new() } else { text };
+            vec![
+                ("prefix", price.prefix.to_string()),
+                ("destination", price.destination.as_str().to_owned()),
+                ("rate", if price.closed { "blocked".to_owned() } else { price.rate.to_string() }),
+                ("connect_fee", open(price.connect_fee.to_string())),
+                ("increment", open(format!("{}/{}", price.initial, price.next))),
+                ("from", optional(price.from.map(show_short))),
+                ("to", optional(price.to.map(show_short))),
+            ]
+        };
+        spread(self.listed().iter(), self.listed().len()).map(sample).collect()
     }
 
     fn complete(&mut self, tables: &Tables) {
-        let there = tables.decks().get(&self.deck).map(|deck| deck.body());
+        let none = Body::default();
+        let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
         self.fill_silent(there);
-        if let Some(there) = there {
-            self.end_removed(there);
-        }
-        if let Some(there) = there.filter(|_| self.replace && !self.is_empty()) {
-            self.notes.extend(self.left_out(there));
-            self.keep_until_begun(there);
-        }
+        self.merge(there);
     }
 
     fn prices_of(&self) -> Option<&Name> {
@@ -292,15 +272,16 @@ impl List for RateList {
         let key = RowKey::Deck(self.deck.clone());
         let wrong = |what: String, mend: String| Err(vec![Error::Row { key, what, mend }]);
         let Some(deck) = tables.decks().get(&self.deck) else {
-            let mend = "apply a [[deck]] with its `name` and `currency` first, or correct the name";
-            return wrong("it does not exist".into(), mend.into());
+            let mend = "correct the name, or first apply a [[deck]] with its `name` and `currency`";
+            return wrong("the deck does not exist".into(), mend.into());
         };
         let own = deck.head.currency.to_string();
-        if let Some((currency, place)) = &self.currency
-            && !Unit::fits(currency, &own)
+        if let Some(Denomination { currency, place, ignore }) = &self.currency
+            && !currency::fits(currency, &own)
         {
-            let what = format!("its prices are in {own}, those of the file in {currency} ({place})");
-            return wrong(what, "import them into a deck of that currency".into());
+            let what = format!("the deck is in {own}, but the file is in {currency} according to {place}");
+            let ignore = ignore.as_ref().map_or_else(String::new, |option| format!(", or skip the note with {option}"));
+            return wrong(what, format!("import it into a deck in that currency{ignore}"));
         }
         // A price without a begin holds since ever, so one that began later wins over it.
         let is_ended = |price: &Price| {
@@ -309,15 +290,13 @@ impl List for RateList {
         };
         let mut undated = self.prices().filter(|price| price.from.is_none() && !is_ended(price));
         let hidden = undated.find_map(|price| {
-            let was = deck.body().price(price.prefix, Wall(u64::MAX >> 1)).filter(|was| was.prefix == price.prefix)?;
+            let was = rate_at(deck.body(), price.prefix, END_OF_TIME)?;
             was.from.filter(|_| !self.replace).map(|from| (price.prefix, from))
         });
         if let Some((prefix, from)) = hidden {
-            let what = format!(
-                "{prefix} has a price since {}, and the file does not say when its own begins",
-                crate::time::show(from)
-            );
-            return wrong(what, "say it: --from 2026-01-31".into());
+            let what =
+                format!("{prefix} has a rate from {}, but the file gives no effective date for it", show_short(from));
+            return wrong(what, "give one with --from DATE".into());
         }
         Ok(())
     }
@@ -325,6 +304,9 @@ impl List for RateList {
     fn put_into(&self, tables: &mut Tables) {
         if self.replace {
             tables.clear_rates(&self.deck);
+        }
+        for was in self.superseded.iter() {
+            tables.delete(&Row::Rate(was.of_deck(&self.deck).into()).key());
         }
         tables.put_rates(&self.deck, self.prices());
     }

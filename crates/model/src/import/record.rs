@@ -27,9 +27,35 @@ impl Record {
         Some(std::str::from_utf8(&self.bytes[begin..end]).map_or("\u{fffd}", str::trim))
     }
 
-    /// Line ends within its fields.
-    pub(super) fn line_ends(&self) -> usize {
-        self.bytes.iter().filter(|byte| **byte == b'\n').count()
+    /// A record of so many empty fields.
+    pub(super) fn empty(fields: usize, line: u32) -> Self {
+        Self { bytes: Vec::new(), ends: vec![0; fields], line }
+    }
+
+    /// The fields that are not empty.
+    pub(super) fn written(&self) -> impl Iterator<Item = &str> {
+        (0..self.len()).filter_map(|at| self.field(at)).filter(|text| !text.is_empty())
+    }
+
+    /// Those fields as one line of text. A comma stays, because it may be a decimal one.
+    pub(super) fn text(&self, separator: u8) -> String {
+        let mut text = String::new();
+        for field in self.written() {
+            let is_decimal = separator == b','
+                && text.ends_with(|sign: char| sign.is_ascii_digit())
+                && field.starts_with(|sign: char| sign.is_ascii_digit());
+            text.extend([
+                if text.is_empty() {
+                    ""
+                } else if is_decimal {
+                    ","
+                } else {
+                    " "
+                },
+                field,
+            ]);
+        }
+        text
     }
 
     /// Whether nothing is written in it.
@@ -89,7 +115,7 @@ impl Records {
             self.record.clear(self.line);
         }
         while let Some((&byte, rest)) = bytes.split_first() {
-            if self.record.bytes.len() > MAX_BYTES {
+            if self.record.bytes.len() + self.record.ends.len() > MAX_BYTES {
                 return Err(Broken::Long);
             }
             if self.at == At::Plain && byte != self.separator && byte != b'\n' {
@@ -203,6 +229,7 @@ mod tests {
         assert_eq!(read(b"a,\"b\n", 4), Err(Broken::OpenQuote));
         let long = [b"\"".to_vec(), vec![b'\n'; MAX_BYTES + 10]].concat();
         assert_eq!(read(&long, 1000), Err(Broken::Long));
+        assert_eq!(read(&[b','; MAX_BYTES + 10], 1000), Err(Broken::Long), "empty fields take memory too");
         assert!(read(b"", 1).unwrap().is_empty());
     }
 

@@ -1,319 +1,459 @@
-//! A file being read: its header first, then record after record into a form.
+//! Reads a file: finds its header, then passes each record to a [`Form`].
 
 use super::cells::Cells;
-use super::columns::{Column, Layout, is_whole};
+use super::columns::{Column, Layout, Schema, words};
+use super::list::Report;
 use super::mistakes::{Mistakes, begin};
 use super::opening::{Closed, open};
+use super::profile::Profile;
 use super::record::{Broken, MAX_BYTES, Record, Records};
-use super::workbook;
-use crate::error::Error;
+use super::workbook::{self, Chosen};
+use crate::error::{Error, Place};
 use sheets::{Book, End, File, Unreadable};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What the rows of a file are.
+/// One kind of file: turns records into rows.
 pub(super) trait Form {
-    /// What is known of it, in the order in which [`Cells`] is asked.
+    /// Its fields. [`Cells`] refers to them by index.
     const COLUMNS: &'static [Column];
 
-    /// The most rows of a file.
+    /// Rows of a file, after ranges are expanded.
     const MAX_ROWS: usize;
 
-    /// Whether every row has digits in a column that it needs: a line without is a title, a group or a total.
+    /// Peak memory per row from reading to the finished revision, in bytes.
+    const ROW_BYTES: usize;
+
+    /// Whether every row has digits in a required field, so that a line without any is a heading or a note.
     const HAS_DIGITS: bool = true;
 
-    /// Whether a line is a row though it has no digits in the columns that it needs.
+    /// Whether a line is a row although its required fields have no digits.
     fn is_row(_cells: &Cells<'_>) -> bool {
         false
     }
 
-    /// Finds out what a column means by those beside it.
+    /// Resolves columns whose meaning depends on the other columns.
     fn settle(_layout: &mut Layout) {}
 
-    /// Columns that a file may lack, since somebody has said what they would hold.
+    /// Takes the operator's answers, before the file is read.
+    fn configure(&mut self, _profile: &Profile) {}
+
+    /// Required fields that options supply.
     fn given(&self) -> Vec<usize> {
         Vec::new()
     }
 
-    /// Whether the columns of a header go together.
-    fn check(&mut self, _layout: &Layout, _mistakes: &mut Mistakes) {}
+    /// Checks the header.
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes);
 
     /// Takes one row.
     fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes);
 
-    /// Hears what its rows stand in where the file is a workbook: the file with its sheet.
+    /// Rows so far, after ranges are expanded.
+    fn rows(&self) -> usize;
+
+    /// Takes the name of a workbook with its sheet, for messages.
     fn stands_in(&mut self, _file: &Arc<Path>) {}
 
-    /// Sees a line that is no row: it may say something of those below.
+    /// Sees a heading between rows, which may apply to the rows below.
     fn pass(&mut self, _cells: &Cells<'_>) {}
 
-    /// All rows have been taken; `notes` say what was passed over.
-    fn finish(&mut self, _notes: Vec<String>, _mistakes: &mut Mistakes) {}
+    /// Sees text that is not a row.
+    fn note(&mut self, _note: &Note<'_>, _mistakes: &mut Mistakes) {}
+
+    /// Ends the file.
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes);
 }
 
-/// So much of a file is gathered before its header is looked for.
+/// Text outside the rows: a title line, a heading, a footnote, a sheet name or a cell comment.
+pub(super) struct Note<'n> {
+    pub(super) place: Place,
+    pub(super) text: &'n str,
+    /// The sheet that it is on, unless that is the imported one.
+    pub(super) sheet: Option<&'n str>,
+    /// Whether it has several cells and is outside the table, like `Currency | USD`.
+    pub(super) is_pair: bool,
+}
+
+/// Converts the bytes of a workbook, as [`Book::read`] does.
+pub type ReadWorkbook = Box<dyn FnOnce(Vec<u8>) -> Result<Book, Unreadable> + Send>;
+
+/// How a file is read, whatever its rows are.
+#[derive(Default)]
+pub struct Reading {
+    /// The sheet of a workbook. Without it, exactly one sheet must have a complete table.
+    pub sheet: Option<String>,
+    /// The operator's answers.
+    pub profile: Profile,
+    /// Memory that the import may use, in bytes. A file with more rows than fit is rejected.
+    pub memory: Option<u64>,
+    /// Without it workbooks are parsed in this process, which is safe only for trusted files.
+    pub workbook: Option<ReadWorkbook>,
+}
+
+/// Bytes collected before the header is looked for.
 const HEAD: usize = MAX_BYTES + 4096;
 
-/// The most bytes of a file, unpacked.
-const MOST: u64 = 8 << 30;
+/// Size limit of a file after decompression, in bytes.
+const MAX_FILE: u64 = 8 << 30;
 
-#[derive(Debug)]
 pub(super) struct Sheet<F> {
     form: F,
     mistakes: Mistakes,
-    /// The sheet of a workbook that is meant, if somebody has said so.
-    wanted: Option<String>,
-    /// Nothing once it cannot be read on.
+    schema: Schema,
+    reading: Reading,
+    /// `None` after an error.
     file: Option<File>,
-    /// The begin of the text, until the header is found.
+    /// The start of the text, until the header is found.
     head: Vec<u8>,
     body: Option<Body>,
-    rows: usize,
-    passed: Passed,
+    skipped: Skipped,
 }
 
-#[derive(Debug)]
 struct Body {
     records: Records,
     layout: Layout,
+    count: usize,
 }
 
-/// Lines that are no rows: titles, groups, totals, notes.
-#[derive(Debug, Default)]
-struct Passed {
-    above: u32,
+/// Lines that are not rows.
+#[derive(Default)]
+struct Skipped {
     count: usize,
-    /// The first ones.
+    /// The first few.
     lines: Vec<u32>,
+}
+
+/// Why decoding stopped.
+enum Stop {
+    Unreadable(Unreadable),
+    /// The errors are already recorded.
+    Hopeless,
+}
+
+impl From<Unreadable> for Stop {
+    fn from(error: Unreadable) -> Self {
+        Self::Unreadable(error)
+    }
 }
 
 impl<F: Form> Sheet<F> {
     pub(super) fn new(file: &Path, form: F) -> Self {
-        let (mistakes, passed) = (Mistakes::of(file), Passed::default());
-        let (wanted, file) = (None, Some(File::new(MOST)));
-        Self { form, mistakes, wanted, file, head: Vec::new(), body: None, rows: 0, passed }
+        let (mistakes, schema, reading) = (Mistakes::of(file), Schema::unmapped(F::COLUMNS), Reading::default());
+        let (file, skipped) = (Some(File::new(MAX_FILE)), Skipped::default());
+        Self { form, mistakes, schema, reading, file, head: Vec::new(), body: None, skipped }
     }
 
-    pub(super) fn want(&mut self, sheet: Option<String>) {
-        self.wanted = sheet;
+    pub(super) fn configure(&mut self, reading: Reading) {
+        match Schema::new(F::COLUMNS, &reading.profile) {
+            Ok(schema) => self.schema = schema,
+            Err(problem) => self.mistakes.fatal(1, &problem.what, &problem.mend),
+        }
+        self.form.configure(&reading.profile);
+        self.reading = reading;
     }
 
     pub(super) const fn is_hopeless(&self) -> bool {
         self.mistakes.is_hopeless()
     }
 
-    /// The next bytes of the file.
+    /// Takes the next bytes of the file.
     pub(super) fn feed(&mut self, bytes: &[u8]) {
-        let Some(file) = self.file.as_mut().filter(|_| !self.mistakes.is_hopeless()) else { return };
-        let mut text = String::new();
-        match file.feed(bytes, &mut text) {
-            Ok(()) => self.take_text(text.as_bytes()),
-            Err(error) => self.unreadable(&error),
+        let Some(mut file) = self.file.take().filter(|_| !self.is_hopeless()) else { return };
+        match file.feed(bytes, &mut |text| self.take_text(text.as_bytes())) {
+            Ok(()) => self.file = Some(file),
+            Err(stop) => self.stop(&stop),
         }
     }
 
-    fn unreadable(&mut self, error: &Unreadable) {
-        self.file = None;
-        self.mistakes.fatal(1, &error.what, &error.mend);
+    fn stop(&mut self, stop: &Stop) {
+        if let Stop::Unreadable(error) = stop {
+            self.mistakes.fatal(1, &error.what, &error.mend);
+        }
     }
 
-    fn take_text(&mut self, bytes: &[u8]) {
-        if self.body.is_some() {
-            return self.take_rows(bytes);
+    fn take_text(&mut self, mut bytes: &[u8]) -> Result<(), Stop> {
+        if self.body.is_none() && !self.is_hopeless() {
+            let (head, rest) = bytes.split_at(bytes.len().min(HEAD - self.head.len()));
+            self.head.extend_from_slice(head);
+            bytes = rest;
+            if self.head.len() == HEAD {
+                self.open();
+            }
         }
-        self.head.extend_from_slice(bytes);
-        if self.head.len() >= HEAD {
-            self.open();
-        }
+        self.take_rows(bytes);
+        if self.is_hopeless() { Err(Stop::Hopeless) } else { Ok(()) }
     }
 
     fn take_rows(&mut self, mut bytes: &[u8]) {
-        while !bytes.is_empty() && !self.is_hopeless() {
-            let Some(body) = &mut self.body else { return };
-            if self.rows > F::MAX_ROWS {
-                return self.too_long();
-            }
-            match body.records.next(&mut bytes) {
-                Ok(Some(record)) => {
-                    self.rows += 1;
-                    take(&mut self.form, &body.layout, record, &mut self.passed, &mut self.mistakes);
-                }
-                Ok(None) => {}
-                Err(broken) => tell(broken, body.records.line(), &mut self.mistakes),
-            }
+        while !bytes.is_empty() && self.body.is_some() && !self.is_hopeless() {
+            self.take_record(Some(&mut bytes));
         }
     }
 
-    /// The file ends.
+    /// Reads up to one record from `bytes`, or without them the unterminated last one.
+    fn take_record(&mut self, bytes: Option<&mut &[u8]>) {
+        let Some(Body { records, layout, count }) = &mut self.body else { return };
+        let next = match bytes {
+            Some(bytes) => records.next(bytes),
+            None => records.last(),
+        };
+        let record = match next {
+            Ok(Some(record)) => record,
+            Ok(None) => return,
+            Err(broken) => return report_broken(broken, records.line(), &mut self.mistakes),
+        };
+        *count += 1;
+        if !record.is_blank() && !take(&mut self.form, &self.schema, layout, record, &mut self.mistakes) {
+            self.skipped.add(record.line);
+        }
+        let fitting = self.reading.memory.map_or(u64::MAX, |bytes| bytes / F::ROW_BYTES as u64);
+        if self.form.rows().max(*count) > F::MAX_ROWS {
+            let what = format!("the file has more than {} rows", F::MAX_ROWS);
+            self.mistakes.fatal(record.line, &what, "split it into several files");
+        } else if self.form.rows() as u64 > fitting {
+            let what = format!("the file has more than {fitting} rows, which is all that the node has free memory for");
+            self.mistakes.fatal(record.line, &what, "split it into several files, or give the node more memory");
+        }
+    }
+
+    /// Ends the file.
     pub(super) fn finish(mut self) -> Result<F, Vec<Error>> {
-        let mut text = String::new();
-        match self.file.take().map(|file| file.finish(&mut text)) {
-            Some(Ok(End::Text)) if self.wanted.is_some() => {
-                self.mistakes.fatal(1, "the file is no workbook, and has no sheets", "leave out --sheet");
-            }
-            Some(Ok(End::Text)) => self.take_text(text.as_bytes()),
-            Some(Ok(End::Book(book))) => self.take_book(&book),
-            Some(Err(error)) => self.unreadable(&error),
-            None => {}
+        if let Some(file) = self.file.take().filter(|_| !self.is_hopeless())
+            && let Err(stop) = self.end_file(file)
+        {
+            self.stop(&stop);
         }
         if self.body.is_none() && !self.is_hopeless() {
             self.open();
         }
-        if let Some(body) = &mut self.body
-            && !self.mistakes.is_hopeless()
-        {
-            let line = body.records.line();
-            match body.records.last() {
-                Ok(Some(record)) => {
-                    take(&mut self.form, &body.layout, record, &mut self.passed, &mut self.mistakes);
-                }
-                Ok(None) => {}
-                Err(broken) => tell(broken, line, &mut self.mistakes),
-            }
-            if !self.mistakes.is_hopeless() {
-                let notes = self.passed.notes(&body.layout);
-                self.form.finish(notes, &mut self.mistakes);
-            }
+        if !self.is_hopeless() {
+            self.take_record(None);
+        }
+        if let Some(body) = self.body.as_ref().filter(|_| !self.mistakes.is_hopeless()) {
+            let (columns, notes) = (body.layout.describe(&self.schema), self.skipped.note().into_iter().collect());
+            self.form.finish(Report { columns, notes, warnings: Vec::new() }, &mut self.mistakes);
         }
         if self.mistakes.is_empty() { Ok(self.form) } else { Err(self.mistakes.into_errors()) }
     }
 
-    fn take_book(&mut self, book: &Book) {
-        match workbook::sheet(F::COLUMNS, F::settle, &self.form.given(), self.wanted.as_deref(), book) {
-            Ok(sheets::Sheet { name, text }) => {
-                let file = self.mistakes.file().display();
-                let file: Arc<Path> = PathBuf::from(format!("{file} ({name})")).into();
-                self.form.stands_in(&file);
-                self.mistakes.stand_in(file);
-                self.take_text(text.as_bytes());
+    fn end_file(&mut self, file: File) -> Result<(), Stop> {
+        let bytes = match file.finish(&mut |text| self.take_text(text.as_bytes()))? {
+            End::Text if self.reading.sheet.is_some() => {
+                return Err(Unreadable::new("the file is not a workbook, so it has no sheets", "remove --sheet").into());
             }
-            Err(error) => self.unreadable(&error),
+            End::Text => return Ok(()),
+            End::Workbook(bytes) => bytes,
+        };
+        let book = match self.reading.workbook.take() {
+            Some(read) => read(bytes)?,
+            None => Book::read(&bytes)?,
+        };
+        let chosen =
+            workbook::choose(&self.schema, F::settle, &self.form.given(), self.reading.sheet.as_deref(), &book)?;
+        let workbook = self.mistakes.place(1).file;
+        let file = sheet_path(&workbook, chosen.name);
+        self.form.stands_in(&file);
+        self.mistakes.stand_in(file);
+        self.take_text(chosen.text.as_bytes())?;
+        if self.body.is_none() {
+            self.open();
+        }
+        self.take_rest_of_book(&workbook, &book, &chosen);
+        Ok(())
+    }
+
+    /// Shows the form what a workbook has besides the imported sheet.
+    fn take_rest_of_book(&mut self, workbook: &Arc<Path>, book: &Book, chosen: &Chosen<'_>) {
+        let mut show = |file: &Arc<Path>, line: u32, text: &str, sheet: Option<&str>, is_pair: bool| {
+            if !self.mistakes.is_hopeless() {
+                let place = Place { file: file.clone(), line };
+                self.form.note(&Note { place, text, sheet, is_pair }, &mut self.mistakes);
+            }
+            !self.mistakes.is_hopeless()
+        };
+        show(workbook, 1, chosen.name, None, false);
+        let comments = sheet_path(workbook, COMMENTS);
+        for (line, comment) in (1..).zip(&book.comments) {
+            // Excel starts a comment with its author's name.
+            let text =
+                comment.split_once(":\n").filter(|(name, _)| !name.contains('\n')).map_or(&**comment, |(_, text)| text);
+            show(&comments, line, text, Some(COMMENTS), false);
+        }
+        for other in &chosen.others {
+            let (file, name) = (sheet_path(workbook, &other.sheet.name), Some(&*other.sheet.name));
+            show(&file, 1, &other.sheet.name, name, false);
+            let each =
+                |record: &Record| show(&file, record.line, &record.text(b','), name, record.written().count() > 1);
+            if let Err(line) = other.each_note(each) {
+                show(&file, line, "this line is too long to be checked", name, false);
+            }
         }
     }
 
-    fn too_long(&mut self) {
-        let line = self.body.as_ref().map_or(1, |body| body.records.line());
-        let what = format!("the file has more than {} rows", F::MAX_ROWS);
-        self.mistakes.line(line, what, "import it in parts".into());
-        self.mistakes.stop();
-    }
-
-    /// Reads the header, and the rows that are here already.
+    /// Reads the header and the rows that have arrived so far.
     fn open(&mut self) {
         let head = std::mem::take(&mut self.head);
-        let opening = match open(F::COLUMNS, &head) {
+        let opening = match open(&self.schema, &head) {
             Ok(opening) => opening,
-            Err(closed) => return closed_by(&closed, F::COLUMNS, &mut self.mistakes),
+            Err(closed) => return report_closed(&closed, &self.schema, &mut self.mistakes),
         };
-        let mut layout = Layout::read(F::COLUMNS, &opening.header, F::settle, &self.form.given(), &mut self.mistakes);
+        let mut layout = Layout::read(&self.schema, &opening.header, F::settle, &self.form.given(), &mut self.mistakes);
         layout.separator = opening.separator;
         self.form.check(&layout, &mut self.mistakes);
         if !self.mistakes.is_empty() {
             return self.mistakes.stop();
         }
-        self.passed.above = opening.header.line - 1;
-        let line = opening.header.line + u32::try_from(opening.header.line_ends()).unwrap_or(0) + 1;
-        self.body = Some(Body { records: Records::new(opening.separator, line), layout });
+        for title in &opening.titles {
+            let (place, text) = (self.mistakes.place(title.line), title.text(opening.separator));
+            let note = Note { place, text: &text, sheet: None, is_pair: title.written().count() > 1 };
+            self.form.note(&note, &mut self.mistakes);
+            self.skipped.add(title.line);
+        }
+        self.body = Some(Body { records: Records::new(opening.separator, opening.next_line), layout, count: 0 });
         self.take_rows(&head[opening.end..]);
     }
 }
 
-impl Passed {
-    fn line(&mut self, line: u32) {
+/// What messages and `--ignore-note` call the cell comments and text boxes of a workbook.
+const COMMENTS: &str = "cell comments";
+
+fn sheet_path(workbook: &Path, sheet: &str) -> Arc<Path> {
+    PathBuf::from(format!("{} ({})", workbook.display(), begin(sheet))).into()
+}
+
+impl Skipped {
+    fn add(&mut self, line: u32) {
         self.count += 1;
-        if self.lines.len() < 3 {
+        if self.lines.len() < 5 {
             self.lines.push(line);
         }
     }
 
-    /// What an operator should know.
-    fn notes(&self, layout: &Layout) -> Vec<String> {
-        let mut notes = Vec::new();
-        if self.above > 0 {
-            notes.push(format!("lines above the header: {}", self.above));
-        }
-        if self.count > 0 {
-            let lines = self.lines.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let more = if self.count > self.lines.len() { ", …" } else { "" };
-            notes.push(format!("lines that are no rows: {} ({lines}{more})", self.count));
-        }
-        if !layout.unknown.is_empty() {
-            notes.push(format!("columns: {}", layout.unknown.join(", ")));
-        }
-        if notes.is_empty() { notes } else { vec![format!("passed over {}", notes.join("; "))] }
+    fn note(&self) -> Option<String> {
+        let lines = self.lines.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        let more = self.count - self.lines.len();
+        let more = if more > 0 { format!(" and {more} more") } else { String::new() };
+        (self.count > 0).then(|| format!("lines skipped as titles, headings, notes or totals: {lines}{more}"))
     }
 }
 
-fn closed_by(closed: &Closed, columns: &[Column], mistakes: &mut Mistakes) {
-    let needed =
-        columns.iter().filter(|column| column.needed).map(|column| column.name).collect::<Vec<_>>().join("` and `");
+fn report_closed(closed: &Closed, schema: &Schema, mistakes: &mut Mistakes) {
     match closed {
-        Closed::Empty => mistakes.fatal(1, "the file is empty", "begin it with a header"),
+        Closed::Empty => mistakes.fatal(1, "the file is empty", "check that it is the right file"),
         Closed::Unclear(line) => {
-            let mend = "part the columns of the header by commas, semicolons or tabs, with one of them throughout";
-            mistakes.fatal(*line, "it is not clear what parts the columns", mend);
+            let mend = "separate all columns of the header with the same one of comma, semicolon and tab";
+            mistakes.fatal(*line, "the column separator is ambiguous", mend);
         }
         Closed::Nameless(first) => {
             let field = |at: usize| format!("{}: {}", at + 1, begin(first.field(at).unwrap_or_default()));
             let shown = (0..first.len().min(12)).map(field).collect::<Vec<_>>().join(", ");
-            let what = format!("no line names the columns; this one has {shown}");
-            let names = columns.iter().map(|column| column.name).collect::<Vec<_>>().join(", ");
-            let mend = format!("put a line above it that names them, with `{needed}`; known are {names}");
-            mistakes.line(first.line, what, mend);
-            mistakes.stop();
+            let what = format!("no header was recognized; the columns of this line are {shown}");
+            let example = schema.columns[0].name;
+            let mend = format!("map the columns by header or number, as in --column 1={example}; {}", schema.fields());
+            mistakes.fatal(first.line, &what, &mend);
         }
-        Closed::Broken(broken, line) => tell(*broken, *line, mistakes),
+        Closed::Broken(broken, line) => report_broken(*broken, *line, mistakes),
     }
 }
 
-fn take<F: Form>(form: &mut F, layout: &Layout, record: &Record, passed: &mut Passed, mistakes: &mut Mistakes) {
-    if record.is_blank() {
-        return;
+fn report_broken(broken: Broken, line: u32, mistakes: &mut Mistakes) {
+    match broken {
+        Broken::AfterQuote => {
+            mistakes.fatal(line, "text follows a closing quote", "double each quote inside a quoted field")
+        }
+        Broken::OpenQuote => mistakes.fatal(line, "the file ends inside a quoted field", "close the quote"),
+        Broken::Long => mistakes.fatal(line, "a line is longer than 64 KiB", "look for a quote that is not closed"),
     }
+}
+
+/// Passes a record to the form. Returns whether it is a row.
+fn take<F: Form>(form: &mut F, schema: &Schema, layout: &mut Layout, record: &Record, mistakes: &mut Mistakes) -> bool {
     let cells = Cells { layout, record };
-    if is_remark::<F>(&cells) {
-        let is_repeated =
-            || (0..layout.headers.len()).all(|at| record.field(at).unwrap_or_default() == layout.headers[at]);
-        if is_whole(F::COLUMNS, record) && !is_repeated() {
-            let mend = "save each table as a file of its own";
-            return mistakes.line(record.line, "another table with other columns begins here".into(), mend.into());
+    if is_total::<F>(&cells) {
+        return false;
+    }
+    if is_note::<F>(&cells) {
+        if (0..layout.headers.len()).all(|at| record.field(at).unwrap_or_default() == layout.headers[at]) {
+            return false;
+        }
+        let fields = schema.named(record);
+        if schema.is_complete(&fields) || form.rows() > 0 && fields.contains(&0) && record.written().count() > 1 {
+            let what = "another table with different columns begins here";
+            mistakes.line(record.line, what.into(), "save each table as a separate file".into());
+            return false;
         }
         form.pass(&cells);
-        return passed.line(record.line);
+        let (place, text) = (mistakes.place(record.line), record.text(layout.separator));
+        form.note(&Note { place, text: &text, sheet: None, is_pair: false }, mistakes);
+        return false;
     }
-    // Empty cells at the end are often left out, or too many.
-    let expected = layout.headers.len();
-    if (expected..record.len()).any(|place| record.field(place).is_some_and(|text| !text.is_empty())) {
-        let what = format!("the line has {} fields, the header {expected}", record.len());
-        let mend =
-            "part the fields as the header does; a price with a decimal comma, or a text with a separator, is two";
-        return mistakes.line(record.line, what, mend.into());
-    }
-    for place in &layout.unnamed {
-        if record.field(*place).is_some_and(|text| !text.is_empty()) {
-            mistakes.cell(record.line, *place, "", "the header does not name this column".into(), "name it".into());
-        }
+    // Lines often have too few or too many empty cells at the end.
+    let (expected, is_written) =
+        (layout.headers.len(), |place: usize| record.field(place).is_some_and(|text| !text.is_empty()));
+    if (expected..record.len()).any(is_written) {
+        let what = format!("the line has {} fields but the header has {expected}", record.len());
+        mistakes.line(
+            record.line,
+            what,
+            "put quotes around values that contain the separator, such as \"0,01\"".into(),
+        );
+        return true;
     }
     form.row(&cells, mistakes);
+    while let Some(at) = layout.unnamed.iter().position(|place| is_written(*place)) {
+        let place = layout.unnamed.remove(at);
+        let mend = format!(
+            "map it with {}, or skip it with {}",
+            layout.map_option(place, "FIELD"),
+            layout.ignore_option(place)
+        );
+        mistakes.cell(record.line, place, "", "the column has values but no header".into(), mend);
+    }
+    true
 }
 
-/// What a line of sums begins with.
-const TOTALS: [&str; 9] = ["total", "totals", "subtotal", "sum", "summe", "gesamt", "totale", "totaal", "suma"];
+/// Words that label a line of sums.
+const TOTALS: [&str; 16] = [
+    "total",
+    "totals",
+    "subtotal",
+    "sum",
+    "average",
+    "avg",
+    "count",
+    "summe",
+    "gesamt",
+    "gesamtsumme",
+    "anzahl",
+    "totale",
+    "totaal",
+    "suma",
+    "somme",
+    "итого",
+];
 
-/// Whether a line is for people: a group, a total, a note, the units of the columns.
-fn is_remark<F: Form>(cells: &Cells<'_>) -> bool {
-    let record = cells.record;
-    let first = (0..record.len()).filter_map(|at| record.field(at)).find(|text| !text.is_empty());
+/// Words that may accompany those.
+const COUNTED: [&str; 12] =
+    ["grand", "sub", "of", "all", "number", "rows", "lines", "records", "codes", "prefixes", "rates", "destinations"];
+
+/// Whether a line sums up others: `Total,28283,1.2156`.
+fn is_total<F: Form>(cells: &Cells<'_>) -> bool {
+    let is_figure = |text: &str| !text.contains(char::is_alphabetic) && !text.starts_with('+');
+    let mut texts = cells.record.written().filter(|text| !is_figure(text));
+    let Some(label) = texts.next() else { return false };
+    let is_label = || {
+        let mut rest =
+            words(label).filter(|word| !COUNTED.contains(&&**word) && word.parse::<u64>().is_err()).peekable();
+        rest.peek().is_some() && rest.all(|word| TOTALS.contains(&&*word))
+    };
     let key = F::COLUMNS.iter().position(|column| column.needed).map_or("", |at| cells.text(at));
-    if first.is_some_and(|text| TOTALS.contains(&text.trim_end_matches(':').to_lowercase().as_str())) {
-        let is_sum = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte));
-        let are_sums =
-            || (0..record.len()).filter_map(|at| record.field(at)).filter(|text| !text.is_empty()).skip(1).all(is_sum);
-        if key.is_empty() || first == Some(key) && are_sums() {
-            return true;
-        }
-    }
-    let mut written = (0..record.len()).filter_map(|at| record.field(at)).filter(|text| !text.is_empty());
+    (key.is_empty() || texts.next().is_none()) && is_label()
+}
+
+/// Whether a line is a heading or a note.
+fn is_note<F: Form>(cells: &Cells<'_>) -> bool {
+    let mut written = cells.record.written();
     if let (Some(only), None) = (written.next(), written.next())
         && only.chars().any(char::is_alphabetic)
         && only.chars().any(char::is_whitespace)
@@ -326,48 +466,52 @@ fn is_remark<F: Form>(cells: &Cells<'_>) -> bool {
         && !F::is_row(cells)
 }
 
-fn tell(broken: Broken, line: u32, mistakes: &mut Mistakes) {
-    match broken {
-        Broken::AfterQuote => {
-            mistakes.fatal(line, "text follows a closing quote", "double the quotes within the quotes")
+/// Words in a header that switch a row on or off.
+const SWITCHES: [&str; 8] = ["active", "inactive", "enabled", "disabled", "blocked", "barred", "suspended", "deleted"];
+
+/// Rejects unmapped columns that switch rows off, for the forms whose other unmapped columns cannot affect money.
+pub(super) fn reject_switches(layout: &Layout, mistakes: &mut Mistakes) {
+    for &place in &layout.unmapped {
+        let header = &layout.headers[place];
+        if words(header).any(|word| SWITCHES.contains(&&*word)) {
+            let what = "the column may mark rows as out of service, but every row would be imported as active";
+            let mend = format!("remove such rows, then skip the column with {}", layout.ignore_option(place));
+            mistakes.cell(layout.line, place, header, what.into(), mend);
         }
-        Broken::OpenQuote => mistakes.fatal(line, "the file ends within quotes", "close the quote"),
-        Broken::Long => mistakes.fatal(line, "a line is longer than 64 KiB", "close the quote that is probably open"),
     }
 }
 
-/// The public reader of a form: bytes in, a list or mistakes out.
+/// Declares the public reader of a form: bytes in, a list or errors out.
 macro_rules! reader {
     ($(#[$meta:meta])* $name:ident of $form:ty => $list:ty) => {
         $(#[$meta])*
-        #[derive(Debug)]
         pub struct $name {
             sheet: crate::import::sheet::Sheet<$form>,
         }
 
         impl $name {
-            /// Takes the next bytes of the file: pieces of any size.
+            /// Sets how the file is read. Call it before the first [`feed`](Self::feed).
+            #[must_use]
+            pub fn with(mut self, reading: crate::import::sheet::Reading) -> Self {
+                self.sheet.configure(reading);
+                self
+            }
+
+            /// Takes the next bytes of the file, in pieces of any size.
             pub fn feed(&mut self, bytes: &[u8]) {
                 self.sheet.feed(bytes);
             }
 
-            /// Takes the rows of the sheet of this name. Without one, a workbook has to have rows on a single sheet.
-            #[must_use]
-            pub fn of_sheet(mut self, name: Option<String>) -> Self {
-                self.sheet.want(name);
-                self
-            }
-
-            /// Whether so much is wrong that the rest of the file need not be fed.
+            /// Whether the import has failed, so that the rest of the file need not be fed.
             #[must_use]
             pub const fn is_hopeless(&self) -> bool {
                 self.sheet.is_hopeless()
             }
 
-            /// The file has ended.
+            /// Ends the file.
             ///
             /// # Errors
-            /// What is wrong with it, up to a hundred mistakes, each with its line.
+            /// Up to a hundred errors, each with its line.
             pub fn finish(self) -> Result<$list, Vec<crate::Error>> {
                 self.sheet.finish().map(<$form>::into_list)
             }
@@ -383,23 +527,35 @@ mod tests {
     struct Short(usize);
 
     impl Form for Short {
-        const COLUMNS: &'static [Column] = &[Column { name: "a", spellings: &[], needed: true }];
+        const COLUMNS: &'static [Column] = &[Column::needed("a", &[])];
         const MAX_ROWS: usize = 3;
+        const ROW_BYTES: usize = 100;
 
-        fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-            self.0 += usize::from(cells.get(0, mistakes, |_| Ok(())).is_ok());
+        fn check(&mut self, _layout: &Layout, _mistakes: &mut Mistakes) {}
+
+        fn row(&mut self, _cells: &Cells<'_>, _mistakes: &mut Mistakes) {
+            self.0 += 1;
         }
+
+        fn rows(&self) -> usize {
+            self.0
+        }
+
+        fn finish(&mut self, _report: Report, _mistakes: &mut Mistakes) {}
     }
 
     #[test]
-    fn a_file_has_a_limit() {
-        let read = |text: &str| {
+    fn rows_are_limited_by_count_and_by_memory() {
+        let read = |text: &str, memory| {
             let mut sheet = Sheet::new(Path::new("s.csv"), Short(0));
+            sheet.configure(Reading { memory, ..Reading::default() });
             sheet.feed(text.as_bytes());
-            sheet.finish().map(|form| form.0)
+            sheet.finish().map(|form| form.0).map_err(|errors| errors[0].to_string())
         };
-        assert_eq!(read("a,notes\n1,\n2,\n3,\n"), Ok(3));
-        let errors = read("a,notes\n1,\n2,\n3,\n4,\n5,\n").expect_err("too long");
-        assert_eq!(errors[0].to_string(), "s.csv:6: the file has more than 3 rows; import it in parts");
+        assert_eq!(read("a,notes\n1,\n2,\n3,\n", Some(300)), Ok(3));
+        let error = read("a,notes\n1,\n2,\n3,\n4,\n5,\n", None).expect_err("too long");
+        assert_eq!(error, "s.csv:5: the file has more than 3 rows; split it into several files");
+        let error = read("a,notes\n1,\n2,\n3,\n", Some(299)).expect_err("too little memory");
+        assert!(error.starts_with("s.csv:4: the file has more than 2 rows, which is all that the node has"), "{error}");
     }
 }

@@ -5,8 +5,8 @@ use super::cells::{DAY, Read, problem, seconds};
 /// Seconds billed at least, and seconds of each further step.
 pub(super) fn steps(text: &str) -> Read<(u32, u32)> {
     if let Some((initial, next)) = made_a_date(text) {
-        let what = format!("a spreadsheet has made the date {text:?} of steps, probably of {initial}/{next}");
-        return problem(what, "set the column to Text where it was made, and write the steps again");
+        let what = format!("{text:?} is a date, probably made by a spreadsheet from the increment {initial}/{next}");
+        return problem(what, "format the column as text and enter the increments again");
     }
     let low = text.to_lowercase();
     match low.trim() {
@@ -23,10 +23,7 @@ pub(super) fn steps(text: &str) -> Read<(u32, u32)> {
             Ok((step, step))
         }
         [initial, next] => Ok((seconds(initial, 0, DAY)?, seconds(next, 1, DAY)?)),
-        _ => problem(
-            format!("{text:?} has more than two steps"),
-            "write the first and the further ones, for example 60/1",
-        ),
+        _ => problem(format!("{text:?} has more than two parts"), "write initial and next seconds, for example 60/1"),
     }
 }
 
@@ -66,10 +63,10 @@ mod tests {
             assert!(steps(text).is_ok_and(|read| read == expected), "{text}");
         }
         for (text, said) in [
-            ("30-Jun", "a spreadsheet has made the date \"30-Jun\" of steps, probably of 30/6"),
-            ("2026-06-30", "a spreadsheet has made the date \"2026-06-30\" of steps, probably of 30/6"),
-            ("1/60/60", "\"1/60/60\" has more than two steps"),
-            ("x/1", "\"x\" is no number of seconds here"),
+            ("30-Jun", "\"30-Jun\" is a date, probably made by a spreadsheet from the increment 30/6"),
+            ("2026-06-30", "\"2026-06-30\" is a date, probably made by a spreadsheet from the increment 30/6"),
+            ("1/60/60", "\"1/60/60\" has more than two parts"),
+            ("x/1", "\"x\" is not a valid number of seconds"),
         ] {
             assert!(steps(text).is_err_and(|problem| problem.what == said), "{text}");
         }

@@ -3,10 +3,10 @@
 use super::cells::{Cells, Read, Told, name, problem, whole};
 use super::columns::{Column, Layout};
 use super::keyed::ByKey;
-use super::list::{List, Summary};
+use super::list::{List, Report, Sample, Summary, optional, spread};
 use super::mistakes::Mistakes;
 use super::phones::Phones;
-use super::sheet::{Form, Sheet, reader};
+use super::sheet::{Form, Sheet, reader, reject_switches};
 use crate::REALM;
 use crate::change::Change;
 use crate::country::Country;
@@ -40,8 +40,8 @@ impl Users {
     #[must_use]
     pub fn new(file: &Path, options: UserOptions) -> Self {
         let UserOptions { replace, account, country } = options;
-        let (users, written, silent, notes) = (ByKey::new(replace), BTreeMap::new(), Vec::new(), Vec::new());
-        let list = UserList { users, file: file.into(), written, silent, notes };
+        let (users, written, silent, report) = (ByKey::new(replace), BTreeMap::new(), Vec::new(), Report::default());
+        let list = UserList { users, file: file.into(), written, silent, report };
         Self { sheet: Sheet::new(file, UserForm { list, phones: Phones::of(country), account }) }
     }
 }
@@ -62,7 +62,7 @@ pub struct UserList {
     written: BTreeMap<Name, Written>,
     /// Columns that the file does not have.
     silent: Vec<usize>,
-    notes: Vec<String>,
+    report: Report,
 }
 
 impl List for UserList {
@@ -70,8 +70,20 @@ impl List for UserList {
         self.users.rows()
     }
 
-    fn notes(&self) -> &[String] {
-        &self.notes
+    fn report(&self) -> &Report {
+        &self.report
+    }
+
+    fn samples(&self) -> Vec<Sample> {
+        let sample = |user: &Arc<User>| {
+            vec![
+                ("name", user.name.to_string()),
+                ("account", optional(user.account.as_ref())),
+                ("extension", optional(user.extension.as_ref().map(Extension::as_str))),
+                ("caller", optional(user.caller)),
+            ]
+        };
+        spread(self.users.rows.values(), self.users.rows.len()).map(sample).collect()
     }
 
     /// Whoever is new needs a password.
@@ -80,7 +92,7 @@ impl List for UserList {
         let told = |(name, written): (&Name, &Written)| Error::Written {
             place: Place { file: self.file.clone(), line: written.line },
             what: format!("{name} is new and has no password"),
-            mend: "write one in a column `password`".into(),
+            mend: "add one in a `password` column".into(),
         };
         let wrong: Vec<Error> = self.written.iter().filter(is_new).take(100).map(told).collect();
         if wrong.is_empty() { Ok(()) } else { Err(wrong) }
@@ -169,9 +181,12 @@ impl Form for UserForm {
 
     const MAX_ROWS: usize = 1_000_000;
 
+    const ROW_BYTES: usize = 1_500;
+
     const HAS_DIGITS: bool = false;
 
-    fn check(&mut self, layout: &Layout, _mistakes: &mut Mistakes) {
+    fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        reject_switches(layout, mistakes);
         self.list.silent = layout.lacks(&KEPT);
         self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
     }
@@ -189,9 +204,13 @@ impl Form for UserForm {
         self.list.users.rows.insert(user.name.clone(), user.into());
     }
 
-    fn finish(&mut self, notes: Vec<String>, mistakes: &mut Mistakes) {
+    fn rows(&self) -> usize {
+        self.list.written.len()
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
         self.phones.finish(mistakes);
-        self.list.notes = notes;
+        self.list.report = report;
     }
 }
 
@@ -231,11 +250,12 @@ impl UserForm {
 fn password(text: &str) -> Read<String> {
     match check_words(text) {
         // Some systems save `é` as two signs, and a phone sends it as one: nobody could log in.
-        Ok(()) if text.contains(|sign: char| matches!(sign, '\u{300}'..='\u{36f}')) => {
-            problem("its accents stand beside their letters", "type those letters anew, or take others")
-        }
+        Ok(()) if text.contains(|sign: char| matches!(sign, '\u{300}'..='\u{36f}')) => problem(
+            "the password has combining accents, which phones send differently",
+            "retype those letters, or use others",
+        ),
         Ok(()) if !text.contains('\u{fffd}') => Ok(text.into()),
-        Ok(()) => problem("it is not UTF-8", "save the file as UTF-8"),
+        Ok(()) => problem("the cell is not valid UTF-8", "save the file as UTF-8"),
         Err((what, mend)) => problem(what, mend),
     }
 }
@@ -244,12 +264,15 @@ fn password(text: &str) -> Read<String> {
 fn extension(text: &str) -> Read<Extension> {
     match whole(text).parse::<Extension>() {
         Ok(extension) if !extension.as_str().contains('x') => Ok(extension),
-        Ok(_) | Err(_) => problem(format!("{text:?} is no short number"), "write 2 to 8 digits, for example 101"),
+        Ok(_) | Err(_) => problem(format!("{text:?} is not a valid extension"), "write 2 to 8 digits, for example 101"),
     }
 }
 
 fn channels(text: &str) -> Read<u32> {
     whole(text).parse().or_else(|_| {
-        problem(format!("{text:?} is no number of calls"), "write how many calls it may place at once; 0 is no limit")
+        problem(
+            format!("{text:?} is not a valid number of channels"),
+            "write the limit on concurrent calls, or 0 for none",
+        )
     })
 }

@@ -1,130 +1,199 @@
-//! Which sheet of a workbook is meant. Some senders have prices on one and codes on another: both are then read as one, by the
-//! columns that they share.
+//! Chooses the sheet of a workbook to import. Some senders put rates on one sheet and prefixes on another: those two
+//! are joined on the columns that they share.
 
-use super::columns::{Column, Layout};
-use super::mistakes::Mistakes;
+use super::columns::{Layout, Schema};
+use super::mistakes::{Mistakes, begin};
 use super::opening::{Opening, open};
-use super::record::{Record, Records};
-use sheets::{Book, Sheet, Unreadable};
+use super::record::{MAX_BYTES, Record, Records};
+use sheets::{Book, MAX_TEXT, Sheet, Unreadable};
+use std::borrow::Cow;
 use std::collections::HashMap;
-use std::fmt::Write as _;
 use std::path::Path;
+
+/// Shared columns that a join compares.
+const MAX_KEYS: usize = 8;
+
+/// The table to import.
+pub(super) struct Chosen<'b> {
+    pub(super) name: &'b str,
+    pub(super) text: Cow<'b, str>,
+    /// The other sheets, except complete tables that the operator did not choose. They may hold terms that apply to the
+    /// rows.
+    pub(super) others: Vec<Other<'b>>,
+}
+
+/// A sheet whose text is not imported as rows.
+pub(super) struct Other<'b> {
+    pub(super) sheet: &'b Sheet,
+    /// The line of its header, if its table was joined to the chosen one.
+    joined_at: Option<u32>,
+}
+
+impl Other<'_> {
+    /// Visits the lines that are not part of a table, until `visit` returns false. Returns the number of a line that is
+    /// too long.
+    pub(super) fn each_note(&self, mut visit: impl FnMut(&Record) -> bool) -> Result<(), u32> {
+        each(&self.sheet.text, 1, |record, _| {
+            let is_table = self.joined_at.is_some_and(|header| record.line >= header) && record.written().count() > 1;
+            record.is_blank() || is_table || visit(record)
+        })
+    }
+}
 
 /// A sheet whose header was found.
 struct Found<'b> {
-    name: &'b str,
-    text: &'b str,
+    sheet: &'b Sheet,
     opening: Opening,
-    /// Needed columns that it lacks.
+    layout: Layout,
+    /// Required fields that it lacks.
     lacks: Vec<usize>,
 }
 
-/// The one sheet that has the rows, or the one that is `wanted`, with all the columns that they need.
-pub(super) fn sheet(
-    columns: &'static [Column],
+/// The only sheet with a complete table, or the one that is `wanted`.
+pub(super) fn choose<'b>(
+    schema: &Schema,
     settle: fn(&mut Layout),
     given: &[usize],
     wanted: Option<&str>,
-    book: &Book,
-) -> Result<Sheet, Unreadable> {
-    let is_meant = |name: &str| wanted.is_none_or(|wanted| wanted.to_lowercase() == name.to_lowercase());
-    let Some(first) = book.sheets.iter().find(|sheet| is_meant(&sheet.name)) else {
-        let names = names(book.sheets.iter().map(|sheet| &*sheet.name));
-        let what = format!("no sheet is `{}`; those with anything on them are {names}", wanted.unwrap_or_default());
-        return Err(Unreadable { what, mend: "name one of these, or show the one that is hidden".into() });
+    book: &'b Book,
+) -> Result<Chosen<'b>, Unreadable> {
+    let is_meant = |sheet: &Sheet| wanted.is_none_or(|wanted| wanted.to_lowercase() == sheet.name.to_lowercase());
+    let Some(first) = book.sheets.iter().find(|sheet| is_meant(sheet)) else {
+        let what = format!("the workbook has no sheet `{}`", wanted.unwrap_or_default());
+        return Err(Unreadable::new(what, format!("choose one of {}, or unhide it", names(book.sheets.iter()))));
     };
-    let needed: Vec<usize> = (0..columns.len()).filter(|at| columns[*at].needed && !given.contains(at)).collect();
-    let found = |sheet| find(columns, settle, &needed, sheet);
-    let sheets: Vec<Found<'_>> = book.sheets.iter().filter_map(found).collect();
-    let meant = || sheets.iter().filter(|sheet| is_meant(sheet.name));
-    let whole: Vec<&Found<'_>> = meant().filter(|sheet| sheet.lacks.is_empty()).collect();
-    match &whole[..] {
-        [one] => return Ok(one.with(one.text.to_owned())),
+    let tables: Vec<Found<'b>> = book.sheets.iter().filter_map(|sheet| find(schema, settle, given, sheet)).collect();
+    let chosen = |sheet: &'b Sheet, text: Cow<'b, str>, joined: Option<&Found<'b>>| {
+        let is_table =
+            |other: &Sheet| tables.iter().any(|table| std::ptr::eq(table.sheet, other) && table.lacks.is_empty());
+        let other = |sheet: &'b Sheet| {
+            let joined = joined.filter(|joined| std::ptr::eq(joined.sheet, sheet));
+            Other { sheet, joined_at: joined.map(|joined| joined.opening.header.line) }
+        };
+        let others = book.sheets.iter().filter(|other| !std::ptr::eq(*other, sheet) && !is_table(other));
+        Chosen { name: &sheet.name, text, others: others.map(other).collect() }
+    };
+    let meant = || tables.iter().filter(|table| is_meant(table.sheet));
+    let complete: Vec<&'b Sheet> = meant().filter(|table| table.lacks.is_empty()).map(|table| table.sheet).collect();
+    match complete[..] {
+        [sheet] => return Ok(chosen(sheet, Cow::Borrowed(&sheet.text), None)),
         [] => {}
-        several => {
-            let what = format!("several sheets have such rows: {}", names(several.iter().map(|sheet| sheet.name)));
-            return Err(Unreadable { what, mend: "say which: --sheet NAME".into() });
+        _ => {
+            let what = format!("several sheets have a table to import: {}", names(complete.into_iter()));
+            return Err(Unreadable::new(what, "choose one with --sheet NAME"));
         }
     }
-    let joined = |left: &Found<'_>| Some(left.with(sheets.iter().find_map(|right| join(columns, left, right))?));
-    if let Some(joined) = meant().find_map(joined) {
-        return Ok(joined);
+    for left in meant() {
+        if let Some(join) = tables.iter().find_map(|right| Join::of(left, right)) {
+            return Ok(chosen(left.sheet, Cow::Owned(join.text()?), Some(join.right)));
+        }
     }
-    // One that lacks a column says best what is missing.
-    let best = meant().max_by_key(|sheet| needed.len() - sheet.lacks.len());
-    Ok(best.map_or_else(|| first.clone(), |best| best.with(best.text.to_owned())))
+    // The sheet that lacks the fewest columns gives the most useful error.
+    let sheet = meant().min_by_key(|table| table.lacks.len()).map_or(first, |table| table.sheet);
+    Ok(chosen(sheet, Cow::Borrowed(&sheet.text), None))
 }
 
-fn names<'n>(names: impl Iterator<Item = &'n str>) -> String {
-    names.map(|name| format!("`{name}`")).collect::<Vec<_>>().join(", ")
+fn names<'s>(sheets: impl Iterator<Item = &'s Sheet>) -> String {
+    sheets.map(|sheet| format!("`{}`", begin(&sheet.name))).collect::<Vec<_>>().join(", ")
 }
 
-impl Found<'_> {
-    /// The sheet with this text.
-    fn with(&self, text: String) -> Sheet {
-        Sheet { name: self.name.to_owned(), text }
+fn find<'b>(schema: &Schema, settle: fn(&mut Layout), given: &[usize], sheet: &'b Sheet) -> Option<Found<'b>> {
+    let opening = open(schema, sheet.text.as_bytes()).ok()?;
+    let layout = Layout::read(schema, &opening.header, settle, &[], &mut Mistakes::of(Path::new("")));
+    let needed: Vec<usize> =
+        (0..schema.columns.len()).filter(|at| schema.columns[*at].needed && !given.contains(at)).collect();
+    Some(Found { sheet, opening, lacks: layout.lacks(&needed), layout })
+}
+
+/// The rows of `left`, extended by the other columns of the matching rows of `right`.
+struct Join<'j, 'b> {
+    left: &'j Found<'b>,
+    right: &'j Found<'b>,
+    /// The places of the shared columns, left and right.
+    keys: Vec<(usize, usize)>,
+    /// The places of the other columns of `right`.
+    taken: Vec<usize>,
+}
+
+impl<'j, 'b> Join<'j, 'b> {
+    fn of(left: &'j Found<'b>, right: &'j Found<'b>) -> Option<Self> {
+        let [missing] = left.lacks[..] else { return None };
+        right.layout.place(missing)?;
+        let ours: Vec<String> = left.layout.headers.iter().map(|header| header.to_lowercase()).collect();
+        let (mut keys, mut taken) = (Vec::new(), Vec::new());
+        for (theirs, header) in right.layout.headers.iter().map(|header| header.to_lowercase()).enumerate() {
+            // Each sheet numbers its own rows.
+            if matches!(&*header, "" | "#" | "no" | "no." | "nr" | "nr.") {
+                continue;
+            }
+            match ours.iter().position(|ours| *ours == header).filter(|_| keys.len() < MAX_KEYS) {
+                Some(ours) => keys.push((ours, theirs)),
+                None => taken.push(theirs),
+            }
+        }
+        (!keys.is_empty()).then_some(Self { left, right, keys, taken })
+    }
+
+    fn text(&self) -> Result<String, Unreadable> {
+        let too_large =
+            || Unreadable::new("the two sheets are too large to join", "put rates and prefixes on one sheet");
+        let values = self.values().ok_or_else(too_large)?;
+        let (titles, rows) = self.left.sheet.text.split_at(self.left.opening.end);
+        let mut text = titles.trim_end_matches('\n').to_owned();
+        extend(&mut text, self.taken.iter().map(|place| &*self.right.layout.headers[*place]));
+        let result = each(rows, self.left.opening.next_line, |record, line| {
+            text.push_str(line);
+            let found = values.get(&key(record, self.keys.iter().map(|(ours, _)| *ours)));
+            extend(&mut text, (0..self.taken.len()).map(|at| found.map_or("", |cells| &cells[at])));
+            text.len() <= MAX_TEXT
+        });
+        if result.is_ok() && text.len() <= MAX_TEXT { Ok(text) } else { Err(too_large()) }
+    }
+
+    /// The taken cells of `right` by key. Different values of one key are listed with semicolons: that is valid for
+    /// prefixes, and an error for a price, date or increment.
+    fn values(&self) -> Option<HashMap<String, Vec<String>>> {
+        let (mut values, mut bytes) = (HashMap::<String, Vec<String>>::new(), 0);
+        let result = each(&self.right.sheet.text[self.right.opening.end..], 1, |record, _| {
+            let cells =
+                values.entry(key(record, self.keys.iter().map(|(_, theirs)| *theirs))).or_insert_with_key(|key| {
+                    bytes += key.len() + (self.taken.len() + 3) * size_of::<String>();
+                    vec![String::new(); self.taken.len()]
+                });
+            for (cell, place) in cells.iter_mut().zip(&self.taken) {
+                let value = record.field(*place).unwrap_or_default();
+                if !value.is_empty() && cell != value && cell.len() <= MAX_BYTES {
+                    cell.extend([if cell.is_empty() { "" } else { "; " }, value]);
+                    bytes += value.len() + 2;
+                }
+            }
+            bytes <= MAX_TEXT
+        });
+        (result.is_ok() && bytes <= MAX_TEXT).then_some(values)
     }
 }
 
-fn find<'b>(columns: &[Column], settle: fn(&mut Layout), needed: &[usize], sheet: &'b Sheet) -> Option<Found<'b>> {
-    let opening = open(columns, sheet.text.as_bytes()).ok()?;
-    let layout = Layout::read(columns, &opening.header, settle, &[], &mut Mistakes::of(Path::new("")));
-    let lacks = needed.iter().copied().filter(|column| layout.place(*column).is_none()).collect();
-    Some(Found { name: &sheet.name, text: &sheet.text, opening, lacks })
+/// Appends cells to a line and ends it.
+fn extend<'c>(text: &mut String, cells: impl Iterator<Item = &'c str>) {
+    cells.for_each(|cell| text.extend([",\"", &cell.replace('"', "\"\""), "\""]));
+    text.push('\n');
 }
 
-/// The rows of `left`, each with the columns of the rows of `right` that say the same in the columns that both have.
-fn join(columns: &[Column], left: &Found<'_>, right: &Found<'_>) -> Option<String> {
-    let [missing] = left.lacks[..] else { return None };
-    if right.lacks.contains(&missing) {
-        return None;
-    }
-    let layout = Layout::read(columns, &right.opening.header, |_| {}, &[], &mut Mistakes::of(Path::new("")));
-    let value = layout.place(missing)?;
-    let named = |record: &Record| {
-        (0..record.len()).map(|at| record.field(at).unwrap_or_default().to_lowercase()).collect::<Vec<_>>()
-    };
-    let (ours, theirs) = (named(&left.opening.header), named(&right.opening.header));
-    // Each sheet counts its lines anew.
-    let is_shared = |name: &str| !matches!(name, "" | "#" | "no" | "no." | "nr" | "nr.");
-    let shared: Vec<(usize, usize)> = ours
-        .iter()
-        .enumerate()
-        .filter(|(_, name)| is_shared(name))
-        .filter_map(|(our, name)| Some((our, theirs.iter().position(|other| other == name)?)))
-        .collect();
-    if shared.is_empty() {
-        return None;
-    }
-    let mut values: HashMap<String, String> = HashMap::new();
-    each(right, |record, _| {
-        let Some(value) = record.field(value).filter(|value| !value.is_empty()) else { return };
-        let said = values.entry(key(record, shared.iter().map(|(_, their)| *their))).or_default();
-        // Several codes have one price, but two prices are none: a comma would make one of them.
-        let parts = if said.is_empty() { "" } else { "; " };
-        let _ = write!(said, "{parts}{value}");
-    });
-    let begin = left.text.get(..left.opening.end)?;
-    let mut text = format!("{},\"{}\"\n", begin.trim_end_matches('\n'), columns[missing].name);
-    each(left, |record, line| {
-        let value = values.get(&key(record, shared.iter().map(|(our, _)| *our))).map_or("", |value| value);
-        let _ = writeln!(text, "{line},\"{}\"", value.replace('"', "\"\""));
-    });
-    Some(text)
-}
-
-/// What a record says in some places.
 fn key(record: &Record, places: impl Iterator<Item = usize>) -> String {
     places.map(|at| record.field(at).unwrap_or_default().to_lowercase()).collect::<Vec<_>>().join("\n")
 }
 
-/// Every record below the header, with its line as it is written.
-fn each(sheet: &Found<'_>, mut take: impl FnMut(&Record, &str)) {
-    let mut records = Records::new(sheet.opening.separator, sheet.opening.header.line + 1);
-    for line in sheet.text.get(sheet.opening.end..).unwrap_or_default().lines() {
-        let with_end = [line.as_bytes(), b"\n"].concat();
-        if let Ok(Some(record)) = records.next(&mut &*with_end) {
-            take(record, line);
+/// Visits each record of a sheet's text with its line, until `visit` returns false. Returns the number of a line that
+/// is too long.
+fn each(text: &str, first_line: u32, mut visit: impl FnMut(&Record, &str) -> bool) -> Result<(), u32> {
+    let mut records = Records::new(b',', first_line);
+    for line in text.split_inclusive('\n') {
+        let number = records.line();
+        if let Some(record) = records.next(&mut line.as_bytes()).map_err(|_| number)?
+            && !visit(record, line.trim_end_matches('\n'))
+        {
+            break;
         }
     }
+    Ok(())
 }

@@ -146,6 +146,12 @@ impl Rates {
         self.packed.iter().map(|packed| self.unpack(packed))
     }
 
+    /// The rates of exactly this prefix, by start of validity.
+    pub(crate) fn of_prefix(&self, prefix: Prefix) -> impl Iterator<Item = Price> + '_ {
+        let own = self.packed.iter_from((prefix.word(), 0)).take_while(move |packed| packed.prefix == prefix.word());
+        own.map(|packed| self.unpack(packed))
+    }
+
     pub(crate) fn get(&self, prefix: Prefix, from: Option<Wall>) -> Option<Price> {
         self.packed.get((prefix.word(), pack_moment(from))).map(|packed| self.unpack(packed))
     }

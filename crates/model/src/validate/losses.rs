@@ -76,6 +76,11 @@ impl Tables {
             let count = was.iter().count();
             if count > 0 && now.iter().next().is_none() {
                 lines.push(format!("plan {name}: all routes go ({count}), and every call by it is refused"));
+                continue;
+            }
+            let gone = was.routes().keys().filter(|prefix| !now.routes().contains_key(prefix)).count();
+            if gone * 2 > was.routes().len() {
+                lines.push(format!("plan {name}: {gone} of its {} prefixes lose their routes", was.routes().len()));
             }
         }
         for (name, was) in self.decks().iter().filter(|(_, deck)| !deck.is_empty()) {
@@ -85,6 +90,16 @@ impl Tables {
                 lines.push(format!("deck {name}: all prices go ({})", was.len()));
             } else if from != to {
                 lines.push(format!("deck {name}: its {} prices are in {to} from now on, and not in {from}", now.len()));
+            }
+            let (mut gone, mut last) = (0, None);
+            was.body().differences(now.body(), |old, _| {
+                let old = old.map(|price| price.prefix).filter(|prefix| last.replace(*prefix) != Some(*prefix));
+                gone += usize::from(old.is_some_and(|prefix| now.body().of_prefix(prefix).next().is_none()));
+            });
+            if gone > 0 && !now.is_empty() {
+                let why =
+                    "a deck that lists any rate replaces all of its rates; `tandem import rates` changes single ones";
+                lines.push(format!("deck {name}: prefixes that lose their rate: {gone} ({why})"));
             }
         }
     }
@@ -207,6 +222,24 @@ mod tests {
                           [[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [\"t\"]\n\
                           [[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"44\"\nrate = \"1\"\n\
                           [[screen]]\nname = \"s\"\nblock_called = [\"882\"]\nemergency = [{ number = \"112\", trunks = [\"t\"] }]\n";
+
+    #[test]
+    fn one_rate_or_route_that_replaces_many_is_a_loss() {
+        let rows = |prefixes: &[u32]| {
+            let each = |row: &str| {
+                prefixes.iter().map(|prefix| format!("{{ prefix = \"{prefix}\", {row} }},")).collect::<String>()
+            };
+            let (rates, routes) = (each("rate = \"1\""), each("trunks = [\"t\"]"));
+            format!(
+                "[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\nrate = [{rates}]\n[[plan]]\nname = \"p\"\nroute = [{routes}]\n"
+            )
+        };
+        let tables = after(&after(&Tables::default(), BEFORE, Scope::Merge), &rows(&[31, 32, 33]), Scope::Merge);
+        let losses = tables.losses(&after(&tables, &rows(&[33, 34]), Scope::Merge));
+        assert_eq!(losses[0], "plan p: 2 of its 3 prefixes lose their routes");
+        assert!(losses[1].starts_with("deck d: prefixes that lose their rate: 2 ("), "{losses:?}");
+        assert_eq!(tables.losses(&after(&tables, &rows(&[31, 32, 33, 34]), Scope::Merge)), [""; 0]);
+    }
 
     #[test]
     fn what_a_change_takes_away_is_told_in_its_own_words() {

@@ -91,5 +91,5 @@ fn the_page_on_rates_has_every_column_of_a_price_list() {
     let refused = file.finish().expect_err("no price")[0].to_string();
     let page = page("partners/records-and-rates.md");
     let documented: BTreeSet<String> = rows(&page, "Rate sheets").iter().map(|(key, _)| (*key).to_owned()).collect();
-    assert_eq!(documented, listed(&refused, "known are "));
+    assert_eq!(documented, listed(&refused, "the fields are "));
 }

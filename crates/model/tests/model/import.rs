@@ -92,48 +92,57 @@ fn what_has_two_meanings_is_a_mistake() {
     for (text, expected) in [
         (
             "prefix,code,rate\n44,44,1\n",
-            "r.csv:1, column 2 `code`: columns 1 and 2 both mean `prefix`; remove one of them",
+            "r.csv:1, column 2 `code`: columns 1 and 2 both hold `prefix`; skip one with --ignore-column \"prefix\" or \
+             --ignore-column \"code\"",
         ),
         (
             "prefix,rate,increment,next\n44,1,60/60,60\n",
-            "r.csv:1, column 3 `increment`: the file has `next` too, which says the same; remove one of them",
+            "r.csv:1, column 3 `increment`: the file also has a column for `next`; skip one of them, for example with \
+             --ignore-column \"increment\"",
         ),
         (
             "prefix,price\n44,\"1,250\"\n",
-            "r.csv:2, column 2 `price`: \"1,250\" can be read in two ways: its comma may part thousands; say which: \
-             --decimal comma, or --decimal point",
+            "r.csv:2, column 2 `price`: \"1,250\" is ambiguous: the comma may separate thousands; choose with \
+             --decimal comma or --decimal point",
         ),
         (
             "prefix,price\n44,0,0100\n",
-            "r.csv:2: the line has 3 fields, the header 2; part the fields as the header does; a price with a decimal \
-             comma, or a text with a separator, is two",
+            "r.csv:2: the line has 3 fields but the header has 2; put quotes around values that contain the separator, \
+             such as \"0,01\"",
         ),
         (
             "prefix,rate,from\n44,1,03/04/2026\n45,1,04/05/2026\n",
-            "r.csv:2: its date can be 2026-04-03 or 2026-03-04, and so can all others of the file; say which: --dates \
-             day-first, or --dates month-first",
+            "r.csv:2: the date can be 2026-04-03 or 2026-03-04, and no other date in the file settles it; choose with \
+             --dates day-first or --dates month-first",
         ),
         (
             "prefix,rate,from\n44,1,2026-01-01T12:00:00\n",
-            "r.csv:2, column 3 `from`: \"2026-01-01T12:00:00\" is no moment with its offset from UTC since 1970; write \
-             2026-01-31, or 2026-01-31T00:00:00Z",
+            "r.csv:2, column 3 `from`: \"2026-01-01T12:00:00\" has a time of day but no time zone; give it with \
+             --timezone, for example --timezone UTC or --timezone Europe/Berlin",
         ),
         (
             "prefix,rate\n0151,1\n",
-            "r.csv:2, column 1 `prefix`: \"0151\" begins with 0, and no country does; write the code of the country before it, \
-             or put that into a column `country_code`",
+            "r.csv:2, column 1 `prefix`: \"0151\" starts with 0, so it has no country code; add the country code, \
+             or put it in a `country_code` column",
         ),
         (
             "prefix,rate,from\n44,1,2026-01-01\n45,1,\n44,2,2026-01-01T00:00:00Z\n",
-            "r.csv:4: 44 from 2026-01-01T00:00:00Z has two prices: 1 on line 2, and 2 here; remove one of the lines",
+            "r.csv:4: 44 from 2026-01-01 has two rates: 1 on line 2 and 2 here; remove one of the lines",
         ),
-        ("prefix,rate,from,to\n44,1,2026-01-01,2026-01-01\n", "r.csv:2: 44 ends before it begins; write a later end"),
+        (
+            "prefix,rate,from,to\n44,1,2026-01-01,2026-01-01\n",
+            "r.csv:2: the rate for 44 ends before it begins; correct the dates",
+        ),
         (
             "prefix;rate,from\n44;1,2\n",
-            "r.csv:1: it is not clear what parts the columns; part the columns of the header by commas, semicolons or \
-             tabs, with one of them throughout",
+            "r.csv:1: the column separator is ambiguous; separate all columns of the header with the same one of comma, \
+             semicolon and tab",
         ),
-        ("prefix,rate,\n44,1,2\n", "r.csv:2, column 3 ``: the header does not name this column; name it"),
+        (
+            "prefix,rate,\n44,1,2\n",
+            "r.csv:2, column 3 ``: the column has values but no header; map it with --column \"3=FIELD\", or skip it \
+             with --ignore-column \"3\"",
+        ),
     ] {
         assert_eq!(complaint(text), expected);
     }
@@ -163,18 +172,18 @@ fn cells_that_mean_nothing_are_mistakes_each_with_its_place() {
 #[test]
 fn a_file_that_cannot_be_read_on_says_why() {
     for (text, expected) in [
-        ("", "r.csv:1: the file is empty; begin it with a header"),
+        ("", "r.csv:1: the file is empty; check that it is the right file"),
         (
             "357;Cyprus;0.0310\n",
-            "r.csv:1: no line names the columns; this one has 1: 357, 2: Cyprus, 3: 0.0310; put a line above it that names \
-             them, with `prefix` and `rate`; known are prefix, rate,",
+            "r.csv:1: no header was recognized; the columns of this line are 1: 357, 2: Cyprus, 3: 0.0310; map the columns \
+             by header or number, as in --column 1=prefix; the fields are prefix, rate,",
         ),
-        ("prefix,rate\n44,\"1\n45,2\n", "r.csv:4: the file ends within quotes; close the quote"),
+        ("prefix,rate\n44,\"1\n45,2\n", "r.csv:4: the file ends inside a quoted field; close the quote"),
         (
             "prefix,rate,\"destination\"x\n44,1,\n",
-            "r.csv:1: text follows a closing quote; double the quotes within the quotes",
+            "r.csv:1: text follows a closing quote; double each quote inside a quoted field",
         ),
-        ("prefix,rate\n44,\"1\"2\n", "r.csv:2: text follows a closing quote; double the quotes within the quotes"),
+        ("prefix,rate\n44,\"1\"2\n", "r.csv:2: text follows a closing quote; double each quote inside a quoted field"),
     ] {
         let said = complaints(text);
         assert!(said[0].starts_with(expected), "{text:?}: {said:#?}");
@@ -222,19 +231,17 @@ fn a_second_table_is_not_taken_for_the_first() {
     assert_eq!(shown(&rates(again)), ["44 0.01 0 1/1 - -", "45 0.02 0 1/1 - -"]);
     assert_eq!(
         complaint("Code,Rate\n44,0.01\n,\nRate,Code\n"),
-        "r.csv:4: another table with other columns begins here; save each table as a file of its own"
+        "r.csv:4: another table with different columns begins here; save each table as a separate file"
     );
 }
 
 #[test]
-fn what_was_passed_over_is_said() {
-    let notes = |text: &str| rates(text).notes().join("; ");
-    assert_eq!(
-        notes("Notice 118,\nCode,Rate,SPID\nFixed lines,,\n44,0,7\n"),
-        "passed over lines above the header: 1; lines that are no rows: 1 (3); columns: SPID; 1 codes cost nothing, the first \
-         on line 4"
-    );
-    assert_eq!(notes("prefix,rate\n44,1\n"), "");
+fn the_report_names_columns_and_skipped_lines() {
+    let list = rates("Notice 118,\nCode,Rate,SPID\nFixed lines,,\n44,0,7\n");
+    let columns = [("Code", Some("prefix")), ("Rate", Some("rate")), ("SPID", None)];
+    assert_eq!(list.report().columns, columns.map(|(header, field)| (header.to_owned(), field)));
+    assert_eq!(list.report().notes, ["lines skipped as titles, headings, notes or totals: 1, 3"]);
+    assert_eq!(list.report().warnings, ["prefixes with a rate of zero: 1 (first on line 4)"]);
 }
 
 #[test]
@@ -250,11 +257,11 @@ fn a_closed_code_is_not_sold_at_the_price_of_a_shorter_one() {
         let closed: Vec<String> =
             list.prices().filter(|price| price.closed).map(|price| price.prefix.to_string()).collect();
         assert_eq!(closed, ["21894"], "{text}");
-        assert_eq!(list.notes(), ["1 codes are closed, the first on line 3"]);
+        assert_eq!(list.report().notes, ["blocked prefixes: 1 (first on line 3)"]);
     }
     for remark in ["No longer blocked", "Closed from 01.03.2027", "reopened (was closed)"] {
         let said = complaint(&format!("Code,Rate,Remark\n218,0.2,{remark}\n"));
-        assert!(said.starts_with("r.csv:2, column 3 `Remark`: it may say that the code is closed"), "{said}");
+        assert!(said.starts_with("r.csv:2, column 3 `Remark`: the remark"), "{said}");
     }
 }
 
@@ -273,7 +280,10 @@ fn destinations_keep_the_names_that_their_sender_gives_them() {
     );
     let bare = rates("Destination,Code,Rate\nGhana,233,0.1\n").without_names();
     assert_eq!(shown(&bare), ["233 0.1 0 1/1 - -"]);
-    assert!(bare.prices().all(|price| price.destination.is_empty()) && bare.notes().concat().contains("left out"));
+    assert!(
+        bare.prices().all(|price| price.destination.is_empty())
+            && bare.report().notes.concat().contains("not imported")
+    );
 }
 
 #[test]
@@ -289,7 +299,7 @@ fn a_code_that_is_marked_as_deleted_is_closed_or_taken_out() {
         after.apply(&list.change(&tables).expect("it applies")).expect("it applies");
         let price = after.decks()["buy"].price("447".parse().expect("digits"), date(day).expect("a day"));
         let shown = price.map(|price| if price.closed { "closed".to_owned() } else { price.prefix.to_string() });
-        (shown.expect("a price"), list.notes().join("; "))
+        (shown.expect("a price"), list.report().notes.join("; "))
     };
     for deleted in [Deleted::Closed, Deleted::Removed] {
         assert_eq!(price(deleted, "2026-02-28").0, "447", "it holds until then");
@@ -298,7 +308,7 @@ fn a_code_that_is_marked_as_deleted_is_closed_or_taken_out() {
     assert!(closed == "closed" && note.contains("--deleted removed"), "{note}");
     let (shorter, note) = price(Deleted::Removed, "2026-03-01");
     assert_eq!(shorter, "44");
-    assert!(note.contains("2 codes are taken out, so that a shorter code holds, the first on line 2"), "{note}");
+    assert!(note.contains("fall back to a shorter prefix: 2 (first on line 2)"), "{note}");
     let options = RateOptions { deleted: Deleted::Removed, now, ..options() };
     let mut list = rates_with("Code,Rate,Status\n447,0.01,Deleted\n447,0.05,\n", options).expect("a good file");
     list.complete(&tables);
@@ -333,28 +343,31 @@ fn the_prices_of_today_stay_until_those_of_a_whole_new_list_begin() {
     let ends = |text: &str| {
         let mut list = rates_with(text, RateOptions { replace: true, now, ..options() }).expect("a good file");
         list.complete(&tables);
-        list.notes().last().cloned().unwrap_or_default()
+        list.report().warnings.last().cloned().unwrap_or_default()
     };
     let march = ends("Code,Rate,From\n44,0.02,2026-03-01\n45,0.02,2026-04-01\n");
-    assert_eq!(march, "46 is not in the list, so its price ends");
+    assert_eq!(march, "prefixes that are not in the file and end on 2026-03-01: 1 (46)");
     let all = ends("Code,Rate\n44,0.02\n");
-    assert_eq!(all, "2 codes are not in the list, so their prices end, the first is 45");
+    assert_eq!(all, "prefixes that are not in the file and end now: 2 (45, 46)");
 }
 
 #[test]
 fn a_price_that_may_be_another_one_is_refused() {
     for (text, begin) in [
-        ("Code,Rate\n43,0.01\n44,\n", "r.csv:3, column 2 `Rate`: it is empty"),
-        ("Code,Rate\n-,0.01\n", "r.csv:2, column 1 `Code`: it has no digits"),
-        ("Code,Rate,Fee\n44,0,0100,\n", "r.csv:2, column 2 `Rate`: the line has not as many fields"),
-        ("Code,Rate per sec\n44,0.01\n", "r.csv:1, column 2 `Rate per sec`: its prices are for a second"),
-        ("Our prices,\nCode,Rate per sec\n44,0.01\n", "r.csv:2, column 2 `Rate per sec`: its prices are for a second"),
-        ("Code,Rate,Date\n44,0.01,2027-01-04\n", "r.csv:1, column 3 `Date`: it may say from when the prices hold"),
-        ("Code,Preis p. Min.\n44,0.01\n", "r.csv:1, column 2 `Preis p. Min.`: its `p` can be pence or per"),
-        ("Code,Rate,Interval (min)\n44,0.01,1\n", "r.csv:1, column 3 `Interval (min)`: its steps are minutes"),
-        ("Code,Rate\n43,$0.01\n44,€0.01\n", "r.csv:3, column 2 `Rate`: its currency is not that"),
-        ("Code,Rate,Currency\n43,0.01,EUR\n44,0.01,USD\n", "r.csv:3: its currency is not that"),
-        ("Country Code,Code,Rate\n44,4420,0.01\n", "r.csv:2, column 2 `Code`: it may begin with the country"),
+        ("Code,Rate\n43,0.01\n44,\n", "r.csv:3, column 2 `Rate`: the cell is empty"),
+        ("Code,Rate\n-,0.01\n", "r.csv:2, column 1 `Code`: the prefix has no digits"),
+        ("Code,Rate,Zone\n44,0,0100,\n", "r.csv:2, column 2 `Rate`: the line does not have as many fields"),
+        ("Code,Rate per sec\n44,0.01\n", "r.csv:1, column 2 `Rate per sec`: the rates are not per minute"),
+        ("Our prices,\nCode,Rate per sec\n44,0.01\n", "r.csv:2, column 2 `Rate per sec`: the rates are not per minute"),
+        ("Code,Rate,Date\n44,0.01,2027-01-04\n", "r.csv:2, column 3 `Date`: the column is not mapped"),
+        ("Code,Preis p. Min.\n44,0.01\n", "r.csv:1, column 2 `Preis p. Min.`: `p` can mean pence or per"),
+        ("Code,Rate,Interval (min)\n44,0.01,1\n", "r.csv:1, column 3 `Interval (min)`: the increments are in minutes"),
+        ("Code,Rate\n43,$0.01\n44,€0.01\n", "r.csv:3, column 2 `Rate`: the currency is EUR here, but $ in line 2"),
+        ("Code,Rate,Currency\n43,0.01,EUR\n44,0.01,USD\n", "r.csv:3, column 3 `Currency`: the currency is USD here"),
+        (
+            "Country Code,Code,Rate\n44,4420,0.01\n",
+            "r.csv:2, column 2 `Code`: the code may already include the country code",
+        ),
     ] {
         let said = complaint(text);
         assert!(said.starts_with(begin), "{said}");
@@ -369,17 +382,17 @@ fn a_list_that_is_not_meant_for_a_deck_is_refused_and_completed_by_what_is_there
     list.check(&tables).expect("it fits");
     list.complete(&tables);
     assert_eq!(shown(&list), ["44 0.02 0.05 60/60 - -", "45 0.03 0 1/1 - -"]);
-    assert_eq!(list.notes(), ["the file has no column for steps, so 1 new codes are billed by the second"]);
+    assert!(list.report().warnings[0].starts_with("new prefixes billed per second"));
     let refused = |text: &str, tables: &Tables| rates(text).check(tables).expect_err("no fit")[0].to_string();
     assert_eq!(
         refused("Code,Rate ($)\n44,1\n", &tables),
-        "deck buy: its prices are in EUR, those of the file in $ (column `Rate ($)`); import them into a deck of that currency"
+        "deck buy: the deck is in EUR, but the file is in $ according to column `Rate ($)`; import it into a deck in \
+         that currency"
     );
     let dated = tables_of(&format!("{DECKS}{rate}from = \"2026-01-01T00:00:00Z\"\n"));
     assert_eq!(
         refused("Code,Rate\n44,1\n", &dated),
-        "deck buy: 44 has a price since 2026-01-01T00:00:00Z, and the file does not say when its own begins; say it: --from \
-         2026-01-31"
+        "deck buy: 44 has a rate from 2026-01-01, but the file gives no effective date for it; give one with --from DATE"
     );
 }
 
@@ -393,7 +406,7 @@ fn a_hundred_mistakes_are_enough() {
     reader.feed(b"x,1\n");
     let said = reader.finish().expect_err("bad");
     assert_eq!(said.len(), 101);
-    assert!(said[100].to_string().starts_with("r.csv:101: 100 mistakes are shown, and what follows was not read"));
+    assert!(said[100].to_string().starts_with("r.csv:101: stopped after 100 errors"));
 }
 
 #[test]
@@ -418,12 +431,9 @@ fn a_list_becomes_a_change_and_says_what_it_changes() {
         assert_eq!(list.summary(&after).same, 3, "what was imported is there as it was");
     }
     let line = rates(text).summary(&tables).to_string();
-    assert_eq!(line, "3 rows, 44 to 47: 1 added, 1 changed, 0 removed, 1 as they were");
+    assert_eq!(line, "3 rows, 44 to 47: 1 added, 1 changed, 0 removed, 1 unchanged");
     let dated = rates("prefix,rate,from\n44,1,2026-01-01\n45,1,2026-02-01\n").summary(&tables).to_string();
-    assert!(
-        dated.starts_with("2 rows, 44 to 45, from 2026-01-01T00:00:00Z to 2026-02-01T00:00:00Z: 2 added"),
-        "{dated}"
-    );
+    assert!(dated.starts_with("2 rows, 44 to 45, effective between 2026-01-01 and 2026-02-01: 2 added"), "{dated}");
 }
 
 #[test]
@@ -431,7 +441,7 @@ fn rates_of_a_deck_that_is_not_there_are_refused() {
     let errors = rates("prefix,rate\n44,1\n").change(&Tables::default()).expect_err("no deck");
     assert_eq!(
         errors[0].to_string(),
-        "deck buy: it does not exist; apply a [[deck]] with its `name` and `currency` first, or correct the name"
+        "deck buy: the deck does not exist; correct the name, or first apply a [[deck]] with its `name` and `currency`"
     );
 }
 

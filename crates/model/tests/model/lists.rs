@@ -34,11 +34,11 @@ fn ported_numbers_are_imported() {
     assert_eq!(
         said,
         [
-            "p.csv:4, column 1 `number`: +44207 stands twice, first on line 3; remove one of the lines",
-            "p.csv:5, column 2 `lrn`: it has no routing number, as a number that went back to its first network; leave such \
-             numbers out of a whole list, and import that with --replace",
-            "p.csv:2: 2025550143 has no country; it can be +12025550143, and no number of the file tells; write the country \
-             before it, for example +12025550143",
+            "p.csv:4, column 1 `number`: +44207 is a duplicate of line 3; remove one of the lines",
+            "p.csv:5, column 2 `lrn`: the number has no LRN; to remove numbers that were ported back, import the full \
+             list without them and with --replace",
+            "p.csv:2: 2025550143 has no country code, and no other number in the file shows that it is +12025550143; \
+             write it as +12025550143, or give --country",
         ]
     );
 }
@@ -70,10 +70,10 @@ fn served_numbers_are_imported() {
     assert_eq!(
         said("number,to,ring_seconds,account\n+44207,alice,0,a b\n"),
         [
-            "n.csv:2, column 4 `account`: \"a b\" is no name; use 1 to 64 letters, digits, `.`, `_`, `-` or `+`",
-            "n.csv:2, column 2 `to`: \"alice\" does not say what it is the name of; write `trunk:alice`, or `user:alice` if it is \
-             a phone",
-            "n.csv:2, column 3 `ring_seconds`: \"0\" is no number of seconds here; write a number from 1 to 3600",
+            "n.csv:2, column 4 `account`: \"a b\" is not a valid name; use 1 to 64 letters, digits, `.`, `_`, `-` or `+`",
+            "n.csv:2, column 2 `to`: \"alice\" can be a trunk or a user; write `trunk:alice`, or `user:alice` for a \
+             SIP user",
+            "n.csv:2, column 3 `ring_seconds`: \"0\" is not a valid number of seconds; write a number from 1 to 3600",
         ]
     );
     let text = "First Number,Last Number,To\n(202) 555-0143,,user:alice\n+12025550150,+12025550152,user: alice\n";
@@ -118,7 +118,7 @@ fn what_holds_for_a_whole_file_may_be_said_beside_it() {
     let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());
     reader.feed(b"number\n+442079460103\n");
     let said = reader.finish().expect_err("where to?");
-    assert!(said[0].to_string().contains("name the one that is meant `to`, or say --to for all rows"), "{said:?}");
+    assert!(said[0].to_string().contains("--column \"HEADER=to\", or give --to for all rows"), "{said:?}");
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn lines_are_imported_and_keep_what_the_file_does_not_say() {
         .expect("a good file");
     list.check(&tables).expect("bob has a password");
     list.complete(&tables);
-    assert_eq!(list.summary(&tables).to_string(), "2 rows: 1 added, 1 changed, 0 removed, 0 as they were");
+    assert_eq!(list.summary(&tables).to_string(), "2 rows: 1 added, 1 changed, 0 removed, 0 unchanged");
     tables.apply(&list.change(&tables).expect("it fits")).expect("it applies");
     let (alice, bob) = (&tables.users()["alice"], &tables.users()["bob"]);
     assert!(
@@ -156,18 +156,23 @@ fn lines_are_imported_and_keep_what_the_file_does_not_say() {
     assert_eq!(
         said(read("name,extension\na b,101\ncarol,2xx\ncarol,12\ncarol,13\n", acme()).expect_err("bad")),
         [
-            "u.csv:2, column 1 `name`: \"a b\" is no name; use 1 to 64 letters, digits, `.`, `_`, `-` or `+`",
-            "u.csv:3, column 2 `extension`: \"2xx\" is no short number; write 2 to 8 digits, for example 101",
-            "u.csv:5, column 1 `name`: carol stands twice, first on line 4; remove one of the lines",
+            "u.csv:2, column 1 `name`: \"a b\" is not a valid name; use 1 to 64 letters, digits, `.`, `_`, `-` or `+`",
+            "u.csv:3, column 2 `extension`: \"2xx\" is not a valid extension; write 2 to 8 digits, for example 101",
+            "u.csv:5, column 1 `name`: carol is a duplicate of line 4; remove one of the lines",
         ]
     );
     let sparse =
         read("name,password,extension,caller\ndora,p,n/a,-\nTotal,,1,\n", acme()).expect("nothing is written twice");
     assert_eq!(sparse.rows().count(), 1, "a sum is no line");
     let apart = said(read("name,password\ncarol,e\u{301}q9\n", acme()).expect_err("two signs"));
-    assert!(apart[0].starts_with("u.csv:2, column 2 `password`: its accents") && !apart[0].contains("q9"), "{apart:?}");
+    assert!(
+        apart[0].starts_with("u.csv:2, column 2 `password`: the password has combining") && !apart[0].contains("q9"),
+        "{apart:?}"
+    );
+    let off = said(read("name,password,Disabled\ncarol,p,1\n", acme()).expect_err("carol would be able to call"));
+    assert!(off[0].contains("--ignore-column \"Disabled\""), "{off:?}");
     let new = read("name\ncarol\n", acme()).expect("it reads").check(&tables).expect_err("no password");
-    assert_eq!(said(new), ["u.csv:2: carol is new and has no password; write one in a column `password`"]);
+    assert_eq!(said(new), ["u.csv:2: carol is new and has no password; add one in a `password` column"]);
     let misfit = read("name,password,plan\ncarol,p,x\n", acme()).expect("it reads").fits(&tables).expect_err("no plan");
     assert!(said(misfit)[0].starts_with("u.csv:2: carol: `plan` names plan `x`"));
 }

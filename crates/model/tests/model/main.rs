@@ -6,6 +6,7 @@ mod documented;
 mod import;
 mod lists;
 mod pieces;
+mod rate_sheets;
 mod validation;
 mod workbooks;
 

@@ -1,12 +1,12 @@
 //! `tandem import`: files of rates, numbers, ported numbers and lines, with a bar that shows how far it is. All or nothing.
 
 use super::bar::{Bar, Step, grouped};
-use super::{Client, escape, who, word};
+use super::{Client, escape, text_table, who, word};
 use crate::cli::Reach;
 use crate::logging::say;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use console::api::{ImportState, Imported, Imports};
+use console::api::{ImportColumn, ImportState, Imported, Imports};
 use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -17,63 +17,92 @@ use std::time::Duration;
 /// How often the bar moves.
 const FRAME: Duration = Duration::from_millis(200);
 
+/// The columns of sample rows, of all kinds of import.
+const SAMPLE: [text_table::Column; 13] = [
+    ("PREFIX", "prefix"),
+    ("DESTINATION", "destination"),
+    ("RATE", "rate"),
+    ("CONNECT FEE", "connect_fee"),
+    ("INCREMENT", "increment"),
+    ("FROM", "from"),
+    ("NUMBER", "number"),
+    ("NAME", "name"),
+    ("ACCOUNT", "account"),
+    ("TO", "to"),
+    ("LRN", "lrn"),
+    ("EXTENSION", "extension"),
+    ("CALLER", "caller"),
+];
+
 /// `tandem import`
 #[derive(Subcommand)]
 pub(crate) enum Import {
-    /// Rates of a deck.
+    /// Import a rate sheet into a deck.
     Rates {
-        /// The deck, which must be in the tables: a file does not say its currency.
+        /// The deck. It must exist, because it sets the currency.
         #[arg(long)]
         deck: String,
-        /// From when rows are valid that do not say: 2026-01-31, or RFC 3339.
+        /// Effective date for rows without one: 2026-01-31, or RFC 3339.
         #[arg(long)]
         from: Option<String>,
-        /// How 03/02/2027 is meant, where no other date of the file tells.
+        /// How to read 03/02/2027 if no other date in the file settles it.
         #[arg(long, value_parser = ["day-first", "month-first"])]
         dates: Option<String>,
-        /// The decimal sign, where prices such as 1,250 leave it open.
+        /// The decimal sign, if prices such as 1,250 are ambiguous.
         #[arg(long, value_parser = ["comma", "point"])]
         decimal: Option<String>,
-        /// Codes that the file marks as deleted: closed to all calls, or removed, so that a shorter code holds.
+        /// Prefixes that the file marks as deleted: closed blocks them, removed lets a shorter prefix apply.
         #[arg(long, value_parser = ["closed", "removed"], default_value = "closed")]
         deleted: String,
-        /// With `--dry-run`: what the prices would have done to the calls of the last `30m`, `1h` or `1d`.
+        /// The meaning of a remark: open, closed or deleted. Repeatable.
+        #[arg(long, value_name = "TEXT=MEANING")]
+        remark: Vec<String>,
+        /// Skip titles and notes that contain this text, or the sheet of this name. Repeatable.
+        #[arg(long, value_name = "TEXT")]
+        ignore_note: Vec<String>,
+        /// Billing increment for rows without one, such as 60/1.
+        #[arg(long)]
+        increment: Option<String>,
+        /// Time zone of dates without an offset, such as Europe/Berlin or +01:00.
+        #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+        timezone: Option<String>,
+        /// With `--dry-run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
         #[arg(long, requires = "dry_run")]
         simulate: Option<String>,
         /// The file.
         #[command(flatten)]
         file: Source,
     },
-    /// Numbers that we serve.
+    /// Import DIDs.
     Numbers {
-        /// Whose numbers they are that do not say.
+        /// Account for rows without one.
         #[arg(long)]
         account: Option<String>,
-        /// Where the numbers lead that do not say: trunk:NAME, user:NAME, number:+… or plan:NAME.
+        /// Destination for rows without one: trunk:NAME, user:NAME, number:+… or plan:NAME.
         #[arg(long)]
         to: Option<String>,
-        /// The country of numbers that are written without one, such as GB.
+        /// Country of numbers without a country code, such as GB.
         #[arg(long)]
         country: Option<String>,
         /// The file.
         #[command(flatten)]
         file: Source,
     },
-    /// Ported numbers.
+    /// Import ported numbers with their LRN.
     Ported {
-        /// The country of numbers that are written without one, such as GB.
+        /// Country of numbers without a country code, such as GB.
         #[arg(long)]
         country: Option<String>,
         /// The file.
         #[command(flatten)]
         file: Source,
     },
-    /// Lines: a phone on each.
+    /// Import SIP users.
     Users {
-        /// Whose lines they are that do not say.
+        /// Account for rows without one.
         #[arg(long)]
         account: Option<String>,
-        /// The country of callers' numbers that are written without one, such as GB.
+        /// Country of caller IDs without a country code, such as GB.
         #[arg(long)]
         country: Option<String>,
         /// The file.
@@ -82,27 +111,33 @@ pub(crate) enum Import {
     },
 }
 
-/// What every import has.
+/// The arguments of every import.
 #[derive(Args)]
 pub(crate) struct Source {
-    /// CSV, or a workbook of Excel or LibreOffice, with a header.
+    /// A CSV file, or an Excel or LibreOffice workbook.
     file: PathBuf,
-    /// The sheet with the rows, where a workbook has several.
+    /// The sheet to import, if a workbook has several.
     #[arg(long)]
     sheet: Option<String>,
-    /// Rows that the file does not list go.
+    /// Read a column, given by header or number, as a field. Repeatable.
+    #[arg(long, value_name = "HEADER=FIELD")]
+    column: Vec<String>,
+    /// Skip a column, given by header or number. Repeatable.
+    #[arg(long, value_name = "HEADER")]
+    ignore_column: Vec<String>,
+    /// Delete rows that are not in the file.
     #[arg(long)]
     replace: bool,
-    /// Only say what would change.
+    /// Only show what would change.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before rows are taken out.
+    /// Do not ask before deleting rows.
     #[arg(short, long)]
     yes: bool,
-    /// Refuse unless the tables are at this revision.
+    /// Fail unless the tables are at this revision.
     #[arg(long)]
     expect: Option<u64>,
-    /// Why; kept with the revision.
+    /// Comment stored with the revision.
     #[arg(short = 'm', long, default_value = "")]
     comment: String,
     /// How to reach the node.
@@ -117,7 +152,19 @@ pub(crate) struct Source {
 pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
     let id = new_id();
     let (path, source) = match import {
-        Import::Rates { deck, from, dates, decimal, deleted, simulate, file } => {
+        Import::Rates {
+            deck,
+            from,
+            dates,
+            decimal,
+            deleted,
+            remark,
+            ignore_note,
+            increment,
+            timezone,
+            simulate,
+            file,
+        } => {
             // A node of an older release does not know the word, and closes them.
             let deleted = Some(deleted).filter(|deleted| *deleted != "closed");
             let own = [
@@ -126,9 +173,12 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
                 ("dates", dates.as_ref()),
                 ("decimal", decimal.as_ref()),
                 ("deleted", deleted),
+                ("increment", increment.as_ref()),
+                ("timezone", timezone.as_ref()),
                 ("simulate", simulate.as_ref()),
             ];
-            (format!("import/rates?{}", said_beside(&own)), file)
+            let answers = repeated("remark", remark) + &repeated("ignore_note", ignore_note);
+            (format!("import/rates?{}{answers}", said_beside(&own)), file)
         }
         Import::Numbers { account, to, country, file } => {
             let own = [("account", account.as_ref()), ("to", to.as_ref()), ("country", country.as_ref())];
@@ -148,7 +198,7 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
         let first = new_id();
         let would = send(&client, &path(&first, true, expect), "text/csv", &source.file, &first)?;
         if would.removed > 0 {
-            word::ask(&[format!("{} rows that the file does not list", grouped(would.removed))])?;
+            word::ask(&[format!("{} rows that are not in the file", grouped(would.removed))])?;
             // What was answered is what is done.
             expect = expect.or(Some(would.revision));
         }
@@ -173,26 +223,65 @@ fn said_beside(own: &[(&str, Option<&String>)]) -> String {
     own.iter().filter_map(|(name, value)| Some(format!("{name}={}&", escape(value.as_ref()?)))).collect()
 }
 
+fn repeated(name: &str, values: &[String]) -> String {
+    values.iter().map(|value| format!("{name}={}&", escape(value))).collect()
+}
+
 fn query(source: &Source, id: &str, dry_run: bool, expect: Option<u64>) -> String {
     let file = escape(&source.file.display().to_string());
     let (who, comment) = (escape(&who()), escape(&source.comment));
     let expect = expect.map_or_else(String::new, |expect| format!("&expect={expect}"));
     // A node of an older release does not know the word.
     let sheet = source.sheet.as_ref().map_or_else(String::new, |sheet| format!("&sheet={}", escape(sheet)));
-    let replace = source.replace;
-    format!("replace={replace}&dry_run={dry_run}&file={file}&who={who}&comment={comment}&id={id}{expect}{sheet}")
+    let (replace, columns) =
+        (source.replace, repeated("column", &source.column) + &repeated("ignore_column", &source.ignore_column));
+    format!(
+        "{columns}replace={replace}&dry_run={dry_run}&file={file}&who={who}&comment={comment}&id={id}{expect}{sheet}"
+    )
 }
 
 /// What is in the file, what it would have done to calls if that was asked for, and what has become of the tables.
 pub(super) fn said(answer: &Imported) -> Vec<String> {
-    let Imported { revision, dry_run, added, changed, removed, summary, simulated, .. } = answer;
+    let Imported {
+        revision,
+        dry_run,
+        added,
+        changed,
+        removed,
+        summary,
+        columns,
+        samples,
+        notes,
+        warnings,
+        simulated,
+        ..
+    } = answer;
     let made = match (added + changed + removed, dry_run) {
         (0, _) => format!("nothing to change; the tables are at revision {revision}"),
         (count, true) => format!("{} change(s), not made; the tables stay at revision {revision}", grouped(count)),
         (count, false) => format!("{} change(s) made; the tables are at revision {revision}", grouped(count)),
     };
-    let simulated = simulated.iter().map(|line| format!("note: {line}"));
-    std::iter::once(summary.clone()).chain(simulated).chain([made]).collect()
+    let mut lines = vec![summary.clone()];
+    let read = |column: &ImportColumn| Some(format!("{}={}", column.header, column.field.as_ref()?));
+    let skipped = |column: &ImportColumn| column.field.is_none().then(|| column.header.clone());
+    for (label, list) in [
+        ("columns", columns.iter().filter_map(read).collect::<Vec<_>>()),
+        ("not imported", columns.iter().filter_map(skipped).collect()),
+    ] {
+        lines.extend((!list.is_empty()).then(|| format!("{label}: {}", list.join(", "))));
+    }
+    if !samples.is_empty() {
+        let is_filled = |(_, field): &text_table::Column| {
+            samples.iter().any(|row| row.get(*field).is_some_and(|value| !value.is_empty()))
+        };
+        let shown: Vec<text_table::Column> = SAMPLE.into_iter().filter(is_filled).collect();
+        let rows: Vec<serde_json::Value> = samples.iter().map(|row| serde_json::json!(row)).collect();
+        lines.extend(text_table::table(&shown, &rows, usize::MAX).iter().map(|line| format!("  {line}")));
+    }
+    lines.extend(notes.iter().chain(simulated).map(|line| format!("note: {line}")));
+    lines.extend(warnings.iter().map(|line| format!("warning: {line}")));
+    lines.push(made);
+    lines
 }
 
 /// A file that counts what is read of it.
@@ -215,7 +304,7 @@ pub(super) fn send(client: &Client, path: &str, kind: &str, file: &Path, id: &st
     let opened = File::open(file).with_context(open)?;
     let meta = opened.metadata().with_context(open)?;
     if !meta.is_file() {
-        bail!("{}: is no file; name one file", file.display());
+        bail!("{}: not a regular file", file.display());
     }
     let (read, over) = (AtomicU64::new(0), AtomicBool::new(false));
     let answer = std::thread::scope(|scope| {

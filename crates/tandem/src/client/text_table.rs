@@ -32,7 +32,7 @@ pub(super) fn terminal() -> usize {
 }
 
 /// The lines of a table that is `most` characters wide, if that can be.
-fn table(columns: &[Column], rows: &[Value], most: usize) -> Vec<String> {
+pub(super) fn table(columns: &[Column], rows: &[Value], most: usize) -> Vec<String> {
     let mut drawn: Vec<Drawn> = columns.iter().map(|column| Drawn::new(*column, rows, most < usize::MAX)).collect();
     if width(&drawn) > most {
         // The first stays: it is never cut either.

@@ -3,7 +3,8 @@
 use super::restore;
 use console::{Import, ImportOf, Past, Problem, Progress, Upload, api};
 use model::import::{
-    List, NumberList, Numbers, Ported, PortedList, RateList, RateOptions, Rates, Summary, UserList, Users,
+    List, NumberList, Numbers, Ported, PortedList, RateList, RateOptions, Rates, Reading, Report, Sample, Summary,
+    UserList, Users,
 };
 use model::{Change, Error, Row, RowKey, Withheld};
 use routing::{Touched, View};
@@ -16,8 +17,7 @@ const BATCH: usize = 1_000;
 
 /// What a file has become.
 enum Rows {
-    /// Rates of a deck, and whether the deck becomes exactly these.
-    Rates(RateList, bool),
+    Rates(Box<RateList>),
     Numbers(NumberList),
     Ported(PortedList),
     Users(UserList),
@@ -35,7 +35,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     if matches!(import.what, ImportOf::Backup) {
         return restore::run(tables, import).await;
     }
-    let Import { what, file, sheet, replace, dry_run, expect, by, upload, progress } = import;
+    let Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress } = import;
     let view = tables.view();
     // A file is weighed against the tables as they are now; if they move meanwhile, it is to be weighed again.
     let expect = expect.unwrap_or(view.revision);
@@ -44,11 +44,14 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let job = move || {
         let _low = tables::LowPriority::begin();
         let weigher = Weigher { view: &view, progress: &reading, replace, dry_run, has_names, past: what.past() };
-        read(&what, (Path::new(&file), sheet), upload, &weigher)
+        let memory = console::upload_memory();
+        let parse = move |bytes| crate::workbook::parse(bytes, memory);
+        let how = Reading { sheet, profile, memory: Some(memory), workbook: Some(Box::new(parse)) };
+        read(&what, (Path::new(&file), how), upload, &weigher)
     };
     let (rows, mut answer) = match tokio::task::spawn_blocking(job).await {
         Ok(read) => read?,
-        Err(error) => return Err(Problem::new(500, format!("a fault in the software: {error}"))),
+        Err(error) => return Err(Problem::new(500, format!("internal error: {error}"))),
     };
     answer.dry_run = dry_run;
     answer.revision = put(&tables, rows, by, expect, &progress).await?;
@@ -74,9 +77,9 @@ async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: 
     let mut import = tables::Import { replace: Vec::new(), by, expect: Some(expect) };
     let revision = match rows {
         Rows::Nothing => return Ok(tables.revision()),
-        Rows::Rates(list, replaces) => {
-            import.replace.extend(replaces.then(|| RowKey::Deck(list.deck().clone())));
-            tables.import(apart(list), import, told).await
+        Rows::Rates(list) => {
+            import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
+            tables.import(apart(*list), import, told).await
         }
         Rows::Numbers(list) => tables.import(apart(list), import, told).await,
         Rows::Ported(list) => tables.import(apart(list), import, told).await,
@@ -88,7 +91,7 @@ async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: 
 
 fn read(
     what: &ImportOf,
-    (file, sheet): (&Path, Option<String>),
+    (file, how): (&Path, Reading),
     upload: Upload,
     weigher: &Weigher<'_>,
 ) -> Result<(Rows, api::Imported), Problem> {
@@ -98,17 +101,17 @@ fn read(
             let (now, deck) = (supervise::now().wall, deck.as_str().into());
             let (from, dates, decimal, deleted) = (*from, *dates, *decimal, *deleted);
             let options = RateOptions { deck, from, replace, dates, decimal, deleted, now };
-            let mut reader = Rates::new(file, options).of_sheet(sheet);
+            let mut reader = Rates::new(file, options).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.is_hopeless()
             })?;
             // Other rates of the deck go without being named.
             let list = reader.finish().map(|list| if weigher.has_names { list } else { list.without_names() });
-            weigher.weigh(list, |list| Rows::Rates(list, replace), true)
+            weigher.weigh(list, |list| Rows::Rates(list.into_staged(weigher.view.tables()).into()), true)
         }
         ImportOf::Numbers(options) => {
-            let mut reader = Numbers::new(file, options.clone()).of_sheet(sheet);
+            let mut reader = Numbers::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.is_hopeless()
@@ -116,7 +119,7 @@ fn read(
             weigher.weigh(reader.finish(), Rows::Numbers, false)
         }
         ImportOf::Ported(country) => {
-            let mut reader = Ported::new(file, replace, *country).of_sheet(sheet);
+            let mut reader = Ported::new(file, replace, *country).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.is_hopeless()
@@ -124,14 +127,14 @@ fn read(
             weigher.weigh(reader.finish(), Rows::Ported, false)
         }
         ImportOf::Users(options) => {
-            let mut reader = Users::new(file, options.clone()).of_sheet(sheet);
+            let mut reader = Users::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.is_hopeless()
             })?;
             weigher.weigh(reader.finish(), Rows::Users, false)
         }
-        ImportOf::Backup => Err(Problem::new(500, "a fault in the software: a backup is no file of rows")),
+        ImportOf::Backup => Err(Problem::new(500, "internal error: a backup was read as a list")),
     }
 }
 
@@ -171,20 +174,28 @@ impl Weigher<'_> {
         list.check(tables).map_err(|errors| Problem::of_tables(&errors))?;
         list.complete(tables);
         let summary = list.summary(tables);
-        if self.replace && summary.rows == 0 {
-            let mend = "check how it was made; to take everything out, apply tables without these rows";
-            return Err(Problem::new(422, "the file has no rows, and would replace all that is there").mend(mend));
+        if self.replace && list.rows().next().is_none() {
+            let mend = "check the file; to delete all rows, apply tables without them";
+            return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").mend(mend));
         }
         let (led_to, simulated) = self.foresee(&list, &summary);
         let count = |rows: usize| rows as u64;
         self.progress.checking(count(summary.rows));
+        let Report { columns, notes, warnings } = list.report().clone();
+        let column =
+            |(header, field): (String, Option<&str>)| api::ImportColumn { header, field: field.map(str::to_owned) };
+        let sample = |sample: Sample| sample.into_iter().map(|(field, value)| (field.to_owned(), value)).collect();
         let answer = api::Imported {
             rows: count(summary.rows),
             added: count(summary.added),
             changed: count(summary.changed),
             removed: count(summary.removed),
             same: count(summary.same),
-            summary: [&[summary.to_string()], list.notes(), &led_to].concat().join("; "),
+            summary: summary.to_string(),
+            columns: columns.into_iter().map(column).collect(),
+            samples: list.samples().into_iter().map(sample).collect(),
+            notes: [notes, led_to].concat(),
+            warnings,
             simulated,
             ..api::Imported::default()
         };

@@ -12,6 +12,8 @@ use tables::{Handle, Proposal};
 const BATCH: usize = 1_000;
 /// Lines of the difference that are told.
 const LINES: usize = 1_000;
+/// Peak memory per byte of a backup while it is restored.
+const MEMORY_PER_BYTE: u64 = 4;
 
 /// Reads the backup to its end and makes the tables as it has them.
 ///
@@ -26,10 +28,17 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let job = move || {
         let _low = tables::LowPriority::begin();
         let mut reader = Reader::default();
+        let (mut size, most) = (0, console::upload_memory() / MEMORY_PER_BYTE);
         feed(upload, |bytes| {
             reader.feed(bytes);
-            reader.is_hopeless()
+            size += bytes.len() as u64;
+            reader.is_hopeless() || size > most
         })?;
+        if size > most {
+            let what =
+                format!("the backup is larger than {} MB, which is all that the node has free memory for", most >> 20);
+            return Err(Problem::new(413, what).at(file).mend("restore it on a node with more memory"));
+        }
         let backup = reader.finish().map_err(|why| damaged(&file, &why))?;
         reading.checking(backup.rows);
         backup.tables.validate().map_err(|errors| Problem::of_tables(&errors))?;

@@ -1,101 +1,126 @@
-//! The lines of a price list: what its columns mean, and the prices that they give.
+//! Turns the rows of a rate sheet into prices.
 
-use super::header::{names_a_day, names_currencies, names_destinations, other_unit};
-use super::remark::Remark;
+use super::header::{Zone, names_destinations, other_unit, zone};
+use super::notes::{Dating, Notes};
+use super::prefixes::Prefixes;
+use super::remark::{Remarks, known};
+use super::review::{Kind, Review};
 use super::spellings::{
-    self, AREA, AREA_CODE, CONNECT_FEE, COUNTRY_CODE, FROM, INCREMENT, INITIAL, NEXT, PREFIX, RATE, STATUS, TO,
+    self, AREA, AREA_CODE, CLOSED, CONNECT_FEE, COUNTRY_CODE, CURRENCY, DELETED, DESTINATION, FROM, FROM_TIME,
+    INCREMENT, INITIAL, NEXT, NPANXX, OPEN, PREFIX, RATE, STATUS, TO,
 };
-use super::{Deleted, RateList, RateOptions, Silent};
+use super::{Deleted, Denomination, RateList, RateOptions, Silent};
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
 use crate::import::cells::{Cells, DAY, Told, on_one_line, seconds};
-use crate::import::codes::{Codes, codes};
-use crate::import::columns::{Column, Layout, words};
-use crate::import::dates::{DateOrder, Dates, Day};
-use crate::import::list::Seen;
-use crate::import::mistakes::Mistakes;
-use crate::import::money::{DecimalSign, Money, Unit, currency_of, money};
-use crate::import::sheet::Form;
+use crate::import::columns::{Column, Layout};
+use crate::import::currency;
+use crate::import::dates::{DateOrder, Dates, Stamp};
+use crate::import::list::{Report, Seen};
+use crate::import::mistakes::{Mistakes, begin};
+use crate::import::money::{DecimalSign, Money, Unit, money};
+use crate::import::profile::{Profile, Status};
+use crate::import::sheet::{Form, Note};
 use crate::import::steps::steps;
 use crate::rows::Price;
+use crate::time::show_short;
 use clock::Wall;
+use jiff::tz::TimeZone;
 use rust_decimal::Decimal;
 
-/// The columns of a file of rates, and the rates so far.
+/// The state of a rate sheet that is being read.
 #[derive(Debug)]
 pub(super) struct RateForm {
     list: RateList,
-    /// The begin of rows that say none.
-    begin: Option<Wall>,
+    profile: Profile,
+    prefixes: Prefixes,
+    remarks: Remarks,
+    review: Review,
+    notes: Notes,
     seen: Seen,
+    /// Prefixes so far, including duplicates.
+    count: usize,
     dates: Dates,
-    /// Prices whose dates wait for one that tells whether days or months come first.
+    /// Prices that wait for a date that shows whether days or months come first.
     held: Vec<Draft>,
-    /// Of prices and of connect fees.
+    /// Of the rate and of the connect fee.
     units: [Unit; 2],
-    /// What a comma in them is that can be two things.
     decimal: Option<DecimalSign>,
-    /// Whether the last column of dates names the last day, not the first one after it.
+    /// Whether the end date is the last valid day rather than the day after.
     is_last_day: bool,
-    /// The column that names the currency of each line.
-    currencies: Option<usize>,
-    /// Of the lines above, where it is written once for several.
-    country: String,
-    holds: Holds,
     last: Option<Draft>,
-    /// Codes that cost nothing.
+    blanks: Blanks,
+    sums: Sums,
     free: Tally,
-    /// Codes that cannot be called.
     closed: Tally,
-    /// What becomes of codes that are marked as deleted, and how many there are.
+    /// Rows whose destination name could not be stored.
+    nameless: Tally,
     deleted: (Deleted, Tally),
-    /// The column that names destinations.
-    names: Option<usize>,
 }
 
-/// How many codes there are of a kind, and the first line with one.
+/// A count of prefixes, and the first line with one.
 #[derive(Clone, Copy, Debug, Default)]
 struct Tally {
-    codes: usize,
+    prefixes: usize,
     line: u32,
 }
 
 impl Tally {
     const fn count(&mut self, line: u32) {
-        if self.codes == 0 {
+        if self.prefixes == 0 {
             self.line = line;
         }
-        self.codes += 1;
+        self.prefixes += 1;
     }
 
     fn note(self, what: &str) -> Option<String> {
-        (self.codes > 0).then(|| format!("{} codes {what}, the first on line {}", self.codes, self.line))
+        (self.prefixes > 0).then(|| format!("{what}: {} (first on line {})", self.prefixes, self.line))
     }
 }
 
-/// What the column of codes has beside one of countries.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Holds {
-    /// Nobody says.
-    Either,
-    /// Codes with their country.
-    Whole,
-    /// What stands behind the country.
-    Area,
-    /// Areas and exchanges of North America, without the 1 of their country.
-    Exchange,
+/// Empty dates and increments. Under our own headers they mean the default. In a carrier's sheet they may mean "as
+/// above", which is also what merged cells become in CSV.
+#[derive(Debug, Default)]
+struct Blanks {
+    has_reported_increment: bool,
+    has_undated_row: bool,
+    has_future_date: bool,
+    /// The first open row without a date under a carrier's header.
+    doubtful_date: Option<u32>,
 }
 
-/// What to do about prices in several currencies.
-const APART: &str = "import each currency into a deck of its own";
+/// Detects a last row without a label that holds the sums of the columns.
+#[derive(Debug, Default)]
+struct Sums {
+    rows: usize,
+    prefixes: u128,
+    rates: Decimal,
+    /// The line of the latest row, if it equals the sums of those above.
+    line: Option<u32>,
+}
 
-/// A price as it is written; its validity may not be known yet.
+impl Sums {
+    fn add(&mut self, cells: &Cells<'_>, rate: Decimal) {
+        // Two short prefixes can add up to a third by chance, but hardly with their rates in a list of real
+        // destinations.
+        let enough = if cells.layout.place(DESTINATION).is_some() { 2 } else { 3 };
+        let prefix = cells.text(PREFIX).parse::<u64>().map_or(0, u128::from);
+        self.line = (self.rows >= enough && prefix > 0 && (prefix, rate) == (self.prefixes, self.rates))
+            .then_some(cells.line());
+        (self.rows, self.prefixes, self.rates) =
+            (self.rows + 1, self.prefixes + prefix, self.rates.saturating_add(rate));
+    }
+}
+
+/// The fix for a file with several currencies.
+const ONE_CURRENCY: &str = "import each currency into a separate deck";
+
+/// A price whose dates may still be ambiguous.
 #[derive(Clone, Copy, Debug)]
 struct Draft {
     price: Price,
-    from: Option<Day>,
-    to: Option<Day>,
-    /// The code is marked as deleted.
+    from: Option<Stamp>,
+    to: Option<Stamp>,
     is_deleted: bool,
     line: u32,
 }
@@ -105,101 +130,83 @@ impl Form for RateForm {
 
     const MAX_ROWS: usize = 10_000_000;
 
+    const ROW_BYTES: usize = 400;
+
     fn settle(layout: &mut Layout) {
-        for code in [AREA_CODE, COUNTRY_CODE] {
+        for code in [NPANXX, AREA_CODE, COUNTRY_CODE] {
             if layout.place(PREFIX).is_none() {
                 layout.rename(code, PREFIX);
             }
         }
-        // Beside a first step, `increment` is the further one.
+        // Next to an initial increment, `increment` is the subsequent one.
         if layout.place(INITIAL).is_some() && layout.place(NEXT).is_none() {
             layout.rename(INCREMENT, NEXT);
         }
+        if let Some(place) = names_destinations(layout).filter(|_| layout.place(DESTINATION).is_none()) {
+            layout.adopt(DESTINATION, place);
+        }
+    }
+
+    fn configure(&mut self, profile: &Profile) {
+        self.profile = profile.clone();
     }
 
     fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
-        for step in [INITIAL, NEXT] {
-            if let (Some(place), Some(_)) = (layout.place(INCREMENT), layout.place(step)) {
-                let what = format!("the file has `{}` too, which says the same", Self::COLUMNS[step].name);
-                mistakes.cell(layout.line, place, &layout.headers[place], what, "remove one of them".into());
+        for (column, other) in [(INCREMENT, INITIAL), (INCREMENT, NEXT), (NPANXX, PREFIX)] {
+            if let (Some(place), Some(_)) = (layout.place(column), layout.place(other)) {
+                let what = format!("the file also has a column for `{}`", Self::COLUMNS[other].name);
+                let mend = format!("skip one of them, for example with {}", layout.ignore_option(place));
+                mistakes.cell(layout.line, place, &layout.headers[place], what, mend);
             }
         }
-        self.units =
-            [RATE, CONNECT_FEE].map(|column| layout.header(column).map_or_else(Unit::default, Unit::of_header));
-        for (column, unit) in [RATE, CONNECT_FEE].into_iter().zip(self.units) {
-            let Some((place, currency)) = layout.place(column).zip(unit.currency) else { continue };
-            let header = &layout.headers[place];
-            if !self.agrees(currency, || format!("column `{header}`")) {
-                mistakes.cell(layout.line, place, header, "its currency is not that of the rates".into(), APART.into());
+        self.check_units(layout, mistakes);
+        self.check_dates(layout, mistakes);
+        (self.prefixes, self.remarks, self.review) = (Prefixes::of(layout), Remarks::of(layout), Review::of(layout));
+        // An area column holds either codes or names.
+        for (column, kind) in [(DESTINATION, Kind::Name), (AREA, Kind::Identifier)] {
+            if let Some(place) = layout.place(column).filter(|_| !layout.is_explicit(column)) {
+                self.review.watch(place, kind, Self::COLUMNS[column].name);
             }
         }
-        self.currencies = layout.headers.iter().position(|header| names_currencies(header));
-        for column in [RATE, CONNECT_FEE, INITIAL, NEXT, INCREMENT] {
-            let Some(place) = layout.place(column) else { continue };
-            let header = &layout.headers[place];
-            if let Some((what, mend)) = other_unit(column, header) {
-                mistakes.cell(layout.line, place, header, what.into(), mend.into());
-            }
-        }
-        let day = layout.headers.iter().position(|header| names_a_day(header));
-        if let Some(place) = day.filter(|_| self.begin.is_none() && layout.place(FROM).is_none()) {
-            let what = "it may say from when the prices hold";
-            let mend = "call it `from` if it does, else say when: --from 2026-01-31";
-            mistakes.cell(layout.line, place, &layout.headers[place], what.into(), mend.into());
-        }
-        self.names = names_destinations(&layout.headers);
         self.list.silent = Silent {
-            destination: self.names.is_none(),
+            destination: layout.place(DESTINATION).is_none(),
             connect_fee: layout.place(CONNECT_FEE).is_none(),
-            steps: [INITIAL, NEXT, INCREMENT].iter().all(|step| layout.place(*step).is_none()),
-        };
-        self.is_last_day = layout.header(TO).is_some_and(|header| !header.eq_ignore_ascii_case("to"));
-        let header = layout.header(PREFIX).map(|header| words(header).collect::<String>()).unwrap_or_default();
-        let has_parts = [COUNTRY_CODE, AREA_CODE].iter().all(|column| layout.place(*column).is_some());
-        self.holds = if header.starts_with("npa") {
-            self.country = "1".into();
-            Holds::Exchange
-        } else if has_parts || header.starts_with("full") {
-            Holds::Whole
-        } else if header == "areacode" || Self::COLUMNS[AREA_CODE].spellings.contains(&header.as_str()) {
-            Holds::Area
-        } else {
-            Holds::Either
+            steps: layout.lacks(&[INITIAL, NEXT, INCREMENT]).len() == 3 && self.profile.increment.is_none(),
         };
     }
 
-    /// `Cuba,53,,,Blocked`: a whole country, and no price.
+    /// `Cuba,53,,,Blocked` is about a whole country, and has no price.
     fn is_row(cells: &Cells<'_>) -> bool {
-        let has_code = cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit());
-        has_code && Remark::together(cells.text(RATE), cells.text(STATUS)) != Remark::Nothing
+        let is_filled = |column: usize| !cells.text(column).is_empty();
+        let has_status = || is_filled(STATUS) && known(cells.text(STATUS)) != Some(Status::Open);
+        cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit())
+            && ([RATE, CLOSED, OPEN, DELETED].into_iter().any(is_filled) || has_status())
     }
 
-    /// `France,33,,`: the country of the lines below.
     fn pass(&mut self, cells: &Cells<'_>) {
-        let text = cells.text(COUNTRY_CODE);
-        if !text.is_empty()
-            && let Ok(found) = codes(text, "")
-            && let [country] = found[..]
-        {
-            self.country = country.to_string();
-        }
+        self.prefixes.heading(cells);
+    }
+
+    fn note(&mut self, note: &Note<'_>, mistakes: &mut Mistakes) {
+        self.notes.review(note, &self.profile, mistakes);
     }
 
     fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
-        // A line may stand for ten thousand codes.
-        if self.held.len() + self.seen.count() > Self::MAX_ROWS {
-            return mistakes.fatal(cells.line(), "the file has too many codes", "import it in parts");
-        }
-        let codes = self.codes(cells, mistakes);
+        let name = cells.text(DESTINATION);
+        self.review.row(cells, name, mistakes);
+        let codes = self.prefixes.read(cells, name, mistakes);
+        let is_nanp = codes.as_ref().is_ok_and(|codes| codes.iter().all(|code| code.symbols().next() == Some(b'1')));
         let draft = match self.last.filter(|_| is_code_alone(cells)) {
             Some(last) => Ok(Draft { line: cells.line(), ..last }),
-            None => self.read(cells, mistakes),
+            None => self.read(cells, is_nanp, mistakes),
         };
         let (Ok(codes), Ok(draft)) = (codes, draft) else { return };
         self.last = Some(draft);
+        self.count += codes.len();
+        self.sums.add(cells, draft.price.rate);
         for prefix in codes {
             let draft = Draft { price: Price { prefix, ..draft.price }, ..draft };
-            let is_open = [draft.from, draft.to].into_iter().flatten().any(Day::is_open);
+            let is_open = [draft.from, draft.to].into_iter().flatten().any(Stamp::is_ambiguous);
             match self.dates.order() {
                 None if is_open => self.held.push(draft),
                 order => self.put(&draft, order.unwrap_or(DateOrder::DayFirst), mistakes),
@@ -207,37 +214,44 @@ impl Form for RateForm {
         }
     }
 
-    fn finish(&mut self, notes: Vec<String>, mistakes: &mut Mistakes) {
-        let held = std::mem::take(&mut self.held);
-        match (self.dates.order(), held.first()) {
-            (Some(order), _) => held.iter().for_each(|draft| self.put(draft, order, mistakes)),
-            (None, Some(first)) => {
-                let day = [first.from, first.to].into_iter().flatten().find(|day| day.is_open());
-                let ways = [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| {
-                    day.and_then(|day| day.settled(order))
-                        .map_or(String::new(), |at| crate::time::show(at)[..10].to_owned())
-                });
-                let what = format!("its date can be {} or {}, and so can all others of the file", ways[0], ways[1]);
-                let mend = "say which: --dates day-first, or --dates month-first";
-                mistakes.line(first.line, what, mend.into());
-            }
-            (None, None) => {}
+    fn rows(&self) -> usize {
+        self.count
+    }
+
+    fn finish(&mut self, report: Report, mistakes: &mut Mistakes) {
+        self.put_held(mistakes);
+        self.prefixes.finish(mistakes);
+        self.finish_notes(mistakes);
+        if let Some(line) =
+            self.blanks.doubtful_date.filter(|_| self.blanks.has_future_date && self.list.begin.is_none())
+        {
+            let what = "the row has no effective date, but other rows begin in the future";
+            mistakes.line(line, what.into(), "give the date of such rows with --from DATE".into());
         }
-        self.list.notes = notes;
-        self.list.notes.extend(self.free.note("cost nothing"));
-        self.list.notes.extend(self.closed.note("are closed"));
+        if let Some(line) = self.sums.line {
+            mistakes.line(
+                line,
+                "the last row holds the sums of the rows above".into(),
+                "remove it, or label it `Total`".into(),
+            );
+        }
+        let Report { columns, mut notes, mut warnings } = report;
+        warnings.extend(self.free.note("prefixes with a rate of zero"));
+        warnings.extend(self.nameless.note("rows left without a destination name, because the node stores too many"));
+        notes.extend(self.closed.note("blocked prefixes"));
         let (deleted, tally) = self.deleted;
-        self.list.notes.extend(match deleted {
-            Deleted::Removed => tally.note("are taken out, so that a shorter code holds"),
-            Deleted::Closed => tally.note("of these are marked as deleted").map(|note| {
-                note + " (with --deleted removed they are taken out instead, so that a shorter code holds)"
-            }),
-        });
+        notes.extend(tally.note(match deleted {
+            Deleted::Removed => "deleted prefixes that fall back to a shorter prefix",
+            Deleted::Closed => {
+                "deleted prefixes among them, which --deleted removed lets fall back to a shorter prefix"
+            }
+        }));
+        self.list.report = Report { columns, notes, warnings };
     }
 }
 
-/// Whether a decimal comma may have parted a price: the columns of `44,0,0100,` are not those of the header.
-fn is_parted(cells: &Cells<'_>, column: usize) -> bool {
+/// Whether a decimal comma may have split a price: `44,0,0100,` has more fields than its header.
+fn is_split(cells: &Cells<'_>, column: usize) -> bool {
     let is_whole = |place: usize| {
         let text = cells.record.field(place).unwrap_or_default();
         !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
@@ -246,36 +260,42 @@ fn is_parted(cells: &Cells<'_>, column: usize) -> bool {
     may_be && cells.layout.place(column).is_some_and(|place| is_whole(place) && is_whole(place + 1))
 }
 
-/// Whether a line has a code and nothing else: the price above holds for it. Where nothing but codes has names, it lacks its own.
+/// Whether a line has only a code, and so continues the destination above. In a file without destination names it lacks
+/// its price.
 fn is_code_alone(cells: &Cells<'_>) -> bool {
-    let written =
-        (0..cells.record.len()).filter(|at| cells.record.field(*at).is_some_and(|text| !text.is_empty())).count();
-    let layout = cells.layout;
-    let own = (0..RateForm::COLUMNS.len()).filter(|column| layout.place(*column).is_some()).count();
-    let has_names = layout.headers.len() > own + layout.unnamed.len() + layout.unknown.len();
-    has_names && written == [PREFIX, COUNTRY_CODE].into_iter().filter(|column| !cells.text(*column).is_empty()).count()
+    let codes = [PREFIX, COUNTRY_CODE].into_iter().filter(|column| !cells.text(*column).is_empty()).count();
+    cells.layout.place(DESTINATION).is_some() && cells.record.written().count() == codes
+}
+
+/// Whether a column has the header of our own format, in which an empty cell means the default.
+fn has_own_header(layout: &Layout, column: usize) -> bool {
+    column != INCREMENT && layout.header(column) == Some(RateForm::COLUMNS[column].name)
 }
 
 impl RateForm {
     pub(super) fn new(options: RateOptions) -> Self {
         let RateOptions { deck, from, replace, dates, decimal, deleted, now } = options;
         Self {
-            list: RateList { now, ..RateList::new(deck, replace) },
-            begin: from,
+            list: RateList { now, begin: from, ..RateList::new(deck, replace) },
+            profile: Profile::default(),
+            prefixes: Prefixes::default(),
+            remarks: Remarks::default(),
+            review: Review::default(),
+            notes: Notes::default(),
             seen: Seen::default(),
+            count: 0,
             dates: Dates::new(dates),
             held: Vec::new(),
             units: [Unit::default(); 2],
             decimal,
             is_last_day: false,
-            currencies: None,
-            country: String::new(),
-            holds: Holds::Either,
             last: None,
+            blanks: Blanks::default(),
+            sums: Sums::default(),
             free: Tally::default(),
             closed: Tally::default(),
+            nameless: Tally::default(),
             deleted: (deleted, Tally::default()),
-            names: None,
         }
     }
 
@@ -283,109 +303,118 @@ impl RateForm {
         self.list
     }
 
-    /// Whether a currency is that of what was read before, if that had one. `place` says where it is written.
-    fn agrees(&mut self, currency: &str, place: impl FnOnce() -> String) -> bool {
-        let known = self.list.currency.as_ref().map(|(known, _)| known.as_str());
-        if known.is_some_and(|known| Unit::fits(currency, known)) {
-            return true;
+    fn check_units(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        self.units =
+            [RATE, CONNECT_FEE].map(|column| layout.header(column).map_or_else(Unit::default, Unit::of_header));
+        for column in [RATE, CONNECT_FEE, INITIAL, NEXT, INCREMENT] {
+            let Some(place) = layout.place(column) else { continue };
+            let header = &layout.headers[place];
+            let named =
+                [RATE, CONNECT_FEE].iter().position(|money| *money == column).and_then(|at| self.units[at].currency);
+            if let Some(what) =
+                named.and_then(|named| self.conflict(named, || format!("column `{}`", begin(header)), None))
+            {
+                mistakes.cell(layout.line, place, header, what, ONE_CURRENCY.into());
+            }
+            if let Some((what, mend)) = other_unit(column, header) {
+                mistakes.cell(layout.line, place, header, what.into(), mend.into());
+            }
         }
-        // `USD` says more than `$`.
-        let is_told = known.is_none_or(|known| Unit::fits(known, currency));
-        if is_told {
-            self.list.currency = Some((currency.to_owned(), place()));
-        }
-        is_told
     }
 
-    /// The countries that a line names beside its code. One holds for the lines below, too.
-    fn countries(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Codes, Told> {
-        if !cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit()) {
-            return Ok(Codes::new());
+    fn check_dates(&mut self, layout: &Layout, mistakes: &mut Mistakes) {
+        self.is_last_day = layout.header(TO).is_some_and(|header| !header.eq_ignore_ascii_case("to"));
+        self.dates.zone.clone_from(&self.profile.timezone);
+        if let (Some(place), None) = (layout.place(FROM_TIME), layout.place(FROM)) {
+            let mend = "map the date with --column \"HEADER=from\"";
+            mistakes.cell(
+                layout.line,
+                place,
+                &layout.headers[place],
+                "the time has no date column".into(),
+                mend.into(),
+            );
         }
-        let found = cells.need(COUNTRY_CODE, mistakes, |text| codes(text, ""))?;
-        // Behind several nothing can stand: no code has a comma.
-        self.country = found.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        Ok(found)
+        if self.profile.timezone.is_some() {
+            return;
+        }
+        for place in [FROM, FROM_TIME, TO].into_iter().filter_map(|column| layout.place(column)) {
+            let header = &layout.headers[place];
+            match zone(header) {
+                Zone::Unnamed => {}
+                Zone::Utc => self.dates.zone = Some(TimeZone::UTC),
+                Zone::Other => {
+                    let mend = "give it with --timezone, for example --timezone Europe/Berlin or --timezone +01:00";
+                    mistakes.cell(layout.line, place, header, "the header names a time zone".into(), mend.into());
+                }
+            }
+        }
     }
 
-    /// The codes of a line, with the country that stands beside or above them.
-    fn codes(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Codes, Told> {
-        let countries = self.countries(cells, mistakes)?;
-        if cells.text(PREFIX).is_empty() && !countries.is_empty() {
-            return Ok(countries);
+    /// Records that the file names a currency at `place`. Returns the error if it has named another one before.
+    fn conflict(&mut self, named: &str, place: impl FnOnce() -> String, ignore: Option<&str>) -> Option<String> {
+        match &self.list.currency {
+            Some(known) if currency::fits(named, &known.currency) => None,
+            Some(known) if !currency::fits(&known.currency, named) => {
+                Some(format!("the currency is {named} here, but {} in {}", known.currency, known.place))
+            }
+            // `USD` is more specific than `$`.
+            Some(_) | None => {
+                let (currency, ignore) = (named.to_owned(), ignore.map(str::to_owned));
+                self.list.currency = Some(Denomination { currency, place: place(), ignore });
+                None
+            }
         }
-        let holds = self.holds;
-        let before = if holds == Holds::Whole { "" } else { self.country.as_str() };
-        let found = cells.need(PREFIX, mistakes, |text| match holds {
-            // `202-555` is an area and its exchange, never a range.
-            Holds::Exchange if text.len() < 11 => codes(&text.replace(['-', ' '], ""), before),
-            Holds::Exchange | Holds::Either | Holds::Whole | Holds::Area => codes(text, before),
-        })?;
-        let begins = |code: &Prefix| countries.iter().any(|country| country.begins(*code));
-        if holds == Holds::Whole && !countries.is_empty() && !found.iter().all(begins) {
-            let what = "it does not begin with the country that stands beside it";
-            cells.wrong(PREFIX, mistakes, what, "correct one of them");
-            return Err(Told);
-        }
-        let twice = [before, before].concat();
-        if holds == Holds::Either
-            && !twice.is_empty()
-            && found.iter().any(|code| code.to_string().starts_with(twice.as_str()))
-        {
-            let what = "it may begin with the country that stands beside it, or be an area that looks so";
-            cells.wrong(PREFIX, mistakes, what, "call the column `full code` or `area code`, whichever it has");
-            return Err(Told);
-        }
-        let is_code =
-            |text: &str| text.contains(|sign: char| sign.is_ascii_digit()) && !text.contains(char::is_alphabetic);
-        let area = [AREA_CODE, AREA].into_iter().find(|area| holds != Holds::Whole && is_code(cells.text(*area)));
-        let Some(area) = area else { return Ok(found) };
-        if let [country] = found[..]
-            && country.len() <= 3
-        {
-            let country = country.to_string();
-            return cells.need(area, mistakes, |text| codes(text, &country));
-        }
-        let what = "the code beside it is more than a country, so that it may stand behind it or be a part of it";
-        cells.wrong(area, mistakes, what, "remove the column that says less");
-        Err(Told)
     }
 
-    /// Every cell is read before the first mistake ends the row, so that all of them are told at once.
-    fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Draft, Told> {
-        let price = cells.text(RATE);
-        let is_priced = price.contains(|sign: char| sign.is_ascii_digit());
-        let remark = Remark::together(price, cells.text(STATUS));
-        if remark == Remark::Unclear {
-            let mend = "write `closed` or nothing there, and the day in a column `from`";
-            cells.wrong(STATUS, mistakes, "it may say that the code is closed, or that it is open again", mend);
-            return Err(Told);
+    fn finish_notes(&mut self, mistakes: &mut Mistakes) {
+        for (named, doubt) in std::mem::take(&mut self.notes.currencies) {
+            if let Some(what) = self.conflict(named, || format!("the note at {}", doubt.place), Some(&doubt.ignore)) {
+                let mend = format!("{ONE_CURRENCY}, or skip the note with {}", doubt.ignore);
+                mistakes.at(doubt.place, what, mend);
+            }
         }
-        let closed = remark != Remark::Nothing;
-        if let Some(column) = [RATE, CONNECT_FEE].into_iter().find(|column| is_parted(cells, *column)) {
+        let dating =
+            Dating { now: self.list.now, from: self.list.begin, are_all_rows_dated: !self.blanks.has_undated_row };
+        self.notes.finish(dating, mistakes);
+    }
+
+    /// Reads every cell before it gives up on the row, so that all errors are reported at once.
+    fn read(&mut self, cells: &Cells<'_>, is_nanp: bool, mistakes: &mut Mistakes) -> Result<Draft, Told> {
+        let (line, name) = (cells.line(), cells.text(DESTINATION));
+        let status = self.remarks.status(cells, (name, is_nanp), &self.profile, mistakes)?;
+        let closed = status != Status::Open;
+        if let Some(column) = [RATE, CONNECT_FEE].into_iter().find(|column| is_split(cells, *column)) {
             let what =
-                "the line has not as many fields as the header, and a decimal comma may have made two of this one";
-            cells.wrong(column, mistakes, what, "write a decimal point, and every field");
+                "the line does not have as many fields as the header, so a decimal comma may have split this one";
+            cells.wrong(column, mistakes, what, "use a decimal point, and write every field");
             return Err(Told);
         }
-        let currency = self.currencies.and_then(|place| cells.record.field(place)).filter(|text| !text.is_empty());
-        if currency.is_some_and(|text| !self.agrees(&currency_of(text), || format!("line {}", cells.line()))) {
-            mistakes.line(cells.line(), "its currency is not that of the other prices".into(), APART.into());
-            return Err(Told);
-        }
+        self.read_currency(cells, mistakes)?;
         let money = |text: &str| money(text, self.decimal);
+        let is_priced = cells.text(RATE).contains(|sign: char| sign.is_ascii_digit());
         let rate = if closed && !is_priced { Ok(Money::None) } else { cells.need(RATE, mistakes, money) };
         let fee = cells.get(CONNECT_FEE, mistakes, money);
-        let initial = cells.get(INITIAL, mistakes, |text| seconds(text, 0, DAY));
-        let next = cells.get(NEXT, mistakes, |text| seconds(text, 1, DAY));
-        let both = cells.get(INCREMENT, mistakes, steps);
-        let from = cells.get(FROM, mistakes, |text| self.dates.read(0, text));
+        let increment = self.read_increment(cells, closed, mistakes);
+        let time = cells.text(FROM_TIME);
+        let from = cells.get(FROM, mistakes, |text| match time {
+            "" => self.dates.read(0, text),
+            _ => self.dates.read(0, &format!("{text} {time}")),
+        });
         let to = cells.get(TO, mistakes, |text| self.dates.read(1, text));
-        let (initial, next) = both?.unwrap_or((initial?.unwrap_or(1), next?.unwrap_or(1)));
+        let ((initial, next), from, to) = (increment?, from?, to?);
         let rate = self.amount(rate?, 0, cells, mistakes)?;
         let connect_fee = self.amount(fee?.unwrap_or(Money::None), 1, cells, mistakes)?;
-        let name = self.names.and_then(|place| cells.record.field(place)).filter(|name| !name.contains('\u{fffd}'));
-        let name = name.map(on_one_line);
+        self.blanks.has_undated_row |= from.is_none();
+        if from.is_none() && !closed && cells.layout.place(FROM).is_some() && !has_own_header(cells.layout, FROM) {
+            self.blanks.doubtful_date.get_or_insert(line);
+        }
+        let destination =
+            if name.contains('\u{fffd}') { Some(Breakout::NONE) } else { Breakout::imported(&on_one_line(name)) };
+        let destination = destination.unwrap_or_else(|| {
+            self.nameless.count(line);
+            Breakout::NONE
+        });
         let price = Price {
             prefix: Prefix::EMPTY,
             rate,
@@ -395,12 +424,50 @@ impl RateForm {
             from: None,
             to: None,
             closed,
-            destination: name.map(|name| Breakout::named(&name)).unwrap_or_default(),
+            destination,
         };
-        Ok(Draft { price, from: from?, to: to?, is_deleted: remark == Remark::Deleted, line: cells.line() })
+        Ok(Draft { price, from, to, is_deleted: status == Status::Deleted, line })
     }
 
-    /// In whole units of the currency.
+    fn read_currency(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(), Told> {
+        let text = cells.text(CURRENCY);
+        if text.is_empty() || self.list.currency.as_ref().is_some_and(|known| known.currency == text) {
+            return Ok(());
+        }
+        let named = currency::named(text).map_or_else(|| begin(text).to_uppercase(), str::to_owned);
+        let Some(what) = self.conflict(&named, || format!("line {}", cells.line()), None) else { return Ok(()) };
+        cells.wrong(CURRENCY, mistakes, what, ONE_CURRENCY);
+        Err(Told)
+    }
+
+    /// The initial and next seconds of a row.
+    fn read_increment(
+        &mut self,
+        cells: &Cells<'_>,
+        is_closed: bool,
+        mistakes: &mut Mistakes,
+    ) -> Result<(u32, u32), Told> {
+        let initial = cells.get(INITIAL, mistakes, |text| seconds(text, 0, DAY));
+        let next = cells.get(NEXT, mistakes, |text| seconds(text, 1, DAY));
+        let both = cells.get(INCREMENT, mistakes, steps);
+        let (initial, next, both) = (initial?, next?, both?);
+        let is_doubtful = |(column, is_blank): &(usize, bool)| {
+            *is_blank && cells.layout.place(*column).is_some() && !has_own_header(cells.layout, *column)
+        };
+        let blank = [(INITIAL, initial.is_none()), (NEXT, next.is_none()), (INCREMENT, both.is_none())]
+            .into_iter()
+            .find(is_doubtful);
+        if let Some((column, _)) = blank.filter(|_| !is_closed && self.profile.increment.is_none())
+            && !std::mem::replace(&mut self.blanks.has_reported_increment, true)
+        {
+            let mend = "give the increment of such rows, for example with --increment 60/60 or --increment 1/1";
+            cells.wrong(column, mistakes, "the row has no billing increment", mend);
+        }
+        let default = self.profile.increment.unwrap_or((1, 1));
+        Ok(both.unwrap_or((initial.unwrap_or(default.0), next.unwrap_or(default.1))))
+    }
+
+    /// An amount in whole units of its currency. `unit` indexes `self.units`.
     fn amount(
         &mut self,
         money: Money,
@@ -408,25 +475,43 @@ impl RateForm {
         cells: &Cells<'_>,
         mistakes: &mut Mistakes,
     ) -> Result<Decimal, Told> {
-        let Money::Amount(amount, currency) = money else { return Ok(Decimal::ZERO) };
-        if currency.is_some_and(|currency| !self.agrees(currency, || format!("line {}", cells.line()))) {
-            let what = "its currency is not that of the other prices";
-            cells.wrong([RATE, CONNECT_FEE][unit], mistakes, what, APART);
+        let Money::Amount(amount, own) = money else { return Ok(Decimal::ZERO) };
+        if let Some(what) =
+            own.currency.and_then(|named| self.conflict(named, || format!("line {}", cells.line()), None))
+        {
+            cells.wrong([RATE, CONNECT_FEE][unit], mistakes, what, ONE_CURRENCY);
             return Err(Told);
         }
-        Ok(if self.units[unit].is_cents { amount / Decimal::ONE_HUNDRED } else { amount })
+        Ok(if own.is_cents || self.units[unit].is_cents { amount / Decimal::ONE_HUNDRED } else { amount })
+    }
+
+    fn put_held(&mut self, mistakes: &mut Mistakes) {
+        let held = std::mem::take(&mut self.held);
+        match (self.dates.order(), held.first()) {
+            (Some(order), _) => held.iter().for_each(|draft| self.put(draft, order, mistakes)),
+            (None, Some(first)) => {
+                let date = [first.from, first.to].into_iter().flatten().find(|date| date.is_ambiguous());
+                let [one, other] = [DateOrder::DayFirst, DateOrder::MonthFirst]
+                    .map(|order| date.and_then(|date| date.begin(order, None)).map_or_else(String::new, show_short));
+                let what = format!("the date can be {one} or {other}, and no other date in the file settles it");
+                mistakes.line(first.line, what, "choose with --dates day-first or --dates month-first".into());
+            }
+            (None, None) => {}
+        }
     }
 
     fn put(&mut self, draft: &Draft, order: DateOrder, mistakes: &mut Mistakes) {
-        let day = |day: Option<Day>| day.and_then(|day| day.settled(order));
-        let to = if self.is_last_day { draft.to.and_then(|day| day.end(order)) } else { day(draft.to) };
-        let price = Price { from: day(draft.from).or(self.begin), to, ..draft.price };
-        let line = draft.line;
+        let zone = self.dates.zone.as_ref();
+        let from = draft.from.and_then(|date| date.begin(order, zone));
+        let to =
+            draft.to.and_then(|date| if self.is_last_day { date.end(order, zone) } else { date.begin(order, zone) });
+        self.blanks.has_future_date |= from.is_some_and(|from: Wall| from > self.list.now);
+        let (price, line) = (Price { from: from.or(self.list.begin), to, ..draft.price }, draft.line);
         if let (Some(begin), Some(end)) = (price.from, price.to)
             && end <= begin
         {
-            let what = format!("{} ends before it begins", price.prefix);
-            return mistakes.line(line, what, "write a later end".into());
+            let what = format!("the rate for {} ends before it begins", price.prefix);
+            return mistakes.line(line, what, "correct the dates".into());
         }
         if draft.is_deleted {
             let (deleted, tally) = &mut self.deleted;
@@ -443,11 +528,11 @@ impl RateForm {
             }
             return self.list.rates.put(&price);
         };
-        // The same line twice says nothing new.
+        // An exact duplicate is harmless.
         if let Some(was) = self.list.rates.get(price.prefix, price.from).filter(|was| *was != price) {
-            let from = price.from.map_or(String::new(), |from| format!(" from {}", crate::time::show(from)));
+            let from = price.from.map_or(String::new(), |from| format!(" from {}", show_short(from)));
             let what =
-                format!("{}{from} has two prices: {} on line {first}, and {} here", price.prefix, was.rate, price.rate);
+                format!("{}{from} has two rates: {} on line {first} and {} here", price.prefix, was.rate, price.rate);
             mistakes.line(line, what, "remove one of the lines".into());
         }
     }

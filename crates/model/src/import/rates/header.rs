@@ -1,41 +1,53 @@
-//! What the header of a price list says beside the names of its columns: units, and where destinations and currencies stand.
+//! What the header of a rate sheet says besides the names of its fields: units, time zones, and which column names
+//! destinations.
 
 use super::spellings::{CONNECT_FEE, RATE};
-use crate::import::columns::words;
+use super::vocabulary::ZONES;
+use crate::import::columns::{Layout, words};
 
-/// What a header says of a unit that a deck does not have, or that can be read in two ways; and how to mend it.
+/// The error and its fix, if a header names a unit that a deck does not have or that is ambiguous.
 pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &'static str)> {
     let words: Vec<String> = words(header).collect();
     let has = |units: &[&str]| words.iter().skip(1).any(|word| units.contains(&word.as_str()));
     let is_money = matches!(column, RATE | CONNECT_FEE);
-    if column == RATE && has(&["s", "sec", "secs", "seconds"]) {
-        return Some(("its prices are for a second, and a deck has those of a minute", "write prices of a minute"));
+    let is_plural = header.to_lowercase().contains("e(s)");
+    if column == RATE && has(&["s", "sec", "secs", "second", "seconds", "hour"]) && !is_plural {
+        return Some(("the rates are not per minute", "convert them to rates per minute"));
     }
-    if !is_money && has(&["min", "mins", "minute", "minuten"]) {
-        return Some(("its steps are minutes, and a deck has seconds", "write seconds"));
+    if is_money && header.contains('%') {
+        return Some(("the values are percentages", "convert them to amounts"));
     }
-    // `Preis p. Min.` is no price in pence, `Rate (p/min)` is one.
+    if !is_money && has(&["min", "mins", "minute", "minutes", "minuten"]) {
+        return Some(("the increments are in minutes", "convert them to seconds"));
+    }
+    // `Preis p. Min.` is not a price in pence, but `Rate (p/min)` is.
     let is_open = words.windows(2).any(|pair| pair[0] == "p" && pair[1].starts_with("min"));
     let is_unclear = is_money && is_open && !header.to_lowercase().contains("(p");
-    is_unclear.then_some(("its `p` can be pence or per", "write `pence` or `per`"))
+    is_unclear.then_some(("`p` can mean pence or per", "write `pence` or `per` in the header"))
 }
 
-/// Whether a column has the currency of each line.
-pub(super) fn names_currencies(header: &str) -> bool {
-    const NAMES: [&str; 10] =
-        ["currency", "currencycode", "curr", "ccy", "wahrung", "waehrung", "devise", "moneda", "moeda", "valuta"];
-    NAMES.contains(&words(header).collect::<String>().as_str())
+/// The time zone that the header of a date column names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Zone {
+    Unnamed,
+    Utc,
+    Other,
 }
 
-/// Whether a column has days of which nobody says what they are.
-pub(super) fn names_a_day(header: &str) -> bool {
-    ["date", "datum", "fecha"].contains(&words(header).collect::<String>().as_str())
+pub(super) fn zone(header: &str) -> Zone {
+    let words: Vec<String> = words(header).collect();
+    let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(&word.as_str()));
+    match () {
+        () if ZONES.has_any(&words) || has(&["est", "local"]) => Zone::Other,
+        () if !has(&["utc", "gmt"]) => Zone::Unnamed,
+        () if header.contains(|sign: char| matches!(sign, '1'..='9')) => Zone::Other,
+        () => Zone::Utc,
+    }
 }
 
-/// The column that names the destination of each line, the one that says most if there are several.
-pub(super) fn names_destinations(headers: &[String]) -> Option<usize> {
-    const NAMES: [&str; 18] = [
-        "destination",
+/// The unmapped column that names the destination of each row; the most specific one if there are several.
+pub(super) fn names_destinations(layout: &Layout) -> Option<usize> {
+    const NAMES: [&str; 17] = [
         "destinationname",
         "breakout",
         "description",
@@ -54,6 +66,6 @@ pub(super) fn names_destinations(headers: &[String]) -> Option<usize> {
         "pais",
         "region",
     ];
-    let headers: Vec<String> = headers.iter().map(|header| words(header).collect()).collect();
-    NAMES.iter().find_map(|name| headers.iter().position(|header| header == name))
+    let is = |place: usize, name: &str| words(&layout.headers[place]).collect::<String>() == name;
+    NAMES.iter().find_map(|name| layout.unmapped.iter().copied().find(|place| is(*place, name)))
 }

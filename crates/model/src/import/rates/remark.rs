@@ -1,52 +1,178 @@
-//! Remarks beside a code, in words of people: that it cannot be called, or is not offered any more.
+//! The status of a row, from its remarks and flags and from a word in place of its price.
 
+use super::review::{describes, flag, is_change};
+use super::spellings::{CLOSED, DELETED, OPEN, RATE, STATUS};
+use super::vocabulary::{self, CHANGES, Concern, FILLER};
+use crate::import::cells::{Cells, Told, is_nothing, is_struck};
+use crate::import::columns::words;
+use crate::import::mistakes::{Mistakes, excerpt};
 use crate::import::money::{Money, money};
+use crate::import::profile::{Profile, Status, quoted};
 
-/// What a remark says of a code.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Remark {
-    Nothing,
-    /// It cannot be called.
-    Closed,
-    /// It is taken out of the list. Whether it can be called then is the sender's to say.
-    Deleted,
-    /// It can be called again, or only for a time, or something else is closed.
-    Unclear,
+/// Unknown remarks reported per column. The others show once these are answered.
+const MAX_REPORTED: usize = 10;
+
+/// The columns that give the status of a row.
+#[derive(Debug, Default)]
+pub(super) struct Remarks {
+    columns: Vec<Source>,
 }
 
-const CLOSED: [&str; 5] = ["closed", "blocked", "suspend", "barred", "gesperrt"];
-const DELETED: [&str; 4] = ["delete", "remove", "discontinue", "withdrawn"];
-/// What turns either into its contrary, or into a story.
-const BUT: [&str; 10] =
-    ["not ", "no longer", "unblock", "open", "lifted", "was ", "previous", "former", "before", "nicht"];
+#[derive(Debug)]
+struct Source {
+    place: usize,
+    holds: Holds,
+    /// The last text whose meaning did not depend on its row.
+    last: Option<(String, Status)>,
+    reported: Vec<String>,
+}
 
-impl Remark {
-    /// What a price and the remark beside it say together. `N/A`, a dash or `BLOCKED` may stand in place of a price.
-    pub(super) fn together(price: &str, status: &str) -> Self {
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Holds {
+    Remarks,
+    /// Remarks, or the difference to the previous price.
+    Changes,
+    /// Remarks, or states of a country.
+    States,
+    /// Flags, with the meaning of yes and of no.
+    Flags(Status, Status),
+}
+
+impl Remarks {
+    pub(super) fn of(layout: &crate::import::columns::Layout) -> Self {
+        let remarks = layout.places(STATUS).map(|place| match &*words(&layout.headers[place]).collect::<String>() {
+            "change" => (place, Holds::Changes),
+            "state" => (place, Holds::States),
+            _ => (place, Holds::Remarks),
+        });
+        let flags = [
+            (CLOSED, Status::Closed, Status::Open),
+            (DELETED, Status::Deleted, Status::Open),
+            (OPEN, Status::Open, Status::Closed),
+        ];
+        let flags = flags
+            .into_iter()
+            .flat_map(|(field, yes, no)| layout.places(field).map(move |place| (place, Holds::Flags(yes, no))));
+        let source = |(place, holds)| Source { place, holds, last: None, reported: Vec::new() };
+        Self { columns: remarks.chain(flags).map(source).collect() }
+    }
+
+    /// The gravest status that any cell of a row gives. `name` is its destination; `is_nanp` whether it is in North
+    /// America.
+    pub(super) fn status(
+        &mut self,
+        cells: &Cells<'_>,
+        (name, is_nanp): (&str, bool),
+        profile: &Profile,
+        mistakes: &mut Mistakes,
+    ) -> Result<Status, Told> {
+        let price = cells.text(RATE);
         let is_priced = price.contains(|sign: char| sign.is_ascii_digit());
-        let of_price = if is_priced { Self::Nothing } else { Self::of(price) };
-        let said = [of_price, Self::of(status)];
-        match () {
-            () if said.contains(&Self::Closed) => Self::Closed,
-            () if said.contains(&Self::Deleted) => Self::Deleted,
-            () if !is_priced && matches!(money(price, None), Ok(Money::None)) => Self::Closed,
-            () => Self::of(status),
+        let of_price = if is_priced { None } else { profile.remark(price).or_else(|| known(price)) };
+        let (mut status, mut unknown) = (of_price.unwrap_or(Status::Open), Vec::new());
+        for (at, column) in self.columns.iter_mut().enumerate() {
+            let text = cells.record.field(column.place).unwrap_or_default();
+            match column
+                .read(text, profile)
+                .or_else(|| column.is_description(text, name, is_nanp).then_some(Status::Open))
+            {
+                Some(found) => status = status.max(found),
+                None => unknown.push(at),
+            }
+        }
+        if status == Status::Open && !is_priced && matches!(money(price, None), Ok(Money::None)) {
+            return Ok(Status::Closed);
+        }
+        // Whatever else is said about a blocked prefix cannot make a call cost more.
+        if status == Status::Closed || unknown.is_empty() {
+            return Ok(status);
+        }
+        unknown.into_iter().for_each(|at| self.columns[at].report(cells, mistakes));
+        Err(Told)
+    }
+}
+
+impl Source {
+    fn read(&mut self, text: &str, profile: &Profile) -> Option<Status> {
+        if let Some((_, status)) = self.last.as_ref().filter(|(last, _)| last == text) {
+            return Some(*status);
+        }
+        let is_blank = text.is_empty() || is_nothing(text);
+        let status = profile.remark(text).or_else(|| match (self.holds, flag(text)) {
+            (Holds::Flags(yes, no), Some(is_set)) => Some(if is_set { yes } else { no }),
+            // A blank in a column of open prefixes can mean either.
+            (Holds::Flags(Status::Open, _), None) if is_blank => None,
+            _ if is_blank => Some(Status::Open),
+            (Holds::Changes, _) if is_difference(text) => Some(Status::Open),
+            _ => known(text),
+        })?;
+        self.last = Some((text.to_owned(), status));
+        Some(status)
+    }
+
+    fn is_description(&self, text: &str, name: &str, is_nanp: bool) -> bool {
+        let is_abbreviation = (2..=3).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_uppercase());
+        let is_state = || {
+            let is_name = is_nanp && text.len() > 3 && !text.contains(|sign: char| sign.is_ascii_digit());
+            (is_abbreviation || is_name) && Concern::of(&words(text).collect::<Vec<_>>()).next().is_none()
+        };
+        match self.holds {
+            Holds::Flags(..) => false,
+            Holds::States => is_state() || describes(text, name),
+            Holds::Remarks | Holds::Changes => describes(text, name),
         }
     }
 
-    pub(super) fn of(text: &str) -> Self {
-        let low = text.to_lowercase();
-        let has = |words: &[&str]| words.iter().any(|word| low.contains(word));
-        let (is_closed, is_deleted) = (has(&CLOSED), has(&DELETED));
-        // A date may be the first or the last day of it.
-        let is_dated = low.bytes().filter(u8::is_ascii_digit).count() >= 4;
-        match () {
-            () if !is_closed && !is_deleted => Self::Nothing,
-            () if has(&BUT) || is_dated => Self::Unclear,
-            () if is_closed => Self::Closed,
-            () => Self::Deleted,
+    fn report(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        let (layout, text) = (cells.layout, cells.record.field(self.place).unwrap_or_default());
+        if self.reported.len() >= MAX_REPORTED || self.reported.iter().any(|known| known == text) {
+            return;
         }
+        self.reported.push(text.to_owned());
+        let (shown, ignore) = (excerpt(text, 120), layout.ignore_option(self.place));
+        let (what, mend) = if text.is_empty() {
+            ("the flag is empty".to_owned(), "write yes or no".to_owned())
+        } else {
+            let option = quoted(&format!("{shown}=MEANING"));
+            let mend = format!(
+                "give its meaning with --remark{option} (open, closed or deleted), or skip the column with {ignore}"
+            );
+            (format!("the remark {shown:?} is not understood"), mend)
+        };
+        mistakes.cell(cells.line(), self.place, &layout.headers[self.place], what, mend);
     }
+}
+
+/// `-0.0020`, `+5 %`.
+fn is_difference(text: &str) -> bool {
+    let number = text.trim_matches(|sign: char| "+-−%$€£() ".contains(sign));
+    !number.is_empty() && number.replacen(',', ".", 1).parse::<f64>().is_ok()
+}
+
+/// The meaning of a remark, if every word of it is understood.
+pub(super) fn known(text: &str) -> Option<Status> {
+    if is_struck(text) {
+        return None;
+    }
+    let mut words: Vec<String> = words(text).collect();
+    if words.is_empty() {
+        return text.chars().all(|sign| "=+↑↓▲▼".contains(sign)).then_some(Status::Open);
+    }
+    if is_change(&words) {
+        return Some(Status::Open);
+    }
+    if words.len() > 3 && words[words.len() - 3..] == ["until", "further", "notice"] {
+        words.truncate(words.len() - 3);
+    }
+    let meaning = |word: &String| match () {
+        () if vocabulary::CLOSED.has(word) => Some(Status::Closed),
+        () if vocabulary::DELETED.has(word) => Some(Status::Deleted),
+        () => (vocabulary::OPEN.has(word) || CHANGES.has(word)).then_some(Status::Open),
+    };
+    let meanings: Vec<Status> = words.iter().filter(|word| !FILLER.has(word)).map(meaning).collect::<Option<_>>()?;
+    let gravest = meanings.iter().copied().max()?;
+    // `Block removed` and `new block` contradict themselves or mean something else.
+    meanings.iter().all(|meaning| *meaning == gravest).then_some(gravest)
 }
 
 #[cfg(test)]
@@ -54,30 +180,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn remarks_are_told_apart() {
+    fn a_remark_counts_only_if_every_word_is_understood() {
         for (text, expected) in [
-            ("", Remark::Nothing),
-            ("new price", Remark::Nothing),
-            ("Code closed", Remark::Closed),
-            ("BLOCKED until further notice", Remark::Closed),
-            ("Delete", Remark::Deleted),
-            ("Destination removed", Remark::Deleted),
-            ("deleted, blocked", Remark::Closed),
-            ("no longer blocked", Remark::Unclear),
-            ("deleted 01/02/2027", Remark::Unclear),
+            ("new price", Some(Status::Open)),
+            ("No Change", Some(Status::Open)),
+            ("Active", Some(Status::Open)),
+            ("Code closed", Some(Status::Closed)),
+            ("BLOCKED until further notice", Some(Status::Closed)),
+            ("Delete", Some(Status::Deleted)),
+            ("Destination removed", Some(Status::Deleted)),
+            ("Block removed", None),
+            ("Setup fee removed", None),
+            ("no longer blocked", None),
+            ("not active", None),
+            ("deleted 01/02/2027", None),
+            ("D", None),
+            ("*", None),
         ] {
-            assert_eq!(Remark::of(text), expected, "{text}");
-        }
-        for (price, status, expected) in [
-            ("0.01", "", Remark::Nothing),
-            ("-", "", Remark::Closed),
-            ("N/A", "no longer blocked", Remark::Closed),
-            ("BLOCKED", "", Remark::Closed),
-            ("-", "Deleted", Remark::Deleted),
-            ("0.01", "no longer blocked", Remark::Unclear),
-            ("", "", Remark::Nothing),
-        ] {
-            assert_eq!(Remark::together(price, status), expected, "{price} {status}");
+            assert_eq!(known(text), expected, "{text}");
         }
     }
 }

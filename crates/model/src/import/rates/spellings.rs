@@ -1,4 +1,4 @@
-//! What senders of price lists call their columns.
+//! The fields of a rate sheet, and the headers that are recognized without `--column`.
 
 use crate::import::columns::Column;
 
@@ -14,6 +14,13 @@ pub(super) const COUNTRY_CODE: usize = 8;
 pub(super) const AREA_CODE: usize = 9;
 pub(super) const AREA: usize = 10;
 pub(super) const STATUS: usize = 11;
+pub(super) const CLOSED: usize = 12;
+pub(super) const OPEN: usize = 13;
+pub(super) const DELETED: usize = 14;
+pub(super) const NPANXX: usize = 15;
+pub(super) const FROM_TIME: usize = 16;
+pub(super) const CURRENCY: usize = 17;
+pub(super) const DESTINATION: usize = 18;
 
 /// In the order of the numbers above. Spellings are written as `columns::plain` does it.
 pub(super) const COLUMNS: &[Column] = &[
@@ -32,8 +39,6 @@ pub(super) const COLUMNS: &[Column] = &[
             "destcode",
             "numberprefix",
             "prefixes",
-            "npanxx",
-            "npanxxx",
             "vorwahl",
             "vorwahlen",
             "indicatif",
@@ -164,8 +169,18 @@ pub(super) const COLUMNS: &[Column] = &[
     Column::optional("country_code", &["cc", "countryprefix", "landervorwahl", "landesvorwahl"]),
     Column::optional("area_code", &["areacodes", "ndc", "citycode", "citycodes"]),
     Column::optional("area", &[]),
-    Column::optional(
+    Column::repeated(
         "status",
         &["state", "change", "comment", "comments", "remark", "remarks", "note", "notes", "bemerkung"],
     ),
+    Column::repeated("closed", &[]),
+    Column::repeated("open", &[]),
+    Column::repeated("deleted", &[]),
+    Column::optional("npanxx", &["npanxxx"]),
+    Column::optional("from_time", &[]),
+    Column::optional(
+        "currency",
+        &["currencycode", "curr", "ccy", "wahrung", "waehrung", "devise", "moneda", "moeda", "valuta"],
+    ),
+    Column::optional("destination", &[]),
 ];

@@ -1,0 +1,193 @@
+//! The prefixes of a row, which may be spread over columns for the country, the area and the whole code.
+
+use super::spellings::{AREA, AREA_CODE, COUNTRY_CODE, NPANXX, PREFIX};
+use super::vocabulary::NETWORKS;
+use crate::country::code_of;
+use crate::digits::Prefix;
+use crate::import::cells::{Cells, Told};
+use crate::import::codes::{Codes, codes};
+use crate::import::columns::{Layout, words};
+use crate::import::mistakes::Mistakes;
+
+/// What the prefix column holds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+enum Holds {
+    /// The header does not say.
+    #[default]
+    Either,
+    /// Codes with their country code.
+    Whole,
+    /// What follows the country code.
+    Area,
+    /// North American NPA-NXX, without the country code 1.
+    Exchange,
+}
+
+/// Reads the prefix columns.
+#[derive(Debug, Default)]
+pub(super) struct Prefixes {
+    holds: Holds,
+    /// From the rows above, where it is written once for several.
+    country: String,
+    /// Present while all codes so far could be NPA-NXX without the 1.
+    nanp: Option<NanpSuspicion>,
+}
+
+/// `201200` is in New Jersey or in Egypt. One row cannot tell, but a whole file of such codes is a US deck.
+#[derive(Debug, Default)]
+struct NanpSuspicion {
+    rows: usize,
+    /// The country of the first code, if read as international.
+    country: Option<Prefix>,
+    /// The codes would be in several countries, or in none.
+    is_scattered: bool,
+    /// The file has a column that is typical of US decks.
+    has_us_column: bool,
+    /// Where to report it, and the fix.
+    column: (u32, usize, String),
+    mend: String,
+}
+
+impl Prefixes {
+    pub(super) fn of(layout: &Layout) -> Self {
+        let Some(place) = layout.place(PREFIX) else { return Self::default() };
+        let header = words(&layout.headers[place]).collect::<String>();
+        let has_parts = [COUNTRY_CODE, AREA_CODE].iter().all(|column| layout.place(*column).is_some());
+        let holds = match layout.origin(PREFIX) {
+            origin if origin == NPANXX || header.starts_with("npa") => Holds::Exchange,
+            AREA_CODE => Holds::Area,
+            _ if has_parts || header.starts_with("full") || layout.is_explicit(PREFIX) => Holds::Whole,
+            _ => Holds::Either,
+        };
+        let is_us = |header: &String| {
+            words(header).any(|word| matches!(&*word, "lata" | "ocn" | "state" | "center" | "ratecenter"))
+        };
+        let nanp = (holds != Holds::Exchange && !layout.is_explicit(PREFIX) && layout.place(COUNTRY_CODE).is_none())
+            .then(|| {
+                let (national, whole) = (layout.map_option(place, "npanxx"), layout.map_option(place, "prefix"));
+                NanpSuspicion {
+                    has_us_column: layout.headers.iter().any(is_us),
+                    column: (layout.line, place, layout.headers[place].clone()),
+                    mend: format!("if they are, use {national}; if they start with their country code, use {whole}"),
+                    ..NanpSuspicion::default()
+                }
+            });
+        Self { holds, country: if holds == Holds::Exchange { "1".into() } else { String::new() }, nanp }
+    }
+
+    /// `France,33,,` gives the country of the rows below.
+    pub(super) fn heading(&mut self, cells: &Cells<'_>) {
+        let text = cells.text(COUNTRY_CODE);
+        if !text.is_empty()
+            && let Ok(found) = codes(text, "")
+            && let [country] = found[..]
+        {
+            self.country = country.to_string();
+        }
+    }
+
+    /// The country codes of a row. A single one also applies to the rows below.
+    fn countries(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+        if !cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit()) {
+            return Ok(Codes::new());
+        }
+        let found = cells.need(COUNTRY_CODE, mistakes, |text| codes(text, ""))?;
+        // With several, the comma makes any area code after them an error.
+        self.country = found.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
+        Ok(found)
+    }
+
+    /// The prefixes of a row. `name` is its destination.
+    pub(super) fn read(&mut self, cells: &Cells<'_>, name: &str, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+        let countries = self.countries(cells, mistakes)?;
+        if cells.text(PREFIX).is_empty() && !countries.is_empty() {
+            return Ok(countries);
+        }
+        let (holds, layout) = (self.holds, cells.layout);
+        let before = if holds == Holds::Whole { "" } else { self.country.as_str() };
+        let found = cells.need(PREFIX, mistakes, |text| match holds {
+            // `202-555` is an NPA and its NXX, never a range.
+            Holds::Exchange if text.len() < 11 => codes(&text.replace(['-', ' '], ""), before),
+            Holds::Exchange | Holds::Either | Holds::Whole | Holds::Area => codes(text, before),
+        })?;
+        let begins = |code: &Prefix| countries.iter().any(|country| country.begins(*code));
+        if holds == Holds::Whole && !countries.is_empty() && !found.iter().all(begins) {
+            let mend = "correct one of them, or map the column to `area_code` with --column";
+            cells.wrong(PREFIX, mistakes, "the prefix does not start with the country code of its row", mend);
+            return Err(Told);
+        }
+        let twice = [before, before].concat();
+        if holds == Holds::Either
+            && !twice.is_empty()
+            && found.iter().any(|code| code.to_string().starts_with(twice.as_str()))
+        {
+            let [whole, area] =
+                ["prefix", "area_code"].map(|field| layout.map_option(layout.place(PREFIX).unwrap_or(0), field));
+            let mend = format!("if the column includes the country code, use {whole}; if not, use {area}");
+            cells.wrong(PREFIX, mistakes, "the code may already include the country code of its row", &mend);
+            return Err(Told);
+        }
+        if self.nanp.as_mut().is_some_and(|nanp| !nanp.add(cells.text(PREFIX), name, &found)) {
+            self.nanp = None;
+        }
+        self.with_area(found, cells, mistakes)
+    }
+
+    /// Appends the area codes of a row, if it has a separate column for them.
+    fn with_area(&self, found: Codes, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<Codes, Told> {
+        let is_code =
+            |text: &str| text.contains(|sign: char| sign.is_ascii_digit()) && !text.contains(char::is_alphabetic);
+        // Next to a whole code and a country code, the area code only repeats part of it.
+        let is_repeated = self.holds == Holds::Whole
+            && (cells.layout.place(COUNTRY_CODE).is_some() || !cells.layout.is_explicit(PREFIX));
+        let Some(area) = [AREA_CODE, AREA].into_iter().find(|area| !is_repeated && is_code(cells.text(*area))) else {
+            return Ok(found);
+        };
+        if let [first] = found[..]
+            && (first.len() <= 3 || cells.layout.is_explicit(area))
+        {
+            let first = first.to_string();
+            return cells.need(area, mistakes, |text| codes(text, &first));
+        }
+        let place = cells.layout.place(area).unwrap_or(0);
+        let (append, ignore) = (cells.layout.map_option(place, "area_code"), cells.layout.ignore_option(place));
+        let mend = format!("append it with {append}, or skip it with {ignore}");
+        cells.wrong(area, mistakes, "the area code may follow the prefix of its row or be part of it already", &mend);
+        Err(Told)
+    }
+
+    /// Reports a file whose codes look like NPA-NXX.
+    pub(super) fn finish(&mut self, mistakes: &mut Mistakes) {
+        if let Some(nanp) =
+            self.nanp.take().filter(|nanp| nanp.rows >= 3 || nanp.rows > 0 && (nanp.is_scattered || nanp.has_us_column))
+        {
+            let (line, place, header) = nanp.column;
+            let what = "all codes look like North American NPA-NXX without the country code 1";
+            mistakes.cell(line, place, &header, what.into(), nanp.mend);
+        }
+    }
+}
+
+impl NanpSuspicion {
+    /// Returns whether the file can still be a US deck after this row.
+    fn add(&mut self, text: &str, name: &str, codes: &[Prefix]) -> bool {
+        // `+`, `00` and `011` announce a country code, and US decks do not price mobile networks separately.
+        if text.starts_with(['+', '0']) || words(name).any(|word| NETWORKS.has(&word)) {
+            return false;
+        }
+        for code in codes {
+            match code.to_string().as_bytes() {
+                // The default rate of such a deck.
+                [b'1'] => return true,
+                [b'2'..=b'9', b'0'..=b'8', _] if self.has_us_column => {}
+                [b'2'..=b'9', b'0'..=b'8', _, b'2'..=b'9', _, _]
+                | [b'2'..=b'9', b'0'..=b'8', _, b'2'..=b'9', _, _, _] => {}
+                _ => return false,
+            }
+            let country = code_of(*code).unwrap_or(Prefix::EMPTY);
+            self.is_scattered |= country.is_empty() || *self.country.get_or_insert(country) != country;
+        }
+        self.rows += 1;
+        true
+    }
+}

@@ -1,0 +1,169 @@
+//! Merges a rate sheet with the rates that its deck has: which of those stay, end or are superseded.
+
+use super::RateList;
+use crate::breakout::Breakout;
+use crate::digits::Prefix;
+use crate::rows::Price;
+use crate::tables::Rates as Body;
+use crate::time::show_short;
+use clock::Wall;
+
+/// Rates that a warning names.
+const NAMED: usize = 3;
+
+/// After every date.
+pub(super) const END_OF_TIME: Wall = Wall(u64::MAX >> 1);
+
+/// The rate of exactly this prefix at a time.
+pub(super) fn rate_at(rates: &Body, prefix: Prefix, at: Wall) -> Option<Price> {
+    rates.price(prefix, at).filter(|price| price.prefix == prefix)
+}
+
+/// Whether two rates charge the same until the same time.
+fn has_same_terms(one: &Price, other: &Price) -> bool {
+    let terms = |price: &Price| Price { from: None, destination: Breakout::NONE, ..*price };
+    terms(one) == terms(other)
+}
+
+/// `WHAT: 4 (44 at 0.09 from 2027-02-10, …)`, unless there are none.
+fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String> {
+    let describe = |price: Price| {
+        let rate = if price.closed { "blocked".to_owned() } else { format!("at {}", price.rate) };
+        format!("{} {rate} from {}", price.prefix, price.from.map_or_else(String::new, show_short))
+    };
+    let named: Vec<String> = prices.by_ref().take(NAMED).map(describe).collect();
+    let rest = prices.count();
+    let more = if rest > 0 { ", …" } else { "" };
+    (!named.is_empty()).then(|| format!("{what}: {} ({}{more})", named.len() + rest, named.join(", ")))
+}
+
+impl RateList {
+    /// Takes the values that the file has no column for from the deck.
+    pub(super) fn fill_silent(&mut self, there: &Body) {
+        let super::Silent { connect_fee, steps, destination } = self.silent;
+        if !connect_fee && !steps && !destination {
+            return;
+        }
+        let (mut rates, mut new) = (Body::default(), 0);
+        for mut price in self.prices() {
+            let was = rate_at(there, price.prefix, price.from.unwrap_or(END_OF_TIME));
+            // A backdated rate may begin before all rates of its prefix.
+            match was.or_else(|| there.of_prefix(price.prefix).next()) {
+                Some(was) => {
+                    if connect_fee {
+                        price.connect_fee = was.connect_fee;
+                    }
+                    if steps {
+                        (price.initial, price.next) = (was.initial, was.next);
+                    }
+                    if destination {
+                        price.destination = was.destination;
+                    }
+                }
+                None => new += usize::from(!price.closed),
+            }
+            rates.put(&price);
+        }
+        self.rates = rates;
+        if steps && new > 0 {
+            let warning = "new prefixes billed per second, because neither the file nor --increment gives an increment";
+            self.report.warnings.push(format!("{warning}: {new}"));
+        }
+    }
+
+    /// Adds the deck's rates that end and marks those that go, so that the file's rates apply from their dates.
+    pub(super) fn merge(&mut self, there: &Body) {
+        let listed = self.rates.clone();
+        self.end_removed(&listed, there);
+        if !self.replace {
+            self.supersede(&listed, there);
+        } else if !self.is_empty() {
+            self.keep_until_begun(&listed, there);
+        }
+        let is_pending =
+            |was: &Price| was.from.is_some_and(|from| from > self.now) && listed.get(was.prefix, was.from).is_none();
+        let stays = |was: &Price| match self.replace {
+            true => self.rates.get(was.prefix, was.from).is_some(),
+            false => self.superseded.get(was.prefix, was.from).is_none(),
+        };
+        let pending =
+            there.iter().filter(is_pending).filter(|was| listed.of_prefix(was.prefix).next().is_some() && stays(was));
+        let warning = listing("future rates from earlier imports that still take effect", pending);
+        self.report.warnings.extend(warning);
+        self.listed = Some(listed);
+    }
+
+    /// Ends every rate of the prefixes that the file deletes, so that no older one comes back into force.
+    fn end_removed(&mut self, listed: &Body, there: &Body) {
+        for (prefix, since) in std::mem::take(&mut self.removed) {
+            let end = since.unwrap_or(self.now);
+            if self.replace && end <= self.now {
+                continue;
+            }
+            let outlasts = |was: &Price| listed.get(prefix, was.from).is_none() && was.to.is_none_or(|to| to > end);
+            for was in there.of_prefix(prefix).filter(outlasts) {
+                if was.from.is_none_or(|from| from < end) {
+                    self.rates.put(&Price { to: Some(end), ..was });
+                } else if !self.replace {
+                    self.superseded.put(&was);
+                }
+            }
+        }
+    }
+
+    /// The latest notice wins: a rate in the deck would override one of the file from its later date on, so it goes.
+    ///
+    /// Rows that only repeat the deck supersede nothing. Full lists repeat unchanged rates, and often omit announced
+    /// changes.
+    fn supersede(&mut self, listed: &Body, there: &Body) {
+        let now = self.now;
+        let is_repeated = |price: Price| {
+            let current = || rate_at(there, price.prefix, now).filter(|current| current.from > price.from);
+            there.get(price.prefix, price.from).or_else(current).is_some_and(|was| has_same_terms(&was, &price))
+        };
+        for was in there.iter() {
+            let Some(from) = was.from.filter(|_| listed.get(was.prefix, was.from).is_none()) else { continue };
+            let Some(newer) = rate_at(listed, was.prefix, from) else { continue };
+            if listed.of_prefix(was.prefix).all(is_repeated) {
+                continue;
+            }
+            self.rates.delete(was.prefix, was.from);
+            self.superseded.put(&was);
+            // A temporary rate only postpones it.
+            let is_free = |end: &Wall| [listed, there].iter().all(|rates| rates.get(was.prefix, Some(*end)).is_none());
+            if let Some(end) = newer.to.filter(|end| was.to.is_none_or(|to| to > *end)).filter(is_free) {
+                self.rates.put(&Price { from: Some(end), ..was });
+            }
+        }
+        let warning = listing("rates with a later effective date that this file supersedes", self.superseded.iter());
+        self.report.warnings.extend(warning);
+    }
+
+    /// Keeps today's rates until those of a replacing list begin. A prefix that the list drops ends when the list takes
+    /// effect.
+    fn keep_until_begun(&mut self, listed: &Body, there: &Body) {
+        // Past dates do not count: a full list dates its unchanged rows by their last change.
+        let first_change = || listed.iter().filter_map(|price| price.from).filter(|from| *from > self.now).min();
+        let list_begin = self.begin.or_else(first_change).filter(|begin| *begin > self.now);
+        let (mut dropped, mut last) = (Vec::new(), None);
+        for was in there.iter().filter(|was| was.to.is_none_or(|to| to > self.now)) {
+            let new = listed.of_prefix(was.prefix).next();
+            if new.is_none() && last.replace(was.prefix) != Some(was.prefix) {
+                dropped.push(was.prefix);
+            }
+            let Some(begin) = new.map_or(list_begin, |new| new.from).filter(|begin| *begin > self.now) else {
+                continue;
+            };
+            if was.from.is_none_or(|from| from < begin) && self.rates.get(was.prefix, was.from).is_none() {
+                self.rates.put(&Price { to: Some(was.to.map_or(begin, |to| to.min(begin))), ..was });
+            }
+        }
+        if !dropped.is_empty() {
+            let when = list_begin.map_or_else(|| "now".to_owned(), |begin| format!("on {}", show_short(begin)));
+            let named = dropped.iter().take(NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let more = if dropped.len() > NAMED { ", …" } else { "" };
+            let what = format!("prefixes that are not in the file and end {when}");
+            self.report.warnings.push(format!("{what}: {} ({named}{more})", dropped.len()));
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Word lists for the review of columns, remarks and notes.
+//!
+//! The importer denies by default, so the lists of harmless words decide what passes. A word that is missing there
+//! costs the operator one option; a wrong one can cost money. The lists of concerns only veto such a pass and give the
+//! reason.
+
+use rustc_hash::FxHashSet;
+use std::sync::OnceLock;
+
+/// Words as `columns::words` writes them, separated by spaces. A final `*` matches any ending.
+pub(super) struct Words {
+    text: &'static str,
+    index: OnceLock<(FxHashSet<&'static str>, Vec<&'static str>)>,
+}
+
+impl Words {
+    const fn new(text: &'static str) -> Self {
+        Self { text, index: OnceLock::new() }
+    }
+
+    pub(super) fn has(&self, word: &str) -> bool {
+        let (whole, stems) = self.index.get_or_init(|| {
+            let words = || self.text.split_whitespace();
+            (words().collect(), words().filter_map(|word| word.strip_suffix('*')).collect())
+        });
+        whole.contains(word) || stems.iter().any(|stem| word.starts_with(stem))
+    }
+
+    pub(super) fn has_any(&self, words: &[String]) -> bool {
+        words.iter().any(|word| self.has(word))
+    }
+}
+
+/// What a text may affect.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Concern {
+    Blocking,
+    Origin,
+    Increment,
+    Currency,
+    Price,
+    EndDate,
+    StartDate,
+    TimeZone,
+    /// The text was not understood.
+    Unknown,
+}
+
+impl Concern {
+    /// Completes "may affect …".
+    pub(super) const fn subject(self) -> &'static str {
+        match self {
+            Self::Blocking => "which prefixes are blocked",
+            Self::Origin => "which callers a rate applies to",
+            Self::Increment => "the billing increment",
+            Self::Currency => "the currency",
+            Self::Price => "the price",
+            Self::EndDate | Self::StartDate | Self::TimeZone => "when the rates apply",
+            Self::Unknown => "price, increment, date, currency or blocking",
+        }
+    }
+
+    /// The concerns that these words raise, the gravest first.
+    pub(super) fn of(words: &[String]) -> impl Iterator<Item = Self> + '_ {
+        let lists = [
+            (Self::Blocking, &BLOCKING),
+            (Self::Origin, &ORIGIN),
+            (Self::Increment, &INCREMENT),
+            (Self::Currency, &CURRENCY),
+            (Self::Price, &PRICE),
+            (Self::EndDate, &END),
+            (Self::StartDate, &START),
+            (Self::TimeZone, &ZONES),
+        ];
+        lists.into_iter().filter(|(_, list)| list.has_any(words)).map(|(concern, _)| concern)
+    }
+}
+
+static BLOCKING: Words = Words::new(
+    "block* unblock* clos* barred barring bar ban banned blacklist* forbid* prohibit* restrict* suspend* suspension \
+     disabl* deactiv* inactive discontinu* delet* remov* withdraw* terminated cancel* ceas* retired reject* denied \
+     deny unavailable unsupported excluded dropped obsolete offline off down stop* shut* request enabled allowed \
+     available availability gesperrt* sperr* geschlossen geloscht entfallt inaktiv bloq* ferme* supprim* interdit* \
+     cerrad* elimin* baja blocc* chius* geblokkeerd gesloten zablok* заблок* закрыт* удал*",
+);
+static ORIGIN: Words = Words::new(
+    "origin* origen ursprung* herkunft* caller* calling ani anumber cli ncli noncli obr eea noneea ewr interstate \
+     intrastate inter intra indeterminate jurisdiction* onnet offnet",
+);
+static INCREMENT: Words = Words::new(
+    "increment* interval* pulse* puls step* billed billing charged round* second seconds sec secs minutes minimum \
+     minimo mindest* duration period initial grace whole started commenced takt* sekund* abrechn* angefangen* \
+     seconde* segundo* secondi palier* cadenc* fraccion* scatt* tarificacion facturation",
+);
+static CURRENCY: Words = Words::new(
+    "currency currencies ccy exchange fx wahrung waehrung devise moneda moeda valuta cent cents ct pence peso* \
+     rupee* rand franc francs kron* ruble* rouble* dirham* riyal* lira naira shilling* reais",
+);
+static PRICE: Words = Words::new(
+    "surcharg* fee fees charge charges setup connect connection flagfall discount* rebate* markup margin uplift \
+     penalt* extra additional plus rental mrc nrc peak offpeak weekend* weekday* night* evening* daytime hour* incl \
+     including inclusive inkl* gross brutto ttc percent promo* volume zuschlag* aufschlag* gebuhr* entgelt* rabatt* \
+     nebenzeit hauptzeit frais recargo* establecimiento descuento* toeslag* starttarief",
+);
+static END: Words =
+    Words::new("until till thru through expir* ends end ending temporary bis ablauf* hasta jusqu* fino scadenza");
+pub(super) static START: Words = Words::new(
+    "effect* valid validity start* begin* commenc* wef asof pending future tomorrow monday tuesday wednesday \
+     thursday friday saturday sunday days gultig* gueltig* ab wirksam effet vigueur vigencia vigor valido* valable \
+     desde partir decorrenza ingang* geldig",
+);
+/// Time zones other than UTC.
+pub(super) static ZONES: Words = Words::new(
+    "cet cest eet eest bst mez mesz msk edt cst cdt mst mdt pst pdt ist sgt hkt jst aest aedt sast gst timezone",
+);
+
+/// Raise a concern in a header, but not in running text.
+pub(super) static PRICE_HEADERS: Words = Words::new(
+    "rate rates price* pricing cost* tarif* amount value tax vat ppm ppc preis* prix precio* prezzo min call band",
+);
+pub(super) static DATE_HEADERS: Words = Words::new("date* time day since from to datum fecha data");
+
+/// Together with a price word: the price before this notice.
+pub(super) static SUPERSEDED: Words =
+    Words::new("old previous prev prior former current existing alter bisheriger ancien anterior");
+
+/// Headers of labels that may be numbers.
+pub(super) static IDENTIFIERS: Words = Words::new(
+    "id uuid sku no nr ref reference index idx row line item pos seq serial sort order lfd iso* alpha* lata ocn \
+     spid clli mcc* mnc plmn tadig zone",
+);
+/// Headers of place and operator names.
+pub(super) static NAMES: Words = Words::new(
+    "destin* dest country* countries nation territory continent* region* subregion province* county city* cities \
+     town capital area* location* locality place breakout* name network* operator* carrier* provider* vendor \
+     supplier company customer account manager contact language website center centre land lander* ziel* kontinent \
+     ort stadt netz* anbieter bezeichnung bestimmung pays ville reseau operateur libelle pais ciudad operador* \
+     nombre paese bestemming kraj страна направление",
+);
+/// Headers of classes of destinations or routes.
+pub(super) static CATEGORIES: Words = Words::new(
+    "desc* label title type kind category class* group* product* service* route quality technology tier segment \
+     market plan beschreibung typ art kategorie produkt tipo categori* omschrijving",
+);
+
+/// Words that make even a destination name suspect. Narrow, because of places like Block Island and Pikes Peak.
+pub(super) static ALARMS: Words = Words::new(
+    "blocked closed barred banned forbidden prohibited suspended disabled inactive discontinued deleted removed \
+     withdrawn terminated cancelled canceled ceased removal deletion unavailable not gesperrt bloque bloqueado \
+     surcharge* offpeak weekend eea noneea origin originating interstate intrastate",
+);
+
+/// Kinds of network.
+pub(super) static NETWORKS: Words = Words::new(
+    "mobil* movil* cell cellular fixed fix landline* festnetz fixe fijo fisso geographic* nongeographic proper \
+     premium special satellite tollfree freephone",
+);
+/// Other words that describe a destination.
+pub(super) static PLACES: Words = Words::new(
+    "network* operator* mvno wireless wireline voip national rural urban metro city cities capital major main other \
+     others rest country region* area* island* mainland north* south* east* west* central middle europe* africa* \
+     asia* america* oceania pacific caribbean emea apac latam standard wholesale retail includes covers formerly",
+);
+
+/// Remarks about a change that the price itself shows.
+pub(super) static CHANGES: Words = Words::new(
+    "increase increased decrease decreased reduced reduction unchanged nochange same new added addition change \
+     changed updated modified neu erhohung senkung unverandert hausse baisse inchange nouveau nuevo aumento",
+);
+/// Other remarks that leave a prefix open.
+pub(super) static OPEN: Words = Words::new(
+    "open active current enabled available ok live existing add up checked verified confirmed aktiv offen actif \
+     activo attivo",
+);
+pub(super) static CLOSED: Words = Words::new("closed blocked block suspend suspended barred gesperrt");
+pub(super) static DELETED: Words =
+    Words::new("delete deleted remove removed removal discontinue discontinued withdrawn");
+/// Words that add nothing to a remark.
+pub(super) static FILLER: Words =
+    Words::new("code codes prefix destination breakout route rate price is has been the all and of a");
+
+/// Words that make a line a sentence rather than a title.
+pub(super) static SENTENCE: Words = Words::new(
+    "is are was will be been has have shall may must can cannot do does not no only except unless if apply applies \
+     cost costs ist sind wird werden nicht kein* nur ausser sont sera seront pas sauf son es sera salvo solo non \
+     niet worden",
+);
+/// Words of titles, addresses and courtesies. A sentence passes if it has no others.
+pub(super) static BOILERPLATE: Words = Words::new(
+    "a an the this these that all our your you we us of for to in on at by from with and or as is are be will have \
+     has any per min minute rate rates price prices pricing tariff* list sheet deck card notice notification \
+     amendment update* full az z voice termination international wholesale retail standard premium new following \
+     below above attached enclosed find please see dear customer* client partner* sir madam thank* regards best \
+     kind sincerely business contact questions question email mail e phone tel telephone fax web address attn \
+     attention name company account manager sales support team carrier vendor supplier provider product service* \
+     trunk route quality reference ref id number no nr version rev page document file report export* generated \
+     created issued issue printed sent prepared date dated subject title confidential* copyright rights reserved \
+     terms conditions general apply change quoted shown stated listed given expressed net without excl excluding \
+     exclusive vat tax taxes times time dates utc gmt immediately immediate code codes prefix* destination* source \
+     note notes ltd limited inc llc gmbh ag sa bv plc co corp telecom* alle preise preisliste pro ohne zzgl mwst \
+     netto stand kunde datum c weekly monthly details street road avenue box sind tarifs prix ht en precios sin iva",
+);

@@ -1,0 +1,92 @@
+//! Rate sheets through the command line and a real node: the options that answer the importer, and files made to
+//! exhaust memory.
+
+use std::io::{Cursor, Write as _};
+
+use tests::tables::Tables;
+use tests::{Lab, Node};
+use zip::ZipWriter;
+use zip::write::SimpleFileOptions;
+
+const DECK: &str = "[[deck]]\nname = \"buy\"\ncurrency = \"EUR\"";
+
+/// An XLSX file with one rate and this style sheet.
+fn xlsx(styles: &str) -> Vec<u8> {
+    const OFFICE: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+    let link = |kind: &str, target: &str| {
+        format!("<Relationships><Relationship Id=\"r\" Type=\"{OFFICE}/{kind}\" Target=\"{target}\"/></Relationships>")
+    };
+    let text = |text: &str| format!("<c t=\"inlineStr\"><is><t>{text}</t></is></c>");
+    let rows = format!("<row>{}{}</row><row><c><v>48</v></c><c><v>0.03</v></c></row>", text("Code"), text("Rate"));
+    let tabs = format!("<workbook xmlns:r=\"{OFFICE}\"><sheets><sheet name=\"a\" r:id=\"r\"/></sheets></workbook>");
+    let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
+    for (name, content) in [
+        ("_rels/.rels", link("officeDocument", "xl/workbook.xml")),
+        ("xl/_rels/workbook.xml.rels", link("worksheet", "worksheets/sheet1.xml")),
+        ("xl/workbook.xml", tabs),
+        ("xl/styles.xml", format!("<styleSheet>{styles}</styleSheet>")),
+        ("xl/worksheets/sheet1.xml", format!("<worksheet><sheetData>{rows}</sheetData></worksheet>")),
+    ] {
+        archive.start_file(name, SimpleFileOptions::default()).expect("in memory");
+        archive.write_all(content.as_bytes()).expect("in memory");
+    }
+    archive.finish().expect("in memory").into_inner()
+}
+
+/// The peak resident memory of a node, in KiB.
+fn peak(node: &Node<'_>) -> u64 {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).expect("it runs");
+    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).expect("a peak");
+    line.trim_end_matches("kB").trim().parse().expect("a number")
+}
+
+#[test]
+fn a_workbook_that_exhausts_its_parser_leaves_the_node_unharmed() {
+    let lab = Lab::shared();
+    let node = Node::start(&lab, &Tables::default().with(DECK));
+    let import = |name: &str, styles: &str| {
+        std::fs::write(lab.path(name), xlsx(styles)).expect("written");
+        node.cli(&["import", "rates", "--deck", "buy", &lab.path(name).to_string_lossy()])
+    };
+    // The parser copies the font's name into each of the cell formats: 2 GB, before any cell is read.
+    let font = format!("<fonts><font><name val=\"{}\"/></font></fonts>", "x".repeat(1 << 20));
+    let before = peak(&node);
+    let (code, said) = import("bomb.xlsx", &format!("{font}<cellXfs>{}</cellXfs>", "<xf fontId=\"0\"/>".repeat(2_000)));
+    assert!(code == Some(2) && said.contains("the workbook cannot be parsed within"), "{said}");
+    assert!(peak(&node) < before + (100 << 10), "from {before} to {} KiB", peak(&node));
+    let (code, said) = import("plain.xlsx", "");
+    assert!(code == Some(0) && said.contains("1 added"), "{said}");
+}
+
+#[test]
+fn a_sheet_is_imported_once_its_questions_are_answered_and_a_later_notice_supersedes_it() {
+    let lab = Lab::shared();
+    let node = Node::start(&lab, &Tables::default().with(DECK));
+    let import = |text: &str, options: &[&str]| {
+        let file = lab.write("rates.csv", text);
+        node.cli(&[&["import", "rates", "--deck", "buy", &file.to_string_lossy()], options].concat())
+    };
+    let sheet = "Billing is 30/6\nDestination,Code,Rate,Barred,Start (CET),Promo\n\
+                 Poland,48,0.03,N,2099-02-10,1\nPoland premium,4870,1.5,Y,2099-02-10,0\n";
+    let (code, said) = import(sheet, &[]);
+    assert_eq!(code, Some(2), "{said}");
+    for option in ["--ignore-note \"Billing is 30/6\"", "--column \"Barred=FIELD\"", "--ignore-column \"Promo\""] {
+        assert!(said.contains(option), "{option}: {said}");
+    }
+    let mapping = ["--column", "Barred=closed", "--column", "Start (CET)=from", "--ignore-column", "Promo"];
+    let answers = ["--ignore-note", "Billing is", "--increment", "30/6", "--timezone", "+01:00"];
+    let (code, said) = import(sheet, &[mapping, answers].concat());
+    assert_eq!(code, Some(0), "{said}");
+    let expected = [
+        "columns: Destination=destination, Code=prefix, Rate=rate, Barred=closed, Start (CET)=from",
+        "not imported: Promo",
+        "  PREFIX  DESTINATION     RATE     CONNECT FEE  INCREMENT  FROM",
+        "  48      Poland          0.03     0            30/6       2099-02-09T23:00:00Z",
+        "  4870    Poland premium  blocked  -            -          2099-02-09T23:00:00Z",
+    ];
+    assert_eq!(said.lines().skip(1).take(5).collect::<Vec<_>>(), expected, "{said}");
+    let (code, said) = import("Code,Rate,From\n48,0.02,2099-02-01\n", &[]);
+    assert!(code == Some(0) && said.contains("1 added, 0 changed, 1 removed"), "{said}");
+    let (_, tables) = node.cli(&["export"]);
+    assert!(tables.contains("\"0.02\"") && !tables.contains("\"0.03\"") && tables.contains("\"4870\""), "{tables}");
+}
