@@ -12,6 +12,7 @@ mod days;
 mod dialog;
 mod distance;
 mod faults;
+mod flows;
 mod forming;
 mod harness;
 mod imports;

@@ -4,7 +4,7 @@
 //! It is quick rather than complete: it answers at once, sends nothing twice, and no audio flows. What it reads and writes
 //! shares no line with the switch.
 
-mod digest;
+pub mod digest;
 mod echo;
 mod legs;
 mod message;

@@ -18,7 +18,7 @@ use crate::takeover::format::Snapshot;
 use crate::takeover::moving::Moving;
 use crate::takeover::restore::{Parts, restore};
 use crate::takeover::undo::{Restored, Undone};
-use crate::takeover::{ago, restart_setup, returning};
+use crate::takeover::{ago, restart_setup};
 use clock::{Instant, Now};
 use smallvec::SmallVec;
 use std::time::Duration;
@@ -121,7 +121,7 @@ impl Call {
                 None
             }
             Input::Returned { mark, flow } => {
-                returning::on_return(core, mark, flow);
+                core.on_return(mark, flow);
                 None
             }
             Input::Hangup { reason } => Some(Event::Hangup { reason }),

@@ -1,6 +1,5 @@
 //! What all states of a call share: its name, its transactions, its paths, its media, and the way out for effects.
 
-pub(crate) mod absent;
 pub(crate) mod attempt;
 pub(crate) mod caller;
 pub(crate) mod chance;
@@ -10,6 +9,7 @@ pub(crate) mod event;
 pub(crate) mod forwarded;
 pub(crate) mod leg;
 pub(crate) mod pending;
+pub(crate) mod recovery;
 pub(crate) mod resources;
 pub(crate) mod transactions;
 
@@ -385,9 +385,7 @@ impl Core {
         let contact = targets.then(|| self.contact(env, &flow, side));
         let attempt = self.paths[request.path].attempt;
         let credentials = self.credentials_for(self.paths[request.path].leg(side));
-        let party = self.returning(request.path, side);
-        let is_met = party.as_ref().is_none_or(Source::is_certified);
-        let is_away = !is_met && self.paths[request.path].leg(side).is_away();
+        let is_away = self.paths[request.path].leg(side).is_away() && !self.is_certified(side);
         let dialog = &mut self.paths[request.path].leg_mut(side).dialog;
         let reserved = dialog.ceiling();
         let mut builder = dialog.request_as(request.method, via, contact.as_deref(), request.max_forwards);
@@ -405,7 +403,8 @@ impl Core {
         }
         client.purpose = request.purpose;
         client.attempt = attempt;
-        (client.credentials, client.party) = (credentials, party);
+        client.credentials = credentials;
+        self.prepare_recovery(env, request.path, &mut client);
         client.outline = client.outline.within();
         let outline = client.outline;
         self.tx.clients.push(Box::new(client));
@@ -414,7 +413,7 @@ impl Core {
             self.out.push_back(Effect::Checkpoint(Point::C4));
         }
         // To try all the same would take seconds, and tell of a handshake that nobody has refused.
-        if !is_away || !self.seek(number) {
+        if !is_away || !self.seek(env.now.mono, number) {
             self.send(outline, bytes, flow, number);
         }
         Some(number)

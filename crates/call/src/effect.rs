@@ -61,8 +61,8 @@ pub enum Effect {
         /// All that is to be reserved.
         wants: Reservation,
     },
-    /// Look for a party whose connection is gone and that nobody can connect to: a browser, or a phone over TLS. It registers again, here or at
-    /// another node; [`crate::Input::Returned`] says by which way then. Nothing is said of one that stays away for as long as a request waits.
+    /// Watch the registrations of a party that does not respond, at any node. [`crate::Input::Returned`] reports a flow
+    /// that was not tried yet. Nothing is reported if there is none within [`Absent::patience`].
     Seek(Box<Absent>),
     /// Give the channel of the caller back.
     Leave {
@@ -105,7 +105,7 @@ pub enum Effect {
     Ended,
 }
 
-/// A party that a request within a call could not be sent to, for want of a connection.
+/// A registered party that an in-dialog request does not reach.
 #[derive(Clone, Debug)]
 pub struct Absent {
     /// That of the request's [`Effect::Send`].
@@ -114,8 +114,12 @@ pub struct Absent {
     pub party: Target,
     /// Its Contact in the call, by which it registers too.
     pub contact: Box<str>,
-    /// Its end of the connection that is gone.
-    pub lost: SocketAddr,
+    /// The flows that the request was sent over, starting with that of the leg.
+    pub tried: Vec<Flow>,
+    /// How long the request has been unanswered.
+    pub waited: Duration,
+    /// How long to watch.
+    pub patience: Duration,
 }
 
 /// What is to be reserved of an account's money for an attempt, all in all.

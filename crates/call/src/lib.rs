@@ -7,6 +7,7 @@
 //! `setup` (up to the answer), `dialog` (requests, ACK, session timers of an answered call), `transfer`, `takeover` (by another
 //! node), `records`; `media`, `identity` and `message` say what passes of descriptions, callers and headers; `core` is what all share.
 
+mod edge;
 pub mod effect;
 pub mod id;
 pub mod input;
@@ -36,6 +37,7 @@ mod transfer;
 
 pub use call::Call;
 pub use context::{Context, Local, Locals};
+pub use edge::Dependence;
 pub use effect::Effect;
 pub use error::Error;
 pub use id::CallId;

@@ -23,6 +23,10 @@ fn number_in(branch: &str) -> Option<u32> {
 fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
     let branch = number_in(message.top_via()?.branch())?;
     let method = message.method();
+    let recovering = core.tx.client_of(branch, method).filter(|client| client.recovery.is_some());
+    if let Some(id) = recovering.map(|client| client.id) {
+        core.end_recovery(id, flow);
+    }
     let client = core.tx.client_of(branch, method)?;
     let (to, id, ack) = (client.to, client.id, client.ack_outline());
     let code = message.code().unwrap_or(0);
@@ -144,7 +148,11 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         core.refuse(env, server, reject.code);
         return None;
     }
+    let before = leg.flow;
     leg.hear(&message, flow, env.locals);
+    if leg.pinned && leg.flow != before {
+        core.on_moved(side, *flow);
+    }
     core.hold_back(Event::Request { server, side, path, message })
 }
 
@@ -191,13 +199,14 @@ pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
             Due::Unacknowledged(side) => core.events.push_back(Event::Unacknowledged { side }),
         }
     }
+    core.recover_due(env.now.mono);
     core.tx.sweep();
 }
 
 /// A message of ours could not be sent.
 pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32, tls: Option<sip::TlsFault>) {
     // After a response the peer is there; the transaction's own timers then decide.
-    if core.tx.client(mark).is_none_or(|client| !client.is_calling()) || core.seek(mark) {
+    if core.tx.client(mark).is_none_or(|client| !client.is_calling()) || core.recover_unsent(env.now.mono, mark) {
         return;
     }
     if let Some(client) = core.tx.client(mark) {

@@ -2,8 +2,8 @@
 //! node brings the call back (`restore`) and goes on with it.
 //!
 //! An answered call goes on at once (`moving`): both parties are asked by re-INVITE (`reinvite`) to follow it to the new node. One that was
-//! not answered is called anew (`restart_setup`). What was under way beside that is taken back (`undo`). A browser, and a phone over TLS, has
-//! to come to the new node by itself (`returning`).
+//! not answered is called anew (`restart_setup`). What was under way beside that is taken back (`undo`). A party that only the previous node
+//! can reach keeps signalling through that node (`crate::edge`).
 
 pub(crate) mod checkpoint;
 pub(crate) mod extension;
@@ -12,7 +12,6 @@ pub(crate) mod moving;
 pub(crate) mod reinvite;
 pub(crate) mod restart_setup;
 pub(crate) mod restore;
-pub(crate) mod returning;
 pub(crate) mod undo;
 
 use clock::{Instant, Now, Wall};

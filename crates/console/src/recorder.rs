@@ -35,6 +35,7 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_cdr_failed_total", "Call records that could not be stored"),
     ("tandem_cdr_sync_failed_total", "Times that the disk refused to sync call records"),
     ("tandem_sources_banned_total", "Addresses that were not heard for a while after too many wrong passwords"),
+    ("tandem_flow_searches_total", "Registrar searches for the party of an unanswered in-dialog request"),
     ("tandem_calls_passed_total", "New calls that this node could not take and handed to another one"),
     (
         "tandem_calls_redirected_total",

@@ -121,7 +121,7 @@ impl Handle {
     /// Whether a node is heard, directly or through a third node. This node is.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
-        node == self.me() || self.peers().iter().any(|peer| peer.id == node && peer.is_up())
+        node == self.me() || self.core.status.peers().iter().any(|peer| peer.id == node && peer.is_up())
     }
 
     /// The other members.

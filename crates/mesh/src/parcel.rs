@@ -39,6 +39,8 @@ pub enum Kind {
     Records = 8,
     /// What lines do in the calls of the other node. Since protocol 7.
     Lines = 9,
+    /// How many calls of the other node signal through the sockets of this one. Since protocol 8.
+    Dependents = 10,
     /// Which partners a node can reach. Since protocol 8.
     Reach = 20,
 }
@@ -63,6 +65,7 @@ impl Kind {
             7 => Self::Checkpoint,
             8 => Self::Records,
             9 => Self::Lines,
+            10 => Self::Dependents,
             20 => Self::Reach,
             _ => return None,
         })

@@ -94,6 +94,9 @@ pub struct Flow {
 }
 
 impl Flow {
+    /// As [`Self::connection`]: the newest connection that the peer's host has opened to the edge node, if there is one.
+    pub const ANY_CONNECTION: u64 = u64::MAX;
+
     /// A way from a listener of this node, without a connection.
     #[must_use]
     pub const fn new(transport: Transport, local: SocketAddr, remote: SocketAddr) -> Self {

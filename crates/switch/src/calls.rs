@@ -6,6 +6,7 @@
 mod actor;
 pub(crate) mod between;
 mod crash;
+pub(crate) mod dependents;
 pub mod directory;
 mod lingering;
 pub mod message;
@@ -70,6 +71,8 @@ pub struct Calls {
     pub(crate) stall: Arc<Stall>,
     /// The node ends, and takes no new calls.
     pub(crate) stopping: AtomicBool,
+    /// The node is about to close its connections: new calls over them are not passed to other nodes either.
+    pub(crate) closing: AtomicBool,
     shards: Vec<Mutex<Option<ActorCell>>>,
     limit: usize,
 }
@@ -104,6 +107,7 @@ impl Calls {
             elsewhere: Arc::default(),
             stall,
             stopping: AtomicBool::new(false),
+            closing: AtomicBool::new(false),
             shards: (0..SHARDS).map(|_| Mutex::new(None)).collect(),
             limit,
         }
@@ -131,6 +135,13 @@ impl Calls {
     pub fn carried(&self) -> usize {
         let in_part = |part| self.directory.part(part).iter().filter(|(_, call)| call.slot.holds_any()).count();
         (0..self.directory.parts()).map(in_part).sum()
+    }
+
+    /// Calls of other nodes that signal through the sockets of this one. `None` if a node that is up does not answer, or
+    /// runs a release that cannot tell.
+    pub async fn dependents(&self) -> Option<u64> {
+        let (dependents, is_complete) = dependents::ask(self).await;
+        is_complete.then_some(dependents.calls)
     }
 
     /// Channels of a trunk that are held by calls of nodes that are gone, whose parties have not said yet that they go on: some of

@@ -22,9 +22,11 @@ use bytes::Bytes;
 use placement::NodeId;
 use sip::peek::Peek;
 use sip::{Builder, Flow, Message, Method, Name};
+use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 /// What we can do, for OPTIONS and 405.
 const ALLOW: &str =
@@ -72,7 +74,7 @@ impl Dispatcher {
             Some(method @ (Method::Invite | Method::Message | Method::Cancel))
                 if peek.to_tag().is_empty() && peek.replaced_tag().is_empty() =>
             {
-                self.request(method, &peek, &bytes, Arrival { flow, handling: Handling::Inline });
+                self.request(method, &peek, &bytes, Arrival { flow, handling: Handling::Inline }, &tried);
             }
             Some(method) => {
                 let tag = Some(peek.to_tag()).filter(|tag| !tag.is_empty()).unwrap_or_else(|| peek.replaced_tag());
@@ -112,7 +114,7 @@ impl Dispatcher {
         call.hand(&self.calls, id, message, handling);
     }
 
-    fn request(&self, method: Method, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival) {
+    fn request(&self, method: Method, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
         let (directory, flow) = (&self.calls.directory, arrival.flow);
         let tag = peek.to_tag();
         if method == Method::Subscribe && DialogEvents::is_ours(tag) {
@@ -123,7 +125,7 @@ impl Dispatcher {
         }
         match method {
             // A text message is carried like a call, and leaves nothing behind.
-            Method::Invite | Method::Message => self.invite(peek, bytes, arrival),
+            Method::Invite | Method::Message => self.invite(peek, bytes, arrival, tried),
             Method::Cancel => match directory.find_invite(directory.key(peek)) {
                 Some((id, call)) => self.hand(id, &call, bytes, arrival),
                 None if self.elsewhere.follow(&self.calls.cluster, directory.key(peek), bytes, flow) => {}
@@ -164,14 +166,22 @@ impl Dispatcher {
     /// Passes a message on to a node that may have its call; `false` if there is no such node.
     fn pass_on(&self, id: CallId, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let cluster = &self.calls.cluster;
-        let carried = cluster.next_holder(id, tried).is_some_and(|node| cluster.carry(node, bytes, flow, tried));
-        if carried {
-            metrics::counter!("tandem_sip_carried_total").increment(1);
+        let mut tried = Cow::Borrowed(tried);
+        while let Some(node) = cluster.next_holder(id, &tried) {
+            if cluster.carry(node, bytes, flow, &tried) {
+                metrics::counter!("tandem_sip_carried_total").increment(1);
+                return true;
+            }
+            if tried.contains(&node) {
+                break;
+            }
+            // A former owner that has just stopped counts as up for a moment longer.
+            tried.to_mut().push(node);
         }
-        carried
+        false
     }
 
-    fn invite(&self, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival) {
+    fn invite(&self, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
         let (calls, flow, peek) = (&self.calls, arrival.flow, &peek.whole());
         let key = calls.directory.key(peek);
         let place = match calls.directory.entry(key) {
@@ -187,11 +197,18 @@ impl Dispatcher {
             drop(place);
             return self.in_dialog(Method::Invite, replaced, bytes, arrival, &[]);
         }
+        // The standby of a floating address cannot send from it, so it could reach no carrier.
+        let is_standby = !tried.is_empty() && !calls.effects.outlet.transports.has_address();
+        if is_standby && self.elsewhere.pass(&calls.cluster, key, bytes, flow, tried) {
+            return;
+        }
         if let Err(why) = calls.takes_new() {
             // It is passed on once: whoever has it from another node says no. Who is known by a certificate goes there by itself, for that
             // cannot be passed on.
             let is_named = calls.effects.outlet.transports.names(&flow).is_some();
-            if flow.edge == 0 && !is_named && self.elsewhere.pass(&self.calls.cluster, key, bytes, flow) {
+            let is_closing = flow.transport.is_reliable() && calls.closing.load(Ordering::Relaxed);
+            if flow.edge == 0 && !is_named && !is_closing && self.elsewhere.pass(&calls.cluster, key, bytes, flow, &[])
+            {
                 return;
             }
             counters::reject(why);
@@ -371,7 +388,7 @@ impl Inbox for Dispatcher {
         match (peek.method, peek.code) {
             (Some(method), _) => {
                 self.calls.effects.outlet.messages.count(Way::In, method, None);
-                self.request(method, &peek, bytes, Arrival { flow, handling });
+                self.request(method, &peek, bytes, Arrival { flow, handling }, &[]);
             }
             (None, code) => {
                 self.calls.effects.outlet.messages.count(Way::In, peek.cseq_method().unwrap_or(Method::Other), code);

@@ -54,16 +54,24 @@ impl Ways {
 }
 
 impl Elsewhere {
-    /// Hands a new call to another node; `false` if nobody can take it.
-    pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
-        let takers = takers(cluster);
+    /// Hands a new call to a node that has not `tried` it; `false` if nobody can take it.
+    pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
+        let takers = takers(cluster, tried);
         let turn = self.next.fetch_add(1, Ordering::Relaxed);
         let Some(node) = takers.get(turn % takers.len().max(1)).copied() else { return false };
-        self.pass_to(cluster, node, key, bytes, flow)
+        self.pass_to(cluster, node, key, bytes, flow, tried)
     }
 
     /// Hands a new call to this node; `false` if it cannot be sent.
-    pub(crate) fn pass_to(&self, cluster: &Cluster, node: NodeId, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
+    pub(crate) fn pass_to(
+        &self,
+        cluster: &Cluster,
+        node: NodeId,
+        key: InviteKey,
+        bytes: &[u8],
+        flow: Flow,
+        tried: &[NodeId],
+    ) -> bool {
         let now = supervise::now().mono;
         {
             let mut ways = self.ways.lock();
@@ -75,7 +83,7 @@ impl Elsewhere {
             ways.of.insert(key, Way { node, since: now });
             self.len.store(ways.of.len(), Ordering::Relaxed);
         }
-        let is_passed = cluster.carry(node, bytes, flow, &[]);
+        let is_passed = cluster.carry(node, bytes, flow, tried);
         if is_passed {
             metrics::counter!("tandem_calls_passed_total").increment(1);
         }
@@ -98,7 +106,7 @@ impl Elsewhere {
 }
 
 /// The nodes that can take a call, those of this site if there are any.
-fn takers(cluster: &Cluster) -> Vec<NodeId> {
+fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
     let replicated = cluster.replicated();
     let site = replicated.member(cluster.me()).map(|member| &*member.site);
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
@@ -106,6 +114,7 @@ fn takers(cluster: &Cluster) -> Vec<NodeId> {
     let (near, far): (Vec<_>, Vec<_>) = peers
         .iter()
         .filter(|peer| peer.is_up() && peer.linked && peer.protocol >= PROTOCOL && carries(peer.id))
+        .filter(|peer| !tried.contains(&peer.id))
         .partition(|peer| site == Some(&*peer.site));
     let takers = if near.is_empty() { far } else { near };
     takers.into_iter().map(|peer| peer.id).collect()

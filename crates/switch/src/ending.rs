@@ -4,7 +4,7 @@
 //! A node that drains for this takes part again at its next start; one that an operator drained does not. The difference is a
 //! file in `data_dir`. One that cannot store call records drains as well, until it can.
 
-use crate::calls::Calls;
+use crate::calls::{Calls, dependents};
 use placement::{ClusterChange, Liveness, Outcome, Stale};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,26 +17,40 @@ use tokio::time::{Instant, sleep, timeout_at};
 const MARK: &str = "drains-to-end";
 /// How often it is looked at what is left.
 const LOOK: Duration = Duration::from_millis(50);
+/// How often the other nodes are asked whether they still need this node's sockets.
+const ASK: Duration = Duration::from_millis(250);
 /// How soon the cluster is asked once more to let the node take part.
 const AGAIN: Duration = Duration::from_secs(1);
 /// Seconds for which records cannot be stored, or can again, before calls are moved for that: most disks are mended soon.
 const SURE: u32 = 10;
 
-/// Empties the node; how many calls are left on it. It returns at once where there is no call.
+/// Empties the node, and waits for calls of other nodes that are moving or being set up through its sockets. Returns how
+/// many calls are left on it; at once if there is nothing to wait for.
 pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duration) -> usize {
     here.stopping.store(true, Ordering::Relaxed);
-    let deadline = Instant::now() + patience;
-    if patience.is_zero() || here.carried() == 0 {
+    if patience.is_zero() {
         return here.carried();
     }
-    let mut hands_on = match timeout_at(deadline, begin(&here, &data_dir)).await {
-        Ok(hands_on) => hands_on,
-        Err(_) => return here.carried(),
-    };
+    let began = Instant::now();
+    let deadline = began + patience;
+    if here.carried() > 0 {
+        hand_over(&here, &data_dir, deadline).await;
+    }
+    while Instant::now() < deadline && dependents::ask(&here).await.0.in_progress > 0 {
+        // On a busy node some call is always ringing. Refusing new ones lets the last of them finish in time.
+        here.closing.store(began.elapsed() >= patience / 2, Ordering::Relaxed);
+        sleep(ASK).await;
+    }
+    here.carried()
+}
+
+/// Returns when the calls and shards of this node are elsewhere or over, or at the deadline.
+async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
+    let Ok(mut hands_on) = timeout_at(deadline, begin(here, data_dir)).await else { return };
     while Instant::now() < deadline {
         // The cluster may have been asked to let the node take part just before, and have heard that last.
-        if hands_on && !is_draining(&here) {
-            hands_on = timeout_at(deadline, begin(&here, &data_dir)).await.unwrap_or(false);
+        if hands_on && !is_draining(here) {
+            hands_on = timeout_at(deadline, begin(here, data_dir)).await.unwrap_or(false);
         }
         // Its registrations and the limits that it leads go with its shards.
         if here.carried() == 0 && !(hands_on && here.cluster.owns_any(here.cluster.me())) {
@@ -44,7 +58,6 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duratio
         }
         sleep(LOOK).await;
     }
-    here.carried()
 }
 
 /// Asks the others to take the calls and shards; whether there are others that do.

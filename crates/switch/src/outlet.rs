@@ -33,7 +33,9 @@ impl Outlet {
         let mut way = *to;
         if self.cluster.is_elsewhere(to) {
             // The node that sends it counts it.
-            if self.cluster.send_through(bytes.clone(), *to) {
+            let is_handed = self.cluster.send_through(bytes.clone(), *to);
+            // The link to a node that has lost its power still takes parcels for a while.
+            if is_handed && (to.transport.is_reliable() || self.cluster.is_up(to.edge)) {
                 return Sent::Handed;
             }
             // It has ended, and its connections with it. A datagram may come from here as well.

@@ -90,6 +90,11 @@ impl Takeover {
         unsure.map(|slot| slot.holds(trunk)).sum::<usize>() + self.claims.holds(trunk)
     }
 
+    /// Calls that were taken from other nodes and wait for their turn.
+    pub(crate) fn waiting(&self) -> usize {
+        self.claims.len()
+    }
+
     /// A leg of a call that was taken over has heard from its peer.
     pub(crate) fn moved(&self, slot: &CallSlot, now: Instant, remote: SocketAddr, outcome: Moved) {
         self.claims.said(now, remote, outcome);

@@ -162,6 +162,9 @@ enum Cluster {
         /// Give up after so many seconds; the node goes on to drain.
         #[arg(long, default_value_t = 3_600)]
         patience_seconds: u64,
+        /// Also wait until no call of another node signals through this one. Use it before a long or final stop.
+        #[arg(long)]
+        until_unused: bool,
     },
     /// Let a node that drains, or has, take calls and shards again.
     Undrain {
@@ -249,8 +252,9 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Cluster { what, reach } => match what {
             Cluster::Status => client::cluster::status(&reach.client()),
             Cluster::Certs(certs) => client::cluster::certs(&certs, reach.json),
-            Cluster::Drain { name, patience_seconds } => {
-                client::drain::drain(&reach.client(), &name, std::time::Duration::from_secs(patience_seconds))
+            Cluster::Drain { name, patience_seconds, until_unused } => {
+                let patience = std::time::Duration::from_secs(patience_seconds);
+                client::drain::drain(&reach.client(), &name, patience, until_unused)
             }
             Cluster::Undrain { name } => client::drain::undrain(&reach.client(), &name),
             Cluster::Remove { name } => client::cluster::remove(&reach.client(), &name),

@@ -65,6 +65,10 @@ pub struct Policy {
     pub edge: u64,
     /// That node is gone.
     pub is_edge_down: bool,
+    /// A party that only one edge node reaches, as behind NAT: its address and that node. All else to it is lost.
+    pub nat: Option<(SocketAddr, u64)>,
+    /// The number of the node that calls are taken over from, and whether it still runs.
+    pub previous: Option<(u64, bool)>,
     /// Addresses that cannot be reached.
     pub unreachable: Vec<SocketAddr>,
     /// Where whoever has lost its connection has registered again.
@@ -231,6 +235,7 @@ impl Node {
         } else {
             Flow::new(self.policy.arrives_over.unwrap_or(Transport::Udp), self.address, from)
         };
+        let flow = Flow { edge: self.edge_of(from).unwrap_or(0), ..flow };
         let message = if message.is_request() {
             message.from_source(flow.remote).proven_by(self.proven.clone())
         } else {
@@ -461,6 +466,9 @@ impl Node {
         if is_cut || self.policy.unreachable.contains(&to.remote) {
             return Some(Input::Unreachable { mark, tls: None });
         }
+        if self.edge_of(to.remote).is_some_and(|edge| edge != to.edge) {
+            return None;
+        }
         self.note_final(&bytes);
         self.note(&bytes, outline);
         self.through += u64::from(to.edge != 0);
@@ -470,8 +478,13 @@ impl Node {
     }
 
     fn returned(&self, mark: u32) -> Option<Input> {
-        let flow = Flow::new(self.policy.over?, self.address, self.policy.returned?);
-        Some(Input::Returned { mark, flow: Flow { connection: 2, ..flow } })
+        let flow = Flow::new(self.policy.over.unwrap_or(Transport::Udp), self.address, self.policy.returned?);
+        let (connection, edge) = (2 * u64::from(flow.transport.is_reliable()), self.edge_of(flow.remote).unwrap_or(0));
+        Some(Input::Returned { mark, flow: Flow { connection, edge, ..flow } })
+    }
+
+    fn edge_of(&self, party: SocketAddr) -> Option<u64> {
+        self.policy.nat.filter(|(address, _)| *address == party).map(|(_, edge)| edge)
     }
 
     fn reserve(&mut self, wants: &Reservation) -> Money {

@@ -76,6 +76,8 @@ type Remote = (Transport, SocketAddr);
 struct Table {
     by_id: FxHashMap<u64, Entry>,
     by_remote: FxHashMap<Remote, u64>,
+    /// The newest connection that each host has opened.
+    by_host: FxHashMap<(Transport, IpAddr), u64>,
     by_source: FxHashMap<IpAddr, usize>,
     by_actor: FxHashMap<ActorId, u64>,
 }
@@ -108,6 +110,9 @@ impl Connections {
         if is_ours || flow.transport != Transport::Tls {
             table.by_remote.insert(remote, flow.connection);
         }
+        if !is_ours {
+            table.by_host.insert((flow.transport, flow.remote.ip()), flow.connection);
+        }
         *table.by_source.entry(network(flow.remote.ip())).or_default() += 1;
         table.by_actor.insert(actor.get_id(), flow.connection);
         let entry = Entry { actor, remote, pending: Arc::default(), silence, names };
@@ -120,6 +125,10 @@ impl Connections {
         let Some(entry) = table.by_id.remove(&id) else { return };
         if table.by_remote.get(&entry.remote) == Some(&id) {
             table.by_remote.remove(&entry.remote);
+        }
+        let host = (entry.remote.0, entry.remote.1.ip());
+        if table.by_host.get(&host) == Some(&id) {
+            table.by_host.remove(&host);
         }
         let source = network(entry.remote.1.ip());
         let left = table.by_source.get_mut(&source).map(|count| {
@@ -155,7 +164,11 @@ impl Connections {
         let table = self.table.lock();
         let living = |id: &u64| table.by_id.get(id).filter(|entry| !entry.is_given_up());
         let by_remote = || table.by_remote.get(&(flow.transport, flow.remote)).and_then(living);
-        let Some(entry) = living(&flow.connection).or_else(by_remote) else { return Err(Some(outgoing)) };
+        let entry = match flow.connection {
+            Flow::ANY_CONNECTION => table.by_host.get(&(flow.transport, flow.remote.ip())).and_then(living),
+            connection => living(&connection).or_else(by_remote),
+        };
+        let Some(entry) = entry else { return Err(Some(outgoing)) };
         if entry.pending.fetch_add(1, Ordering::Relaxed) >= WRITES {
             entry.pending.fetch_sub(1, Ordering::Relaxed);
             metrics::counter!("tandem_queue_full_total", "queue" => "connection").increment(1);

@@ -182,6 +182,13 @@ impl Transports {
         udp.chain(streams).map(|(transport, bound)| (transport, bound, told(bound))).collect()
     }
 
+    /// Whether the machine has the address of its first UDP listener. A standby does not have the floating address that
+    /// it is bound to, and cannot send from it. Costs a few system calls.
+    #[must_use]
+    pub fn has_address(&self) -> bool {
+        self.udp.first().is_none_or(udp::Listener::has_address)
+    }
+
     /// Host and port that peers are told of a listener that has this address for them: over TLS perhaps a name, since a certificate is
     /// checked against that.
     #[must_use]
@@ -236,7 +243,8 @@ impl Transports {
             Err(refused) => refused,
         };
         // The connection that the message came over is gone: a response may open one to the same address (RFC 3261 §18.2.2).
-        let Some(outgoing) = refused.filter(|_| !link::is_web(to.transport)) else { return Sent::Unreachable };
+        let may_connect = !link::is_web(to.transport) && to.connection != Flow::ANY_CONNECTION;
+        let Some(outgoing) = refused.filter(|_| may_connect) else { return Sent::Unreachable };
         if self.streams.tell(stream::Spawn::Connect(*to, outgoing)) { Sent::Handed } else { Sent::Unreachable }
     }
 }

@@ -28,6 +28,11 @@ pub trait Datagrams: Send + Sync + 'static {
     /// What the system said.
     fn local(&self) -> io::Result<SocketAddr>;
 
+    /// Whether the address that it is bound to is assigned to this machine now. With `ip_nonlocal_bind` it need not be.
+    fn has_address(&self) -> bool {
+        true
+    }
+
     /// Whether something may be there to be read.
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 

@@ -5,7 +5,7 @@ use crate::net::{Datagrams, Net};
 use crate::socket;
 use socket2::SockRef;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv6Addr, SocketAddr};
 use std::task::{Context, Poll};
 use tokio::net::UdpSocket;
 
@@ -38,6 +38,10 @@ impl Net for System {
 impl Datagrams for UdpSocket {
     fn local(&self) -> io::Result<SocketAddr> {
         self.local_addr()
+    }
+
+    fn has_address(&self) -> bool {
+        self.local_addr().is_ok_and(is_assigned)
     }
 
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -75,9 +79,32 @@ impl Datagrams for Connected {
     }
 }
 
+/// Asks the routing table whether an address is one of this machine's. Nothing is sent.
+fn is_assigned(address: SocketAddr) -> bool {
+    // IPv4 has no route from a foreign source address. IPv6 has, but picks a local destination as its own source
+    // (RFC 6724 §5, rule 1).
+    let source = if address.is_ipv4() { address.ip() } else { Ipv6Addr::UNSPECIFIED.into() };
+    match std::net::UdpSocket::bind((source, 0)) {
+        Ok(socket) => socket.connect(address).is_ok() && socket.local_addr().is_ok_and(|own| own.ip() == address.ip()),
+        Err(error) => error.kind() != io::ErrorKind::AddrNotAvailable,
+    }
+}
+
 fn open(address: SocketAddr, shared: bool) -> io::Result<Box<dyn Datagrams>> {
     let socket = socket::datagrams(address, shared)?;
     socket.bind(&address.into())?;
     let socket = UdpSocket::from_std(socket.into())?;
     if address.ip().is_unspecified() { Ok(Box::new(Anywhere::new(socket)?)) } else { Ok(Box::new(socket)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_addresses_of_this_machine_are_assigned() {
+        let assigned = |address: &str| is_assigned(address.parse().expect("an address"));
+        assert_eq!(["127.0.0.1:5060", "127.0.54.7:5060", "[::1]:5060"].map(assigned), [true; 3]);
+        assert_eq!(["198.51.100.77:5060", "[2001:db8::77]:5060"].map(assigned), [false; 2]);
+    }
 }

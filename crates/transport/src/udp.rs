@@ -39,6 +39,10 @@ impl Listener {
                 && self.local.is_ipv4() == local.is_ipv4()
     }
 
+    pub(super) fn has_address(&self) -> bool {
+        self.sockets[0].has_address()
+    }
+
     /// Hands a datagram to the kernel, to be sent `from` an address of ours. A full buffer drops it, as the network might; the
     /// transaction sends it again.
     pub(super) fn send(&self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> bool {

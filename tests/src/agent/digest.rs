@@ -3,7 +3,7 @@
 use md5::{Digest, Md5};
 
 /// The value of the Authorization header.
-pub(super) fn answer(challenge: &str, user: &str, password: &str, method: &str, uri: &str) -> String {
+pub fn answer(challenge: &str, user: &str, password: &str, method: &str, uri: &str) -> String {
     let (realm, nonce) = (parameter(challenge, "realm"), parameter(challenge, "nonce"));
     let secret = hash(&format!("{user}:{realm}:{password}"));
     let asked = hash(&format!("{method}:{uri}"));

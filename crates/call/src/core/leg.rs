@@ -20,7 +20,9 @@ pub(crate) struct Leg {
     pub(crate) dialog: Dialog,
     /// Where its requests go.
     pub(crate) flow: Flow,
-    /// Whether that is where the peer was heard last, whatever its Contact says: it is behind NAT.
+    /// The flow through the call's previous node, as a fallback until the party has followed the call.
+    pub(crate) previous: Option<Box<Flow>>,
+    /// Whether `flow` is where the peer was heard last, whatever its Contact says: it is behind NAT.
     pub(crate) pinned: bool,
     pub(crate) timer: Option<SessionTimer>,
     /// When that began to count.
@@ -41,7 +43,18 @@ impl Leg {
         let updates = message.lists(Name::Allow, Method::Update.token());
         let timer_since = Instant::ORIGIN;
         let (timer, attempt, gone) = (None, 0, false);
-        let mut leg = Self { dialog, flow, pinned: roams, timer, timer_since, updates, unanswered: 0, attempt, gone };
+        let mut leg = Self {
+            dialog,
+            flow,
+            previous: None,
+            pinned: roams,
+            timer,
+            timer_since,
+            updates,
+            unanswered: 0,
+            attempt,
+            gone,
+        };
         leg.aim(&flow, via_of(message), locals);
         leg
     }
@@ -115,7 +128,7 @@ impl Leg {
     }
 
     /// Its requests leave from a listener of this node, by no connection that exists yet.
-    pub(crate) fn detach(&mut self, locals: &Locals, returns: bool) {
+    fn detach(&mut self, locals: &Locals, returns: bool) {
         if self.flow.is_between_calls() {
             return;
         }
@@ -124,6 +137,19 @@ impl Leg {
         let transport = self.flow.transport;
         let local = locals.pick(transport, remote).map_or(self.flow.local, |local| local.bound);
         self.flow = Flow::new(transport, local, remote);
+    }
+
+    /// The flow from a listener of this node that bypasses the leg's edge node, if the party can be reached that way.
+    pub(crate) fn direct_flow(&self, locals: &Locals, is_certified: bool) -> Option<Flow> {
+        let (transport, remote) = (self.flow.transport, self.listens_at());
+        let is_reachable = self.accepts_connections(is_certified) && !Realm::hides(remote.ip(), self.flow.remote.ip());
+        let local = locals.pick(transport, remote).map_or(self.flow.local, |local| local.bound);
+        is_reachable.then(|| Flow::new(transport, local, remote))
+    }
+
+    /// Whether the transport lets another node open a flow to the party. Over TLS the name in its certificate must be known.
+    pub(crate) fn accepts_connections(&self, is_certified: bool) -> bool {
+        !self.takes_no_connection() || (is_certified && self.flow.transport == Transport::Tls)
     }
 
     /// Whether nobody can connect to a party that registers: a browser listens nowhere, and a phone has no certificate for TLS. A proxy on the way
@@ -145,8 +171,12 @@ impl Leg {
     /// Where the party is met from another node: a datagram finds its old way, a new connection goes to the dialog's next
     /// hop, as far as that is an address.
     pub(crate) fn reachable_at(&self) -> SocketAddr {
+        if self.flow.edge == 0 { self.listens_at() } else { self.flow.remote }
+    }
+
+    fn listens_at(&self) -> SocketAddr {
         let transport = self.flow.transport;
-        if !transport.is_reliable() || self.flow.edge != 0 {
+        if !transport.is_reliable() {
             return self.flow.remote;
         }
         let next = Uri::parse(self.dialog.next_hop()).and_then(|uri| address_of(&uri, transport));

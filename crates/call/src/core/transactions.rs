@@ -14,6 +14,7 @@ use sip::{Flow, Message, Method, Outline, Sent};
 use smallvec::SmallVec;
 use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// A request that came to us.
 #[derive(Clone, Debug)]
@@ -184,6 +185,32 @@ impl Acked {
     }
 }
 
+/// Flow recovery of one request (`core/recovery.rs`), until its first response.
+#[derive(Clone, Debug)]
+pub(crate) struct Recovery {
+    /// The party, if it can be found by its registration.
+    pub(crate) party: Option<Source>,
+    /// Flows that were not tried yet, best first.
+    pub(crate) fallbacks: SmallVec<[Flow; 1]>,
+    /// Flows that were tried, starting with that of the leg.
+    pub(crate) tried: SmallVec<[Flow; 1]>,
+    pub(crate) began: Instant,
+    /// When the transaction times out.
+    pub(crate) until: Instant,
+    /// When the next round of copies is due.
+    pub(crate) due: Instant,
+    /// When the running search ends.
+    pub(crate) searches_until: Instant,
+}
+
+impl Recovery {
+    pub(crate) fn next_fallback(&mut self) -> Option<Flow> {
+        let flow = (!self.fallbacks.is_empty()).then(|| self.fallbacks.remove(0))?;
+        self.tried.push(flow);
+        Some(flow)
+    }
+}
+
 /// A request that we sent.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
@@ -212,8 +239,8 @@ pub(crate) struct Client {
     pub(crate) roams: bool,
     /// What answers its challenges; absent where we have no password.
     pub(crate) credentials: Option<Box<Credentials>>,
-    /// Who it is for, where only that party can open a connection.
-    pub(crate) party: Option<Source>,
+    /// Other flows to its party, until the first response.
+    pub(crate) recovery: Option<Box<Recovery>>,
     machine: ClientMachine,
     answered: bool,
 }
@@ -257,6 +284,14 @@ impl Client {
         }
     }
 
+    /// Waits longer for a response than RFC 3261 §17.1 says.
+    pub(crate) fn prolong(&mut self, by: Duration) {
+        match &mut self.machine {
+            ClientMachine::Invite(machine) => machine.prolong(by),
+            ClientMachine::Other(machine) => machine.prolong(by),
+        }
+    }
+
     fn with(id: u32, outline: Outline, side: MediaSide, to: Flow, machine: ClientMachine) -> Self {
         Self {
             id,
@@ -274,7 +309,7 @@ impl Client {
             reason: None,
             roams: false,
             credentials: None,
-            party: None,
+            recovery: None,
             machine,
             answered: false,
         }
@@ -330,7 +365,7 @@ impl Client {
 
     /// The transport failed.
     pub(crate) fn abandon(&mut self) {
-        self.answered = true;
+        (self.answered, self.recovery) = (true, None);
         match &mut self.machine {
             ClientMachine::Invite(machine) => machine.abandon(),
             ClientMachine::Other(machine) => machine.abandon(),
@@ -343,10 +378,11 @@ impl Client {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        match &self.machine {
+        let own = match &self.machine {
             ClientMachine::Invite(machine) => machine.poll_timeout(),
             ClientMachine::Other(machine) => machine.poll_timeout(),
-        }
+        };
+        own.into_iter().chain(self.recovery.as_ref().map(|recovery| recovery.due)).min()
     }
 
     fn handle_timeout(&mut self, now: Instant) -> Action {

@@ -65,7 +65,7 @@ impl Moving {
         let spare = core.spare();
         let ports = core.media.take_over(is_late, spare);
         core.resources.forget_ports();
-        let returning = SIDES.map(|side| core.returning(0, side).is_some_and(|party| !party.is_certified()));
+        let returning = SIDES.map(|side| core.registrant(0, side).is_some_and(|party| !party.is_certified()));
         if let Some(path) = core.paths.first_mut() {
             let legs = path.legs.iter_mut().zip(returning);
             legs.for_each(|(leg, returns)| leg.take_over(env.locals, spare, returns));
@@ -234,6 +234,11 @@ impl Moving {
             core.refuse(env, server, 491);
             return State::Connected(call);
         }
+        // The wait for a party to register again is not billed if the other party hangs up first.
+        let is_silent = self.legs[side.other().index()].is_missing(env.now.mono)
+            && core.registrant(0, side.other()).is_some()
+            && core.resources.is_anchored();
+        let call = if method == Method::Bye && is_silent { self.over_since(call) } else { call };
         call.on_event(core, env, Event::Request { server, side, path, message })
     }
 
@@ -281,6 +286,8 @@ impl Moving {
 
     /// Once both legs have followed, one hears of what the other has said that is news to it.
     fn settle(&self, core: &mut Core, call: Box<Connected>) -> State {
+        let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).zip(&self.legs);
+        legs.filter(|(_, reinvite)| reinvite.is_done()).for_each(|(leg, _)| leg.previous = None);
         if self.is_done()
             && let Some(side) = SIDES.into_iter().find(|side| self.legs[side.index()].turned)
         {

@@ -27,14 +27,15 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The longest wait that a party may ask for.
 const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 
-/// How long the way by another node's connection may stay silent before a way of our own is tried.
-const DETOUR: Duration = Duration::from_secs(4);
+/// A party that has not responded for so long has had no audio since the takeover.
+const MISSING: Duration = Duration::from_secs(5);
 
 /// One leg on its way.
 #[derive(Clone, Debug)]
 pub(crate) struct TakeoverReinvite {
     side: MediaSide,
     stage: Stage,
+    began: Instant,
     tries: u8,
     unreachable: u8,
     /// A 422 was heeded.
@@ -82,6 +83,7 @@ impl TakeoverReinvite {
         Self {
             side,
             stage: Stage::Due(at),
+            began: at,
             tries: 0,
             unreachable: 0,
             interval: None,
@@ -116,6 +118,11 @@ impl TakeoverReinvite {
         self.stage == Stage::Done
     }
 
+    /// Whether the party has been silent for too long to be merely slow.
+    pub(crate) fn is_missing(&self, now: Instant) -> bool {
+        matches!(self.stage, Stage::Out { heard: false, .. }) && now.since(self.began) >= MISSING
+    }
+
     /// Whether a response or a silence is about the re-INVITE that is out.
     pub(crate) fn awaits(&self, client: u32) -> bool {
         matches!(self.stage, Stage::Out { client: out, .. } if out == client)
@@ -148,7 +155,7 @@ impl TakeoverReinvite {
             Stage::Due(at) if env.now.mono >= at => self.send(core, env),
             Stage::Out { client, until, .. } if env.now.mono >= until => {
                 abandoned_invite::send_cancel(core, env, client, None);
-                self.on_silence(core, env)
+                self.settle(core, Moved::Silent, Step::Silent)
             }
             Stage::Waiting | Stage::Due(_) | Stage::Out { .. } | Stage::Done => Step::Wait,
         }
@@ -173,7 +180,6 @@ impl TakeoverReinvite {
         };
         let leg = core.paths.first().map(|path| path.leg(self.side));
         let timer = leg.and_then(|leg| leg.timer);
-        let detours = leg.is_some_and(|leg| leg.flow.edge != 0);
         let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
         let sent = core.request(env, self.side, request, |builder| {
             builder.add(Name::Supported, crate::capabilities::SUPPORTED);
@@ -183,9 +189,9 @@ impl TakeoverReinvite {
             }
             Core::sign(env, builder, Name::UserAgent);
         });
-        let patience = if detours { DETOUR } else { env.settings.timers.give_up() };
-        let out = |client| Stage::Out { client, until: env.now.mono + patience, heard: false };
-        self.stage = sent.map_or(Stage::Done, out);
+        let recovery = sent.and_then(|client| core.tx.client(client)?.recovery.as_deref());
+        let until = recovery.map_or(env.now.mono + env.settings.timers.give_up(), |recovery| recovery.until);
+        self.stage = sent.map_or(Stage::Done, |client| Stage::Out { client, until, heard: false });
         Step::Wait
     }
 
@@ -213,14 +219,24 @@ impl TakeoverReinvite {
             }
             200..300 => self.accepted(core, env, message),
             422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
-            408 | 481 => self.settle(core, Moved::Gone, Step::Gone),
             415 | 488 | 606 if !self.broad => {
                 self.broad = true;
                 self.send(core, env)
             }
             491 | 500 | 503 => self.postpone(core, env, message, code),
+            _ if self.turn_to_previous_node(core) => self.send(core, env),
+            408 | 481 => self.settle(core, Moved::Gone, Step::Gone),
             _ => self.settle(core, Moved::Gone, Step::Refused),
         }
+    }
+
+    /// A party that knows only one address of ours may reject requests from any other. Returns whether the leg had a
+    /// flow through the call's previous node left to try.
+    fn turn_to_previous_node(&self, core: &mut Core) -> bool {
+        let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
+        let Some(previous) = leg.previous.take() else { return false };
+        leg.flow = *previous;
+        true
     }
 
     fn accepted(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Step {
@@ -285,26 +301,11 @@ impl TakeoverReinvite {
     /// The re-INVITE that is out got no answer.
     pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: Loss) -> Step {
         self.unreachable += u8::from(loss != Loss::Timeout);
-        let detours = core.paths.first().is_some_and(|path| path.leg(self.side).flow.edge != 0);
-        if loss != Loss::Timeout && !detours && self.unreachable < MAX_UNREACHABLE {
+        if loss != Loss::Timeout && self.unreachable < MAX_UNREACHABLE {
             self.stage = Stage::Due(env.now.mono + PAUSE);
             return Step::Wait;
         }
-        self.on_silence(core, env)
-    }
-
-    /// The connection of a third node may be gone like the owner: then there is a way of our own.
-    fn on_silence(&mut self, core: &mut Core, env: &Env<'_>) -> Step {
-        let returns = core.returning(0, self.side).is_some_and(|party| !party.is_certified());
-        let leg = core.paths.first_mut().map(|path| path.leg_mut(self.side));
-        match leg.filter(|leg| leg.flow.edge != 0) {
-            Some(leg) => {
-                leg.flow.edge = 0;
-                leg.detach(env.locals, returns);
-                self.send(core, env)
-            }
-            None => self.settle(core, Moved::Silent, Step::Silent),
-        }
+        self.settle(core, Moved::Silent, Step::Silent)
     }
 
     fn settle(&mut self, core: &mut Core, outcome: Moved, step: Step) -> Step {

@@ -160,6 +160,7 @@ pub(crate) fn restore_leg(part: LegPart, age: Duration, now: Instant) -> Leg {
     Leg {
         dialog: part.dialog,
         flow: part.flow,
+        previous: None,
         pinned: part.pinned,
         timer,
         timer_since: since,

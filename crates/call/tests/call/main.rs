@@ -14,6 +14,7 @@ mod credit;
 mod dialog;
 mod encryption;
 mod failover;
+mod flows;
 mod forks;
 mod glare;
 mod identity;

@@ -76,7 +76,7 @@ fn an_answered_call_is_small_while_its_transactions_last_and_smaller_after() {
     assert!(lasting < 4_600, "{blocks}");
     let (held, blocks) = weight(&mut talking(Duration::from_secs(60)));
     println!("after: {blocks}");
-    assert!(held < 3_500, "{blocks}");
+    assert!(held < 3_550, "{blocks}");
 }
 
 #[test]

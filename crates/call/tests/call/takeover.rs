@@ -563,14 +563,14 @@ fn a_pbx_whose_certificate_is_known_is_connected_to() {
 }
 
 #[test]
-fn a_phone_that_stays_away_is_waited_for_as_long_as_for_an_answer() {
+fn a_phone_that_stays_away_is_waited_for_90_seconds() {
     let mut world = talking_over(Transport::Tls, PHONE);
     world.fail_over(SECOND);
-    world.run_for(SECOND * 30);
+    world.run_for(SECOND * 88);
     assert!(world.agents[ALICE].is_talking(), "{}", world.trace());
     world.run_for(SECOND * 4);
     assert!(world.agents[ALICE].seen.ended, "{}", world.trace());
-    world.run_for(SECOND * 120);
+    world.run_for(SECOND * 150);
     world.assert_settled();
     let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
     assert_eq!(&*row.reason, "ended_while_down");

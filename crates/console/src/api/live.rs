@@ -268,6 +268,9 @@ pub struct Node {
     /// Calls that it owns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls: Option<u64>,
+    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dependent_calls: Option<u64>,
     /// Addresses of record of its own shards, not those of which it keeps a copy for another node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registrations: Option<u64>,

@@ -54,7 +54,7 @@ const SCHEMAS: &[(&str, &str)] = &[
         "name: string, site: string, state: string, uplink_lost?: boolean, \
          calls?: integer, registrations?: integer, relay_sessions?: integer, \
          revision?: integer, digest?: string, lease_remaining_ms?: integer, rtt_ms?: number, started?: string, \
-         version?: string",
+         version?: string, dependent_calls?: integer",
     ),
     ("Numbers", "numbers: Number[], more: boolean, missing: Missing[]"),
     (
@@ -109,7 +109,8 @@ const SCHEMAS: &[(&str, &str)] = &[
         "name: string, site: string, state: string, uplink_lost?: boolean, via?: string, \
          role: string, shards_owned: integer, shards_backup: integer, \
          lease_remaining_ms?: integer, rtt_ms?: number, calls?: integer, registrations?: integer, \
-         relay_sessions?: integer, revision?: integer, digest?: string, version?: string, address: string",
+         relay_sessions?: integer, revision?: integer, digest?: string, version?: string, address: string, \
+         dependent_calls?: integer",
     ),
     (
         "Imported",
@@ -208,7 +209,7 @@ mod tests {
         let node =
             api::Node { calls: Some(1), registrations: Some(1), relay_sessions: Some(1), ..api::Node::default() };
         let node = api::Node { revision: Some(1), lease_remaining_ms: Some(1), rtt_ms: Some(1.0), ..node };
-        let node = api::Node { digest: text(), ..node };
+        let node = api::Node { digest: text(), dependent_calls: Some(1), ..node };
         compare("Node", &api::Node { uplink_lost: true, started: text(), version: text(), ..node });
         compare("Numbers", &api::Numbers::default());
         compare(
@@ -269,6 +270,7 @@ mod tests {
         let member =
             api::Member { lease_remaining_ms: Some(1), rtt_ms: Some(1.0), calls: Some(1), ..api::Member::default() };
         let member = api::Member { registrations: Some(1), relay_sessions: Some(1), revision: Some(1), ..member };
+        let member = api::Member { dependent_calls: Some(1), ..member };
         compare("Member", &api::Member { uplink_lost: true, via: text(), version: text(), digest: text(), ..member });
         let lines = || vec![String::new()];
         let column = api::ImportColumn { field: text(), ..api::ImportColumn::default() };

@@ -5,6 +5,7 @@ use super::{Action, Timers, ack_for, cancel_for};
 use crate::message::Message;
 use bytes::Bytes;
 use clock::Instant;
+use std::time::Duration;
 
 /// One INVITE that we sent.
 #[derive(Clone, Debug)]
@@ -42,6 +43,13 @@ impl ClientInvite {
         // Timer A doubles without a ceiling; timer B ends it.
         let state = State::Calling(Resend::new(now, request, reliable, timers, u32::MAX));
         Self { state, timers: *timers, reliable }
+    }
+
+    /// Extends timer B (RFC 3261 §17.1.1.2), for a peer that is expected to reconnect.
+    pub fn prolong(&mut self, by: Duration) {
+        if let State::Calling(resend) = &mut self.state {
+            resend.prolong(by);
+        }
     }
 
     /// A response with our branch and CSeq INVITE came.

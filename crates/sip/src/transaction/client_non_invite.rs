@@ -40,6 +40,13 @@ impl ClientNonInvite {
         }
     }
 
+    /// Extends timer F (RFC 3261 §17.1.2.2), for a peer that is expected to reconnect.
+    pub fn prolong(&mut self, by: Duration) {
+        if let State::Waiting(resend) = &mut self.state {
+            resend.prolong(by);
+        }
+    }
+
     /// A response with our branch and method came.
     pub fn handle_response(&mut self, now: Instant, code: u16) -> Action {
         match (&mut self.state, code) {

@@ -42,6 +42,11 @@ impl Resend {
         self.give_up = Instant::from_micros(self.give_up.as_micros().saturating_sub(by));
     }
 
+    /// Gives up later.
+    pub(super) fn prolong(&mut self, by: Duration) {
+        self.give_up = self.give_up + by;
+    }
+
     pub(super) fn poll_timeout(&self) -> Instant {
         self.next.map_or(self.give_up, |next| next.min(self.give_up))
     }

@@ -24,7 +24,7 @@ pub(super) fn passes_on(here: &Calls, id: CallId, slot: &CallSlot, call: &Call, 
     let mut nodes = cluster.in_service();
     nodes.retain(|node| !reports.misses(*node, &egress.name));
     let node = reports.better_than(cluster.me(), &nodes, &trunks, id.call);
-    let is_passed = node.is_some_and(|node| here.elsewhere.pass_to(cluster, node, key, &invite, flow));
+    let is_passed = node.is_some_and(|node| here.elsewhere.pass_to(cluster, node, key, &invite, flow, &[]));
     if is_passed {
         metrics::counter!("tandem_calls_redirected_total", "stage" => "new").increment(1);
     }

@@ -9,7 +9,7 @@ use super::directory::{InviteKey, Keys};
 use crate::credit::{Stakes, Unbilled};
 use crate::replication::Replica;
 use ::call::record::Row;
-use ::call::{Call, Effect, Lines};
+use ::call::{Call, Dependence, Effect, Lines};
 use ::credit::Stake;
 use bytes::Bytes;
 use clock::{Instant, Now};
@@ -104,6 +104,11 @@ impl TurnState {
     /// The lines in the call.
     pub(super) fn lines(&self) -> Lines {
         self.call.as_ref().map_or_else(Lines::new, |call| call.lines())
+    }
+
+    /// How the call depends on the sockets of another node.
+    pub(crate) fn dependence_on(&self, node: placement::NodeId) -> Option<Dependence> {
+        self.call.as_ref()?.dependence_on(node)
     }
 
     /// What is left of the call if it breaks in its next turn.

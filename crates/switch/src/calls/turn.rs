@@ -358,7 +358,10 @@ impl Turn<'_> {
             Move::Pack(reply) => {
                 let free = self.voice(now) == Voice::Free && self.slot.held_until().is_none();
                 let packed = (free && self.memory.stash.is_none() && self.call.is_quiet()).then(|| {
-                    let state = Bytes::from(self.call.checkpoint(now));
+                    // The new owner does this too, unless it runs a release before protocol 8.
+                    let mut leaving = self.call.clone();
+                    leaving.leave_node(self.here.cluster.me(), true);
+                    let state = Bytes::from(leaving.checkpoint(now));
                     self.slot.set_stage(Stage::Leaving);
                     state
                 });

@@ -2,7 +2,7 @@
 //! counted and dropped.
 
 use super::carried::Carried;
-use crate::calls::Calls;
+use crate::calls::{Calls, dependents};
 use crate::dispatch::Dispatcher;
 use crate::registrations::Registrations;
 use mesh::{Kind, Parcel, Receiver, Reply};
@@ -63,6 +63,7 @@ impl Receiver for ParcelReceiver {
             }),
             Kind::Lines => inside.dispatcher.events.answer(&parcel.body, reply),
             Kind::Call => inside.calls.effects.deliveries.answer(&parcel.body, reply),
+            Kind::Dependents => reply.map(|reply| dependents::answer(&inside.calls, from, reply)).is_some(),
         };
         if !read {
             metrics::counter!("tandem_parcels_refused_total").increment(1);

@@ -12,8 +12,10 @@ use clock::{Now, Wall};
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
 use sip::uri::Uri;
+use sip::{Flow, Transport};
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
+use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -448,14 +450,30 @@ fn hop(binding: &Binding) -> Option<Hop> {
     let uri = Uri::parse(&binding.contact)?;
     let holds_numbers = uri.user.is_none() && uri.params.has("bnc");
     let host = uri.port.map_or_else(|| uri.host.to_owned(), |port| format!("{}:{port}", uri.host));
+    let remote = listens_at(binding).unwrap_or(binding.flow.remote);
     Some(Hop {
         gateway: None,
         host: host.into(),
         uri: (!holds_numbers).then(|| Arc::from(&*binding.contact)),
         route: binding.path.as_deref().map(Arc::from),
         transport: binding.flow.transport,
-        remote: binding.flow.remote,
-        flow: Some(binding.flow),
+        remote,
+        flow: Some(Flow { remote, ..binding.flow }),
         q: binding.q,
     })
+}
+
+/// Where a new connection goes once that of the REGISTER is gone: to the port of the next hop, which is the first Path entry
+/// or else the Contact (RFC 3261 §18.1.1). Only on the host that registered: any other address is behind NAT, or is not its own.
+fn listens_at(binding: &Binding) -> Option<SocketAddr> {
+    let Flow { transport, remote, .. } = binding.flow;
+    if !matches!(transport, Transport::Tcp | Transport::Tls) {
+        return None;
+    }
+    let next = match binding.path.as_deref() {
+        Some(path) => Uri::parse(path.split_once('<')?.1.split_once('>')?.0)?,
+        None => Uri::parse(&binding.contact)?,
+    };
+    let is_own = next.ip().is_none_or(|ip| ip == remote.ip().to_canonical());
+    is_own.then(|| SocketAddr::new(remote.ip(), next.port.unwrap_or(transport.default_port())))
 }

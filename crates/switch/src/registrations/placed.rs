@@ -105,7 +105,9 @@ fn allowed(registrar: &Registrar, aor: Option<Aor>) -> Option<Aor> {
 fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
     let Some(aor) = allowed(registrar, aor) else { return Hops::new() };
     let mut hops = hops_of(&aor, supervise::now(), |flow| way(&registrar.cluster, *flow).is_some());
-    hops.iter_mut().for_each(|hop| hop.flow = hop.flow.and_then(|flow| way(&registrar.cluster, flow)));
+    // A NAT mapping outlives a restart of its node: retransmissions go through that node again as soon as it is back.
+    let kept = |flow: Flow| way(&registrar.cluster, flow).or((!flow.transport.is_reliable()).then_some(flow));
+    hops.iter_mut().for_each(|hop| hop.flow = hop.flow.and_then(kept));
     hops
 }
 

@@ -1,5 +1,4 @@
-//! Parties that nobody can connect to, and that have lost their connection in the middle of a call: they are back when they have registered by
-//! another one, at whichever node.
+//! Finds the party of a call by its registration, at any node, when an in-dialog request does not reach it.
 
 use super::{Registrar, placed, trunk_aor, user_aor};
 use ::call::effect::Absent;
@@ -8,12 +7,9 @@ use clock::Instant;
 use routing::Target;
 use sip::Flow;
 use sip::uri::Uri;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// So long a request waits for its answer (RFC 3261 §17.1.1.2): one that is sent later meets nobody who waits.
-const PATIENCE: Duration = Duration::from_secs(32);
 /// How soon it is looked again. Whoever stays away for longer is looked for less often: a site leaves thousands of them behind.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
@@ -21,7 +17,7 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2
 /// taken only where nobody else has come for as long: a connection may have broken a while before somebody had something to say in the call.
 const RECENT: Duration = Duration::from_secs(10);
 
-/// The way to a party that has come back; `None` if it stays away.
+/// A flow to the party that was not tried yet; `None` if none appears in time.
 pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &Absent) -> Option<Flow> {
     let aor = match &absent.party {
         Target::User(user) => user_aor(user),
@@ -29,24 +25,32 @@ pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &Absent) -> Opt
     };
     // In a call a PBX may name the caller in its Contact.
     let is_line = matches!(absent.party, Target::User(_));
-    let began = supervise::now().mono;
+    let (me, now) = (registrar.cluster.me(), supervise::now().mono);
+    // A leg may name this node as its edge; the flows of bindings never do.
+    let own = |flow: &Flow| Flow { edge: if flow.edge == me { 0 } else { flow.edge }, ..*flow };
+    let tried: Vec<Flow> = absent.tried.iter().map(own).collect();
     let mut search =
-        Search { contact: &absent.contact, lost: absent.lost, is_line, began, is_late: false, instance: None };
+        Search { contact: &absent.contact, tried: &tried, is_line, began: now, is_late: false, instance: None };
     loop {
-        search.is_late = supervise::now().mono.since(began) >= RECENT;
+        let searched = supervise::now().mono.since(now);
+        let waited = absent.waited + searched;
+        search.is_late = waited >= RECENT;
         let flow = search.way(&placed::bindings(registrar, &aor).await);
-        let waited = supervise::now().mono.since(began);
-        if flow.is_some() || waited >= PATIENCE {
+        let pause = (waited / 4).clamp(PAUSES[0], PAUSES[1]);
+        if flow.is_some() || searched + pause >= absent.patience {
+            let result = if flow.is_some() { "found" } else { "none" };
+            metrics::counter!("tandem_flow_searches_total", "result" => result).increment(1);
             return flow;
         }
-        tokio::time::sleep((waited / 4).clamp(PAUSES[0], PAUSES[1])).await;
+        tokio::time::sleep(pause).await;
     }
 }
 
 /// Which of the phones of a line is the one in the call.
 struct Search<'a> {
     contact: &'a str,
-    lost: SocketAddr,
+    /// Starting with the flow of the leg.
+    tried: &'a [Flow],
     is_line: bool,
     /// When the search began.
     began: Instant,
@@ -57,31 +61,56 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Its way among these, unless that is the one that it has lost.
+    /// Its best flow among these that was not tried yet.
     fn way(&mut self, bindings: &[(Binding, Option<Flow>)]) -> Option<Flow> {
+        let lost = *self.tried.first()?;
         let own = bindings.iter().find(|(binding, _)| same_uri(&binding.contact, self.contact));
         if let Some(instance) = own.and_then(|(binding, _)| binding.instance.clone()) {
             self.instance = Some(instance);
         }
+        let bindings: Vec<_> =
+            bindings.iter().filter(|(binding, _)| binding.flow.transport == lost.transport).collect();
+        let certain: Vec<_> =
+            bindings.iter().filter(|(binding, _)| self.is_its(binding, &lost) == Some(true)).collect();
+        let new = |way: &Option<Flow>| way.filter(|way| self.is_new(way));
+        if let Some(way) = certain.iter().find_map(|(_, way)| new(way)) {
+            return Some(way);
+        }
+        // A guess may hit another phone of the line, whose 481 would end the call. Over UDP a binding stays usable while
+        // its node is up, so the party is merely slow; a connection may be gone without the binding showing it.
+        if !lost.transport.is_reliable() && certain.iter().any(|(_, way)| way.is_some()) {
+            return None;
+        }
         let is_only = bindings.len() == 1;
-        let its = bindings.iter().filter(|(binding, _)| self.is_its(binding, is_only));
-        let mut ways = its.filter_map(|(_, way)| *way);
-        ways.find(|way| way.connection != 0 && way.remote != self.lost)
+        let unknown = bindings.iter().filter(|(binding, _)| self.is_its(binding, &lost).is_none());
+        unknown.filter(|(binding, _)| self.looks_like(binding, &lost, is_only)).find_map(|(_, way)| new(way))
+    }
+
+    fn is_new(&self, way: &Flow) -> bool {
+        if way.transport.is_reliable() {
+            let is_same = |tried: &Flow| (tried.edge, tried.connection) == (way.edge, way.connection);
+            return way.connection != 0 && !self.tried.iter().any(is_same);
+        }
+        !self.tried.contains(way)
+    }
+
+    /// Whether a binding is the party's, if that is certain.
+    fn is_its(&self, binding: &Binding, lost: &Flow) -> Option<bool> {
+        if let (Some(one), Some(other)) = (&binding.instance, &self.instance) {
+            return Some(one == other);
+        }
+        let is_same_socket = !lost.transport.is_reliable() && binding.flow.remote == lost.remote;
+        (is_same_socket || same_uri(&binding.contact, self.contact)).then_some(true)
     }
 
     /// A browser keeps its Contact. That of a phone often names the port of its connection, and changes with it. Where a registration is the only one,
     /// it has taken the place of the former. A phone that looks like it, and registered long before, comes last.
-    fn is_its(&self, binding: &Binding, is_only: bool) -> bool {
-        if let (Some(one), Some(other)) = (&binding.instance, &self.instance) {
-            return one == other;
-        }
-        if same_uri(&binding.contact, self.contact) {
-            return true;
-        }
+    fn looks_like(&self, binding: &Binding, lost: &Flow, is_only: bool) -> bool {
         if !self.is_late && self.began.since(binding.refreshed_at) > RECENT {
             return false;
         }
-        if is_only {
+        // Over UDP a phone may call without registering, beside another phone of its line that does.
+        if is_only && (lost.transport.is_reliable() || binding.flow.remote.ip() == lost.remote.ip()) {
             return true;
         }
         let (Some(one), Some(other)) = (Uri::parse(&binding.contact), Uri::parse(self.contact)) else { return false };
@@ -95,6 +124,7 @@ mod tests {
     use ::registrar::{Aor, Contact, Contacts, Limits, Register};
     use clock::Now;
     use sip::Transport;
+    use std::net::SocketAddr;
 
     /// What a phone registers: its Contact, its instance, and the port of its connection, 0 where its node is gone.
     type Registered<'a> = (&'a str, Option<&'a str>, u16);
@@ -111,12 +141,21 @@ mod tests {
     /// Who has this port or a later one registered half a minute before.
     const NEVER_AWAY: u16 = 42_000;
 
+    fn flow(transport: Transport, port: u16) -> Flow {
+        let connection = if transport.is_reliable() { port.into() } else { 0 };
+        Flow { connection, ..Flow::new(transport, at(5061), at(port)) }
+    }
+
     fn bindings(all: &[Registered<'_>]) -> Vec<(Binding, Option<Flow>)> {
+        bindings_over(Transport::Tls, all)
+    }
+
+    fn bindings_over(transport: Transport, all: &[Registered<'_>]) -> Vec<(Binding, Option<Flow>)> {
         let mut aor = Aor::new("sip:alice@user.invalid");
         for (uri, instance, port) in all {
             let mono = if *port < NEVER_AWAY { BEGAN } else { Instant::from_micros(BEGAN.as_micros() - 30_000_000) };
             let now = Now { mono, ..supervise::now() };
-            let flow = Flow { connection: 1, ..Flow::new(Transport::Tls, at(5061), at(*port)) };
+            let flow = flow(transport, *port);
             let contact = Contact { uri, q: None, expires: Some(60), instance: *instance, reg_id: None };
             let register = Register {
                 user: "alice",
@@ -137,8 +176,8 @@ mod tests {
 
     /// By which port the phone is reached after each look at what is registered.
     fn found(is_line: bool, looks: &[&[Registered<'_>]]) -> Vec<Option<u16>> {
-        let mut search =
-            Search { contact: OWN, lost: at(40_000), is_line, began: BEGAN, is_late: false, instance: None };
+        let tried = &[flow(Transport::Tls, 40_000)];
+        let mut search = Search { contact: OWN, tried, is_line, began: BEGAN, is_late: false, instance: None };
         looks.iter().map(|look| search.way(&bindings(look)).map(|flow| flow.remote.port())).collect()
     }
 
@@ -155,8 +194,8 @@ mod tests {
         assert_eq!(found(true, &[&[(desk, None, 41_000)]]), [Some(41_000)], "it has moved, and nobody else is there");
         let (like, other) = ((new, None, NEVER_AWAY), ("sip:alice@10.0.0.6:5061", None, NEVER_AWAY));
         assert_eq!(found(true, &[&[gone, like], &[like], &[other]]), [None; 3], "these were never away");
-        let mut search =
-            Search { contact: OWN, lost: at(40_000), is_line: true, began: BEGAN, is_late: true, instance: None };
+        let tried = &[flow(Transport::Tls, 40_000)];
+        let mut search = Search { contact: OWN, tried, is_line: true, began: BEGAN, is_late: true, instance: None };
         assert_eq!(
             search.way(&bindings(&[gone, like])).map(|flow| flow.remote.port()),
             Some(NEVER_AWAY),
@@ -166,6 +205,23 @@ mod tests {
         let (moved, like) = ("sip:alice@172.16.0.5:40002;transport=tls", (new, Some("<two>"), 42_000));
         let looks: [&[Registered<'_>]; 2] = [&[(OWN, Some("<one>"), 0), like], &[(moved, Some("<one>"), 41_000), like]];
         assert_eq!(found(true, &looks), [None, Some(41_000)]);
+    }
+
+    #[test]
+    fn a_udp_phone_is_found_at_another_node_and_is_not_confused_with_its_neighbour() {
+        let tried = &[flow(Transport::Udp, 40_000)];
+        let found = |edge: u64, all: &[Registered<'_>]| {
+            let mut bindings = bindings_over(Transport::Udp, all);
+            bindings.iter_mut().flat_map(|(_, way)| way).for_each(|way| way.edge = edge);
+            let mut search = Search { contact: OWN, tried, is_line: true, began: BEGAN, is_late: true, instance: None };
+            search.way(&bindings).map(|flow| (flow.edge, flow.remote.port()))
+        };
+        let (own, like) = ((OWN, None, 40_000), ("sip:alice@10.0.0.5:5062", None, 41_000));
+        assert_eq!(found(0, &[own]), None, "that flow was tried");
+        assert_eq!(found(3, &[own]), Some((3, 40_000)), "the same NAT port at another node");
+        assert_eq!(found(3, &[("sip:other@10.9.9.9", None, 40_000), like]), Some((3, 40_000)), "the same socket");
+        assert_eq!(found(0, &[own, like]), None, "its own binding is usable");
+        assert_eq!(found(0, &[(OWN, None, 0), like]), Some((0, 41_000)), "its node is gone, and its port has changed");
     }
 
     #[test]

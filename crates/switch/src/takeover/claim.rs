@@ -237,7 +237,7 @@ impl Claims {
         if self.has(id) {
             return Took::Before;
         }
-        let call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
+        let mut call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
             Ok(call) => Box::new(call),
             Err(error) => {
                 tracing::error!(call = %id, %error, "a call of a node that is gone cannot be read; it is lost");
@@ -260,6 +260,9 @@ impl Claims {
         here.effects.adopt_pools(&slot, &call);
         here.effects.adopt_stakes(&slot, &call);
         let why = if life.is_over(&here.cluster.replicated()) { Why::NodeLost } else { Why::Drain };
+        if life.node != here.cluster.me() {
+            call.leave_node(life.node, matches!(why, Why::Drain));
+        }
         here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (life.node, why));
         // The call has but this node now: its backup is told before its peers are.
         here.replication.renew(here, id, &slot, entry);

@@ -11,42 +11,75 @@ use std::time::{Duration, Instant};
 
 /// How often it is looked at.
 const LOOK: Duration = Duration::from_millis(300);
+/// How long an empty node is given to learn from all others how many of their calls depend on it.
+const COUNTING: Duration = Duration::from_secs(3);
 
-/// `tandem cluster drain NODE`: returns when no call and no shard is left on it.
+/// `tandem cluster drain NODE`: returns when no call and no shard is left on it, and says whether it can be stopped. With
+/// `until_unused` it also waits until no call of another node signals through it.
 ///
 /// # Errors
 /// The node that is asked cannot be reached, there is no such node, no other one can take its calls, or it takes too long.
-pub(crate) fn drain(client: &Client, name: &str, patience: Duration) -> anyhow::Result<ExitCode> {
+pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unused: bool) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
-    let (began, mut bar, mut most) = (Instant::now(), Bar::new(), 0);
-    loop {
+    let (began, mut bar, mut most, mut emptied) = (Instant::now(), Bar::new(), 0, None);
+    let dependents = loop {
         let cluster: api::Cluster = serde_json::from_value(client.get("cluster")?)?;
         let Some(member) = cluster.nodes.iter().find(|member| member.name == name) else {
             bail!("`{name}` is not in the cluster any more");
         };
-        let left = member.calls.unwrap_or(0);
-        if member.calls == Some(0) && member.shards_owned == 0 {
+        let (is_empty, is_late) = (member.calls == Some(0) && member.shards_owned == 0, began.elapsed() > patience);
+        let is_done = is_empty
+            && match member.dependent_calls {
+                Some(calls) => calls == 0 || !until_unused,
+                None => !until_unused && (is_late || emptied.get_or_insert_with(Instant::now).elapsed() > COUNTING),
+            };
+        if is_done {
             bar.clear();
-            break;
+            break member.dependent_calls;
         }
         if member.state == "down" || member.state == "fenced" {
             bail!("`{name}` is {}: its calls go on from the other nodes, and it can be stopped", member.state);
         }
+        let left = if is_empty { member.dependent_calls } else { member.calls }.unwrap_or(0);
         most = most.max(left);
         bar.draw(&step(left, most, member.shards_owned));
-        if began.elapsed() > patience {
+        if is_late {
             bar.clear();
-            bail!("`{name}` still carries {left} calls after {} s; it goes on to drain", patience.as_secs());
+            let seconds = patience.as_secs();
+            if is_empty {
+                bail!("`{name}` is empty after {seconds} s, but {}", remaining(member.dependent_calls));
+            }
+            bail!("`{name}` still carries {left} calls after {seconds} s; it goes on to drain");
         }
         std::thread::sleep(LOOK);
-    }
+    };
     let seconds = began.elapsed().as_secs_f64();
     if client.json {
-        say(&json!({ "drained": name, "seconds": seconds }).to_string());
+        say(&json!({ "drained": name, "seconds": seconds, "dependent_calls": dependents }).to_string());
     } else {
-        say(&format!("{name} carries no call any more, after {seconds:.1} s; it can be stopped"));
+        say(&verdict(name, seconds, dependents));
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// What the operator may do with a node that is empty.
+fn verdict(name: &str, seconds: f64, dependents: Option<u64>) -> String {
+    if dependents == Some(0) {
+        return format!("{name} carries no call any more, after {seconds:.1} s; it can be stopped");
+    }
+    format!(
+        "{name} has handed over its calls, after {seconds:.1} s, but {}\n\
+         A restart is safe. Before a longer stop, run: tandem cluster drain {name} --until-unused",
+        remaining(dependents)
+    )
+}
+
+fn remaining(dependents: Option<u64>) -> String {
+    match dependents {
+        Some(1) => "1 call on another node still signals through it".to_owned(),
+        Some(calls) => format!("{calls} calls on other nodes still signal through it"),
+        None => "calls may still signal through it: a node did not answer, or runs an older release".to_owned(),
+    }
 }
 
 fn step(left: u64, most: u64, shards: u16) -> Step {
@@ -72,6 +105,13 @@ pub(crate) fn undrain(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_node_can_be_stopped_only_if_no_call_is_known_to_depend_on_it() {
+        let said = [Some(0), Some(4), None].map(|dependents| verdict("ams-1", 3.0, dependents));
+        assert_eq!(said.each_ref().map(|said| said.contains("can be stopped")), [true, false, false]);
+        assert!(said[1].contains("4 calls on other nodes") && said[1].contains("drain ams-1 --until-unused"));
+    }
 
     #[test]
     fn the_bar_goes_by_the_calls_that_are_left() {

@@ -34,7 +34,7 @@ impl Glimpse {
 impl Board {
     /// A glimpse at every node, and who gave none.
     async fn glimpses(&self) -> (BTreeMap<NodeId, Glimpse>, Vec<Missing>) {
-        let read = |told| if let Answer::Node { node } = told { Some(node) } else { None };
+        let read = |told| if let Answer::Node { node } = told { Some(*node) } else { None };
         let Heard { told, missing } = self.peers.ask(&Question::Node, read).await;
         let cluster = &self.parts.cluster;
         let mut glimpses: BTreeMap<NodeId, Glimpse> = BTreeMap::new();
@@ -257,6 +257,7 @@ fn shown(cluster: &Cluster, member: &Member, role: &str, glimpse: Glimpse) -> ap
         lease_remaining_ms: node.lease_remaining_ms,
         rtt_ms,
         calls: node.calls,
+        dependent_calls: node.dependent_calls,
         registrations: node.registrations,
         relay_sessions: node.relay_sessions,
         revision: node.revision,

@@ -58,7 +58,7 @@ impl Local {
     /// Answers anything that may be asked.
     pub(super) async fn answer(&self, question: Question) -> Answer {
         match question {
-            Question::Node => Answer::Node { node: self.node().await },
+            Question::Node => Answer::Node { node: Box::new(self.node().await) },
             Question::Calls { trunk, after, limit } => match after.map(|id| parse(&id).ok_or(id)).transpose() {
                 Ok(after) => Answer::Calls(self.calls(trunk.as_deref(), after, limit).await),
                 Err(_) => Answer::refused("does not know such an id"),
@@ -85,12 +85,16 @@ impl Local {
         let draining =
             replicated.member(parts.cluster.me()).is_some_and(|member| member.liveness == Liveness::Draining);
         let millis = |left: Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
+        // The own calls first: one that leaves in between is counted twice rather than not at all.
+        let calls = parts.calls.carried() as u64;
+        let dependent_calls = if draining { parts.calls.dependents().await } else { None };
         api::Node {
             name: self.name.clone(),
             site: self.site.clone(),
             state: if draining { "draining" } else { "up" }.to_owned(),
             uplink_lost: parts.cluster.has_lost_uplink(),
-            calls: Some(parts.calls.carried() as u64),
+            calls: Some(calls),
+            dependent_calls,
             registrations,
             relay_sessions: Some(parts.relay.gauges().sessions),
             revision: Some(parts.tables.revision()),

@@ -131,7 +131,7 @@ pub(super) enum Answer {
     /// To [`Question::Node`].
     Node {
         /// The node.
-        node: api::Node,
+        node: Box<api::Node>,
     },
     /// To [`Question::Calls`].
     Calls(Page<api::Call>),
@@ -282,7 +282,7 @@ mod tests {
         let call = api::Call { id: "1.2.3".into(), site: "fra".into(), ..api::Call::default() };
         let node = api::Node { rtt_ms: Some(1.5), calls: Some(3), ..api::Node::default() };
         let all = [
-            Answer::Node { node },
+            Answer::Node { node: Box::new(node) },
             Answer::Calls(Page { rows: vec![call.clone()], next: Some("1.2.3".into()) }),
             Answer::Call { call: Some(Box::new(call)) },
             Answer::Call { call: None },
@@ -309,7 +309,7 @@ mod tests {
         assert!(Question::decode(b"{").is_err() && Question::decode(b"").is_err());
         let older = br#"{"version":1,"tell":"node","node":{"name":"n","site":"s","state":"up","calls":3}}"#;
         let node = api::Node { name: "n".into(), site: "s".into(), state: "up".into(), ..api::Node::default() };
-        assert_eq!(Answer::decode(older), Some(Answer::Node { node: api::Node { calls: Some(3), ..node } }));
+        assert_eq!(Answer::decode(older), Some(Answer::Node { node: Box::new(api::Node { calls: Some(3), ..node }) }));
     }
 
     #[test]

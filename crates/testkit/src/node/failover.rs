@@ -31,6 +31,9 @@ impl Node {
             let age = now.mono.since(written.mono);
             let mut call = Call::restore(bytes, age, &cx, now).expect("a checkpoint of our own");
             self.books.seized += i64::try_from(call.channels().count()).unwrap_or(0);
+            if let Some((node, is_running)) = self.policy.previous {
+                call.leave_node(node, is_running);
+            }
             call.take_over(&cx, now, silent_for);
             self.calls.push(call);
         }

@@ -1,0 +1,63 @@
+//! Legs that depend on the socket of another node, their edge node.
+//!
+//! A NAT passes datagrams only from the address that the party has sent to (RFC 4787 §5), and a connection ends at the
+//! node that accepted it. When a call leaves a node that keeps running, such legs keep signalling through that node.
+//! Media always moves: the party opens its NAT for the new relay by sending to it.
+
+use crate::call::Call;
+use crate::effect::MediaSide;
+use sip::{Flow, Transport};
+
+/// How a call depends on the sockets of another node.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Dependence {
+    /// In-dialog requests go through that node. The call survives its restart.
+    Established,
+    /// The call is moving, or is being set up over a connection of that node. Stopping the node now would harm it.
+    InProgress,
+}
+
+impl Call {
+    /// Says that the flows of an answered call belong to `node`, which `is_running` or has died. To be called before
+    /// [`Self::take_over`] on another node, or before the checkpoint that hands the call over is written.
+    pub fn leave_node(&mut self, node: u64, is_running: bool) {
+        if !self.is_answered() {
+            return;
+        }
+        for side in [MediaSide::A, MediaSide::B] {
+            let is_certified = self.core.is_certified(side);
+            let Some(leg) = self.core.paths.first_mut().map(|path| path.leg_mut(side)) else { return };
+            if leg.flow.edge != 0 || leg.flow.is_between_calls() {
+                continue;
+            }
+            let through = Flow { edge: node, ..leg.flow };
+            // A connection to a party that is pinned would have to pass its NAT too.
+            let is_tied = leg.pinned || !leg.accepts_connections(is_certified);
+            if is_running && is_tied {
+                leg.flow = through;
+            } else if is_running || (is_tied && through.transport == Transport::Udp) {
+                // A party may filter by address without any sign of it; a NAT mapping outlives a crash of the node.
+                leg.previous = Some(Box::new(through));
+            }
+        }
+    }
+
+    /// How the call depends on the sockets of `node`, if it does.
+    #[must_use]
+    pub fn dependence_on(&self, node: u64) -> Option<Dependence> {
+        if self.has_ended() {
+            return None;
+        }
+        let core = &self.core;
+        let legs = core.paths.iter().flat_map(|path| &path.legs);
+        let of_legs = legs.flat_map(|leg| std::iter::once(leg.flow).chain(leg.previous.as_deref().copied()));
+        let servers = core.tx.servers.iter().filter(|server| server.is_open()).map(|server| server.to);
+        let clients = core.tx.clients.iter().filter(|client| client.is_needed()).map(|client| client.to);
+        let dependence = |flow: Flow| {
+            // A datagram is retransmitted until the node is back; a connection takes its transactions with it.
+            let is_at_risk = self.moving.is_some() || (flow.transport.is_reliable() && !self.is_set_up());
+            if is_at_risk { Dependence::InProgress } else { Dependence::Established }
+        };
+        of_legs.chain(servers).chain(clients).filter(|flow| flow.edge == node).map(dependence).max()
+    }
+}

@@ -1,0 +1,158 @@
+//! Parties that only one node can reach: their calls survive a drain, a restart and the loss of that node.
+
+use call::Dependence;
+use call::effect::Moved;
+use sip::Transport;
+use std::time::Duration;
+use testkit::tables::{PARTNERS, view};
+use testkit::{Agent, Faults, Script, World};
+
+const SECOND: Duration = Duration::from_secs(1);
+const CALLER: usize = 0;
+const CALLEE: usize = 1;
+/// The node that the call begins on, and another one.
+const FIRST: u64 = 4;
+const OTHER: u64 = 9;
+
+const LINE: &str = "[[user]]\nname = \"dana\"\naccount = \"acme\"\npassword = \"x\"\n\
+                    [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:dana\"\n";
+
+/// An answered call to a phone that has registered over a transport, or to a carrier.
+fn talking(phone: Option<Transport>) -> World {
+    let mut world = World::new(11, Faults::default(), Script::default(), vec![Script::default()]);
+    if phone.is_some() {
+        world.node.view = view(&format!("{PARTNERS}\n{LINE}"));
+        world.node.policy.contacts = vec![world.agents[CALLEE].address];
+        world.node.policy.over = phone;
+    }
+    world.call("442071230000");
+    world.run_for(SECOND * 10);
+    assert!(world.agents.iter().all(Agent::is_talking), "{}", world.trace());
+    world
+}
+
+/// From now on only this node reaches a party.
+fn reach_only_through(world: &mut World, party: usize, node: u64) {
+    world.node.policy.nat = Some((world.agents[party].address, node));
+}
+
+/// The phone registers at a node.
+fn register_at(world: &mut World, node: u64) {
+    reach_only_through(world, CALLEE, node);
+    world.node.policy.returned = Some(world.agents[CALLEE].address);
+}
+
+fn leave_first(world: &mut World, party: usize, is_running: bool) {
+    reach_only_through(world, party, FIRST);
+    world.node.policy.previous = Some((FIRST, is_running));
+    world.node.policy.is_edge_down = !is_running;
+    world.fail_over(SECOND);
+}
+
+fn followed(world: &World) -> usize {
+    world.node.moved.iter().filter(|(_, said)| *said == Moved::Answered).count()
+}
+
+#[track_caller]
+fn bye_reaches(mut world: World, party: usize) {
+    world.act(1 - party, Agent::hang_up);
+    world.run_for(SECOND / 4);
+    assert!(world.agents[party].seen.ended, "{}", world.trace());
+    world.run_for(SECOND * 150);
+    world.assert_settled();
+}
+
+#[test]
+fn a_drained_node_stays_the_edge_of_its_phones() {
+    for transport in [Transport::Udp, Transport::Tcp, Transport::Tls] {
+        let mut world = talking(Some(transport));
+        leave_first(&mut world, CALLEE, true);
+        assert_eq!(world.node.calls[0].dependence_on(FIRST), Some(Dependence::InProgress));
+        world.run_for(SECOND / 4);
+        assert_eq!(followed(&world), 2, "{transport:?}\n{}", world.trace());
+        assert_eq!(world.node.calls[0].dependence_on(FIRST), Some(Dependence::Established));
+        assert_eq!(world.node.calls[0].dependence_on(OTHER), None);
+        bye_reaches(world, CALLEE);
+    }
+}
+
+#[test]
+fn trunks_that_any_node_reaches_do_not_depend_on_a_drained_node() {
+    let mut world = talking(None);
+    world.node.policy.previous = Some((FIRST, true));
+    world.fail_over(SECOND);
+    world.run_for(SECOND);
+    assert_eq!((followed(&world), world.node.through), (2, 0), "{}", world.trace());
+    assert_eq!(world.node.calls[0].dependence_on(FIRST), None);
+}
+
+#[test]
+fn a_trunk_whose_firewall_admits_one_node_is_reached_through_that_node() {
+    for party in [CALLER, CALLEE] {
+        let mut world = talking(None);
+        leave_first(&mut world, party, true);
+        world.run_for(SECOND * 3 / 4);
+        assert_eq!(followed(&world), 2, "{}", world.trace());
+        assert_eq!(world.node.calls[0].dependence_on(FIRST), Some(Dependence::Established));
+        bye_reaches(world, party);
+    }
+}
+
+#[test]
+fn a_phone_gets_its_call_back_when_it_registers_at_any_node() {
+    for (transport, node) in [(Transport::Udp, OTHER), (Transport::Udp, 0), (Transport::Tls, OTHER)] {
+        let mut world = talking(Some(transport));
+        leave_first(&mut world, CALLEE, false);
+        world.run_for(SECOND * 65);
+        assert_eq!(followed(&world), 1, "{}", world.trace());
+        world.node.policy.is_edge_down = false;
+        register_at(&mut world, node);
+        // The test node answers a search only when it begins.
+        world.run_for(SECOND * 11);
+        assert_eq!(followed(&world), 2, "{transport:?} at {node}\n{}", world.trace());
+        bye_reaches(world, CALLEE);
+    }
+}
+
+#[test]
+fn a_nat_mapping_is_used_again_when_a_crashed_node_is_back() {
+    let mut world = talking(Some(Transport::Udp));
+    leave_first(&mut world, CALLEE, false);
+    world.run_for(SECOND * 20);
+    world.node.policy.is_edge_down = false;
+    world.run_for(SECOND * 3);
+    assert_eq!(followed(&world), 2, "{}", world.trace());
+    bye_reaches(world, CALLEE);
+}
+
+#[test]
+fn a_bye_waits_for_a_party_that_registers_a_minute_after_the_restart_of_its_edge() {
+    for transport in [Transport::Udp, Transport::Tcp, Transport::Tls] {
+        let mut world = talking(Some(transport));
+        leave_first(&mut world, CALLEE, true);
+        world.run_for(SECOND * 40);
+        reach_only_through(&mut world, CALLEE, OTHER);
+        world.act(CALLER, Agent::hang_up);
+        world.run_for(SECOND * 62);
+        assert!(world.agents[CALLEE].is_talking(), "{}", world.trace());
+        let row = world.node.rows.iter().find(|row| row.is_final).expect("the CDR does not wait");
+        assert_eq!(&*row.reason, "bye");
+        register_at(&mut world, OTHER);
+        world.run_for(SECOND * 11);
+        assert!(world.agents[CALLEE].seen.ended, "{transport:?}\n{}", world.trace());
+        world.run_for(SECOND * 150);
+        world.assert_settled();
+    }
+}
+
+#[test]
+fn the_wait_for_a_phone_is_not_billed_when_the_other_party_gives_up() {
+    let mut world = talking(Some(Transport::Udp));
+    let lost = world.now.wall;
+    leave_first(&mut world, CALLEE, false);
+    world.run_for(SECOND * 50);
+    world.act(CALLER, Agent::hang_up);
+    world.run_for(SECOND * 5);
+    let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
+    assert!(row.ended <= lost, "{row:?}");
+}

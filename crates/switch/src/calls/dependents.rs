@@ -1,0 +1,70 @@
+//! Calls of other nodes that signal through the sockets of this node. A node that drains or stops asks for them.
+
+use super::Calls;
+use crate::cluster::body;
+use ::call::Dependence;
+use bytes::Bytes;
+use mesh::{Kind, Reply};
+use placement::NodeId;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The first protocol between nodes that has [`Kind::Dependents`].
+const PROTOCOL: u32 = 8;
+/// How long a node may take to count. The question is nested in one of the API, which waits for a second.
+const TIMEOUT: Duration = Duration::from_millis(600);
+
+/// Calls that depend on a node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Dependents {
+    /// All of them.
+    pub(crate) calls: u64,
+    /// Those that a restart would harm right now: see [`Dependence::InProgress`].
+    pub(crate) in_progress: u64,
+}
+
+/// Asks every node that is up. Returns the sum of the answers, and whether all have answered.
+pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
+    let (peers, replicated) = (here.cluster.mesh().map(mesh::Handle::peers), here.cluster.replicated());
+    let has_calls = |peer: &&mesh::Peer| peer.is_up() && replicated.member(peer.id).is_some_and(|it| !it.witness);
+    let (mut sum, mut is_complete, mut asked) = (Dependents::default(), true, JoinSet::new());
+    for peer in peers.iter().flatten().filter(has_calls) {
+        let (cluster, node) = (Arc::clone(&here.cluster), peer.id);
+        if replicated.member(node).is_some_and(|member| member.protocol >= PROTOCOL) {
+            asked.spawn(async move { cluster.ask(node, Kind::Dependents, Bytes::new(), TIMEOUT).await });
+        } else {
+            is_complete = false;
+        }
+    }
+    while let Some(answer) = asked.join_next().await {
+        match answer.ok().flatten().and_then(|answer| body::decode::<Dependents>(&answer)) {
+            Some(theirs) => {
+                sum.calls += theirs.calls;
+                sum.in_progress += theirs.in_progress;
+            }
+            None => is_complete = false,
+        }
+    }
+    (sum, is_complete)
+}
+
+/// Counts the calls of this node that depend on `node`, and replies.
+pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, reply: Reply) {
+    let here = Arc::clone(here);
+    tokio::spawn(async move {
+        // Calls that wait for their turn to be taken over may all have come from that node.
+        let waiting = here.takeover.waiting() as u64;
+        let mut sum = Dependents { calls: waiting, in_progress: waiting };
+        for part in 0..here.directory.parts() {
+            for (_, call) in here.directory.part(part).into_iter().filter(|(_, call)| !call.slot.has_left()) {
+                let dependence = call.slot.turn().dependence_on(node);
+                sum.calls += u64::from(dependence.is_some());
+                sum.in_progress += u64::from(dependence == Some(Dependence::InProgress));
+            }
+            tokio::task::yield_now().await;
+        }
+        reply.send(body::encode(&sum));
+    });
+}

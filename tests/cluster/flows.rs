@@ -1,0 +1,151 @@
+//! Parties behind NAT, over UDP and TCP, while their node is drained, restarted or lost.
+
+mod party;
+
+use std::net::TcpListener;
+use std::time::Duration;
+
+use party::{Party, Via};
+use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
+use tests::process::{holds_within, wait_until};
+use tests::{Agent, Cluster, Lab};
+
+const WAIT: Duration = Duration::from_secs(15);
+/// The node that the parties use, and the other two.
+const EDGE: &str = "lon-1";
+const OTHERS: [&str; 2] = ["fra-1", "ams-1"];
+/// Name and number of the two lines of the tables.
+const LINES: [(&str, &str); 2] = [("alice", "442071230001"), ("bob", "442071230002")];
+
+/// Two phones that have registered at [`EDGE`], and a call to each that entered at the node `entrance`.
+fn called(lab: &Lab, cluster: &Cluster<'_>, pbx: &Agent, via: [Via; 2], entrance: &str) -> [(Party, String); 2] {
+    [0, 1].map(|index| {
+        let ((user, number), host) = (LINES[index], 130 + u8::try_from(index).expect("small"));
+        let phone = Party::behind_nat(lab.host(host), user, via[index]);
+        phone.register(&cluster.member(EDGE).sip());
+        let call = pbx.dial(&cluster.member(entrance).sip(), number, WAIT).expect("answered");
+        (phone, call)
+    })
+}
+
+#[track_caller]
+fn gets(cluster: &Cluster<'_>, party: &Party, method: &str, count: usize) {
+    assert!(holds_within(WAIT, || party.count(method) >= count), "no {method} number {count}\n{}", cluster.logs());
+}
+
+fn drain(cluster: &Cluster<'_>, more: &[&str]) -> (Option<i32>, String) {
+    cluster.member(OTHERS[0]).cli(&[&["cluster", "drain", EDGE], more].concat())
+}
+
+#[test]
+fn calls_of_phones_behind_nat_survive_a_drain_and_a_restart() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let pbx = Agent::bind(&lab, PBX, 5060);
+    let [(udp, first), (tcp, second)] = called(&lab, &cluster, &pbx, [Via::Udp, Via::Tcp], EDGE);
+
+    let (status, said) = drain(&cluster, &[]);
+    gets(&cluster, &udp, "INVITE", 2);
+    gets(&cluster, &tcp, "INVITE", 2);
+    assert!(status == Some(0) && said.contains("2 calls on other nodes") && !said.contains("can be stopped"), "{said}");
+    let (status, said) = drain(&cluster, &["--until-unused", "--patience-seconds", "0"]);
+    assert!(status != Some(0) && said.contains("2 calls on other nodes"), "{said}");
+
+    cluster.stop(EDGE);
+    assert_eq!(pbx.talking(), 2, "{}", cluster.logs());
+    for call in [&first, &second] {
+        assert_eq!(pbx.ask(call, "BYE", &cluster.member(OTHERS[0]).sip()).map(|(code, _)| code), Some(200));
+    }
+    cluster.restart(EDGE);
+    gets(&cluster, &udp, "BYE", 1);
+    tcp.register(&cluster.member(EDGE).sip());
+    gets(&cluster, &tcp, "BYE", 1);
+    let (status, said) = drain(&cluster, &["--until-unused", "--patience-seconds", "15"]);
+    assert!(status == Some(0) && said.contains("it can be stopped"), "{said}");
+}
+
+#[test]
+fn a_call_that_is_placed_during_a_restart_reaches_a_phone_behind_nat_when_its_node_is_back() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let (pbx, (user, number)) = (Agent::bind(&lab, PBX, 5060), LINES[0]);
+    let phone = Party::behind_nat(lab.host(130), user, Via::Udp);
+    phone.register(&cluster.member(EDGE).sip());
+    cluster.stop(EDGE);
+    let is_fenced = || cluster.member(OTHERS[0]).sees(EDGE).is_some_and(|node| node["state"] == "fenced");
+    wait_until("the node is fenced", WAIT, is_fenced);
+    let call = pbx.call(&cluster.member(OTHERS[0]).sip(), number);
+    cluster.restart(EDGE);
+    assert_eq!(pbx.settle(vec![call], WAIT).answered.len(), 1, "{}", cluster.logs());
+}
+
+#[test]
+fn a_pbx_that_is_known_by_its_address_gets_its_bye_over_its_next_connection() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let (pbx, carrier) = (Party::behind_nat(lab.host(PBX), "pbx", Via::Tcp), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    pbx.dial(&cluster.member(EDGE).sip(), "4420123456");
+    cluster.stop(EDGE);
+    gets(&cluster, &pbx, "INVITE", 1);
+    assert!(carrier.hang_up_all(WAIT), "{}", cluster.logs());
+    cluster.restart(EDGE);
+    pbx.connect(&cluster.member(EDGE).sip());
+    gets(&cluster, &pbx, "BYE", 1);
+}
+
+#[test]
+fn a_node_that_stops_waits_for_a_call_that_rings_over_its_connection() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let (pbx, (user, number)) = (Agent::bind(&lab, PBX, 5060), LINES[0]);
+    let phone = Party::behind_nat(lab.host(130), user, Via::Tcp);
+    phone.register(&cluster.member(EDGE).sip());
+    phone.let_ring();
+    let call = pbx.call(&cluster.member(OTHERS[0]).sip(), number);
+    gets(&cluster, &phone, "INVITE", 1);
+    cluster.member(EDGE).signal("TERM");
+    let has_ended = || cluster.member(EDGE).log().contains("clears the calls that are left");
+    assert!(!holds_within(Duration::from_secs(1), has_ended), "{}", cluster.logs());
+    phone.answer();
+    assert_eq!(pbx.settle(vec![call], WAIT).answered.len(), 1, "{}", cluster.logs());
+    gets(&cluster, &phone, "ACK", 1);
+    assert!(cluster.wait_end(EDGE).0.success());
+}
+
+/// The calls are at the lost node, or only the phones' flows are.
+#[test]
+fn phones_behind_nat_are_found_at_any_node_after_the_loss_of_theirs() {
+    for entrance in [EDGE, OTHERS[0]] {
+        let lab = Lab::shared();
+        let mut cluster = Cluster::serving(&lab);
+        let pbx = Agent::bind(&lab, PBX, 5060);
+        let phones = called(&lab, &cluster, &pbx, [Via::Udp; 2], entrance);
+        let kept = || OTHERS.iter().map(|name| cluster.member(name).metric("tandem_checkpoints_kept", "")).sum::<f64>();
+        wait_until("the calls have a backup", WAIT, || entrance != EDGE || kept() >= 2.0);
+        cluster.kill(EDGE);
+        for ((phone, call), node) in phones.iter().zip(OTHERS) {
+            phone.register(&cluster.member(node).sip());
+            if entrance == EDGE {
+                gets(&cluster, phone, "INVITE", 2);
+            }
+            pbx.hang_up(call, &cluster.member(OTHERS[0]).sip());
+            gets(&cluster, phone, "BYE", 1);
+        }
+    }
+}
+
+#[test]
+fn a_tcp_registration_is_called_at_its_contact_after_the_loss_of_its_node() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let (pbx, (user, number)) = (Agent::bind(&lab, PBX, 5060), LINES[0]);
+    let listener = TcpListener::bind((lab.host(130), 5070)).expect("free");
+    listener.set_nonblocking(true).expect("settable");
+    let phone = Party::with_contact(lab.host(130), user, Via::Tcp, listener.local_addr().expect("bound"));
+    phone.register(&cluster.member(EDGE).sip());
+    cluster.kill(EDGE);
+    let survivor = cluster.member(OTHERS[0]);
+    wait_until("the node is fenced", WAIT, || survivor.sees(EDGE).is_some_and(|node| node["state"] == "fenced"));
+    pbx.call(&survivor.sip(), number);
+    assert!(holds_within(WAIT, || listener.accept().is_ok()), "nobody connects\n{}", cluster.logs());
+}
