@@ -6,11 +6,13 @@ ENV := . scripts/build-env
 TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help run test sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help run test test-long network sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run     build and start the demo: three sites, one switch, calls with real audio'
 	@echo 'make test    every test that .ci/run runs, real user agents included'
+	@echo 'make test-long every long suite in turn; with BEFORE=FILE also the upgrade test'
+	@echo 'make network the failover matrix and the deployment guides, in network namespaces (needs root)'
 	@echo 'make sim     SEEDS=1000: so many simulated clusters, each with faults of its own'
 	@echo 'make check   format, layering and lint; writes nothing'
 	@echo 'make deny    licences and sources of what is built in'
@@ -46,6 +48,19 @@ dist:
 test:
 	@scripts/install build test
 	@scripts/test $(ARGS)
+
+# One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
+LONG_SUITES = network cluster week load figures failover $(if $(BEFORE),upgrade) sim
+test-long:
+	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
+	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
+	test -z "$$failed" || { echo "make test-long: failed:$$failed" >&2; exit 1; }
+
+# Prints the table of docs/operate/failover.md. FAILURES='Drain,Site down' selects columns. `--test start` builds the executable.
+network:
+	@scripts/install build test network
+	@$(TEST_ENV); export TANDEM_BIN="$$CARGO_TARGET_DIR/debug/tandem"; \
+	cargo test --workspace --test start --test network -- --ignored --nocapture --test-threads 1 $(ARGS)
 
 # Each seed is a run of its own, on all cores at once; one that fails says what it saw. Optimised, for they are many.
 SEEDS ?= 1000

@@ -7,7 +7,7 @@
 pub mod digest;
 mod echo;
 mod legs;
-mod message;
+pub(crate) mod message;
 mod pacer;
 
 pub use echo::Echo;

@@ -14,6 +14,7 @@ pub mod datagram;
 pub mod disk;
 pub mod lab;
 pub mod need;
+pub mod network;
 pub mod node;
 pub mod page;
 pub mod pjsua;

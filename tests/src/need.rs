@@ -7,7 +7,7 @@ use std::panic::Location;
 use std::path::PathBuf;
 
 use crate::cluster::Links;
-use crate::{Volume, browser, page, pjsua};
+use crate::{Volume, browser, network, page, pjsua};
 
 /// Set where every test has to run, as `.ci/run` does.
 const ALL: &str = "TANDEM_TEST_ALL";
@@ -41,6 +41,12 @@ pub enum Tool {
     Mount,
     /// Runs what a page says at the addresses and paths that it says, away from those of this machine.
     World,
+    /// Builds hosts and routers from network namespaces; only root can.
+    Namespaces,
+    /// Moves a floating address.
+    Keepalived,
+    /// Serves a DNS zone.
+    Nsd,
 }
 
 impl Tool {
@@ -57,12 +63,21 @@ impl Tool {
             Self::Pjsua => "pjsua with DTLS-SRTP",
             Self::Mount => "to mount a file system, and root for it",
             Self::World => "a network and files of its own (unshare, overlayfs), and root for it",
+            Self::Namespaces => "network namespaces (ip, nft, /dev/net/tun), and root for them",
+            Self::Keepalived => "keepalived",
+            Self::Nsd => "nsd",
         }
     }
 
     /// The parts of `scripts/install` that bring it.
     fn parts(self) -> &'static str {
-        if self == Self::Linphone { "week" } else { USUAL }
+        if self == Self::Linphone {
+            "week"
+        } else if matches!(self, Self::Keepalived | Self::Nsd) {
+            "network"
+        } else {
+            USUAL
+        }
     }
 
     fn is_here(self) -> bool {
@@ -75,6 +90,8 @@ impl Tool {
             Self::Dpkg => program("dpkg-deb").is_some() && is_root(),
             Self::Mount => Volume::can_be_mounted(),
             Self::World => page::has_world(),
+            Self::Namespaces => network::is_available(),
+            Self::Keepalived | Self::Nsd => program(self.name()).is_some(),
         }
     }
 }

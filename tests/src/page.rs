@@ -81,6 +81,15 @@ impl Page {
         commands
     }
 
+    /// The first table below a heading as rows of cells, the header row first.
+    #[track_caller]
+    pub fn table(&self, heading: &str) -> Vec<Vec<String>> {
+        let section = self.section(heading);
+        let rows = section.lines().skip_while(|line| !line.starts_with('|')).take_while(|line| line.starts_with('|'));
+        let cells = |row: &str| row.trim_matches('|').split('|').map(|cell| cell.trim().to_owned()).collect();
+        rows.filter(|row| !row.starts_with("|-")).map(cells).collect()
+    }
+
     /// Commands that are named anywhere in its text.
     pub fn mentions(&self) -> Vec<String> {
         let text = self.text.split(FENCE).step_by(2).flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
@@ -150,7 +159,7 @@ mod tests {
     /// One that nobody types is wrong one day.
     #[test]
     fn every_runbook_is_typed_by_a_test() {
-        let tests: String = ["cluster", "chaos"].into_iter().flat_map(files).map(|(_, text)| text).collect();
+        let tests: String = ["cluster", "chaos", "network"].into_iter().flat_map(files).map(|(_, text)| text).collect();
         let (mut typed, mut untyped) = (0, Vec::new());
         for (file, text) in files("../docs/operate") {
             let page = Page { name: format!("operate/{file}"), text };

@@ -4,7 +4,7 @@ use super::legs::Leg;
 use std::net::SocketAddr;
 
 /// A message that came in.
-pub(super) struct Message<'t> {
+pub(crate) struct Message<'t> {
     pub text: &'t str,
     /// Empty for a response.
     pub method: &'t str,
@@ -14,7 +14,7 @@ pub(super) struct Message<'t> {
 
 impl<'t> Message<'t> {
     /// Nothing if it is none.
-    pub(super) fn of(text: &'t str) -> Option<Self> {
+    pub(crate) fn of(text: &'t str) -> Option<Self> {
         let (first, _) = text.split_once("\r\n")?;
         match first.strip_prefix("SIP/2.0 ") {
             Some(status) => Some(Self { text, method: "", code: Some(status.get(..3)?.parse().ok()?) }),
@@ -23,23 +23,24 @@ impl<'t> Message<'t> {
     }
 
     /// The first value of a header; empty if there is none.
-    pub(super) fn header(&self, name: &str) -> &'t str {
+    pub(crate) fn header(&self, name: &str) -> &'t str {
         self.lines(name).next().and_then(|line| line.split_once(':')).map_or("", |(_, value)| value.trim())
     }
 
-    fn lines(&self, name: &str) -> impl Iterator<Item = &'t str> {
+    /// Every line of a header, with its name.
+    pub(crate) fn lines(&self, name: &str) -> impl Iterator<Item = &'t str> {
         let head = self.text.split("\r\n\r\n").next().unwrap_or_default();
         head.lines().filter(move |line| line.split(':').next().is_some_and(|found| found.eq_ignore_ascii_case(name)))
     }
 
     /// The URI of its Contact.
-    pub(super) fn contact(&self) -> &'t str {
+    pub(crate) fn contact(&self) -> &'t str {
         let contact = self.header("Contact");
         contact.split_once('<').and_then(|(_, rest)| rest.split_once('>')).map_or(contact, |(uri, _)| uri)
     }
 
     /// Number and method.
-    pub(super) fn cseq(&self) -> Option<(u32, &'t str)> {
+    pub(crate) fn cseq(&self) -> Option<(u32, &'t str)> {
         let (number, method) = self.header("CSeq").split_once(' ')?;
         Some((number.parse().ok()?, method.trim()))
     }
@@ -71,7 +72,8 @@ pub(super) fn response(to: &Message<'_>, code: u16, local: &str, own: SocketAddr
     text + &format!("To: {local}\r\nContact: <sip:agent@{own}>\r\n{}", ending(body))
 }
 
-fn ending(body: &str) -> String {
+/// The last headers and the SDP body, which may be empty.
+pub(crate) fn ending(body: &str) -> String {
     let kind = if body.is_empty() { "" } else { "Content-Type: application/sdp\r\n" };
     format!("{kind}Content-Length: {}\r\n\r\n{body}", body.len())
 }
