@@ -239,7 +239,7 @@ fn no_plain_packet_comes_or_goes_where_encryption_is_required() {
     let messages = caller.messages();
     let told = messages.lines().rev().find_map(|line| line.strip_prefix("a=crypto:1 AES_CM_128_HMAC_SHA1_80 "));
     let told = told.filter(|told| *told != KEY).expect("the answer has a key of its own");
-    let mut sealer = Sealer::new(&keys(KEY), &Progress::default(), Wall(0));
+    let mut sealer = Sealer::new(&keys(KEY));
     let mut opener = Opener::new(&keys(told), &Progress::default(), Wall(0));
 
     assert_silent(&a, &b, 100);
@@ -265,7 +265,7 @@ fn a_call_of_which_nothing_can_be_decrypted_ends_and_its_record_says_so() {
     let lab = Lab::shared();
     let node = guarded(&lab);
     let (a, b, caller, callee) = call(&lab, &node);
-    let mut sealer = Sealer::new(&keys(&KEY.replace("0Rmd", "AAAA")), &Progress::default(), Wall(0));
+    let mut sealer = Sealer::new(&keys(&KEY.replace("0Rmd", "AAAA")));
     let mut sequence = 0;
     wait_until("the call has ended", Duration::from_secs(30), || {
         for _ in 0..5 {

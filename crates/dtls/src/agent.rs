@@ -23,8 +23,9 @@ const UNDERSTOOD: [AttributeType; 6] =
 
 /// Addresses of one party that are remembered; the oldest goes for a new one.
 const MAX_ADDRESSES: usize = 16;
-/// A party that has not checked for so long wants nothing any more (RFC 7675 §5.1). Browsers check every 2 to 5 s.
-const CONSENT: Duration = Duration::from_secs(30);
+/// A peer that sends no check, keepalive or media for this long is gone. Browsers check every 2 to 5 s (RFC 7675
+/// §5.1); other agents only send media, or a Binding Indication every 15 s (RFC 8445 §11).
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One set of credentials, ready for use.
 struct Door {
@@ -46,7 +47,8 @@ pub(crate) struct Agent {
     /// Where the party has been heard with the right password, the latest last.
     heard: Vec<SocketAddr>,
     selected: Option<SocketAddr>,
-    last_check: Option<Instant>,
+    /// The last check or keepalive.
+    last_heard: Option<Instant>,
     was_refused: bool,
 }
 
@@ -57,7 +59,7 @@ impl Agent {
             former: None,
             heard: Vec::new(),
             selected: None,
-            last_check: None,
+            last_heard: None,
             was_refused: false,
         }
     }
@@ -82,9 +84,9 @@ impl Agent {
         self.was_refused && self.heard.is_empty()
     }
 
-    /// When the party counts as gone if it makes no further check; at the earliest so long after `since`.
-    pub(crate) fn consent_ends(&self, since: Instant) -> Instant {
-        self.last_check.map_or(since, |last| last.max(since)) + CONSENT
+    /// When the party counts as gone if it stays silent; at the earliest [`TIMEOUT`] after `since`.
+    pub(crate) fn expires(&self, since: Instant) -> Instant {
+        self.last_heard.map_or(since, |last| last.max(since)) + TIMEOUT
     }
 
     /// Takes a datagram of STUN: our answer, and the address of the party if it has just chosen another.
@@ -95,6 +97,10 @@ impl Agent {
         datagram: &[u8],
     ) -> Option<(Vec<u8>, Option<SocketAddr>)> {
         let check = Message::from_bytes(datagram).ok()?;
+        // An indication carries no credentials, so it counts only on the pair in use.
+        if check.has_class(MessageClass::Indication) && check.has_method(BINDING) && self.address() == Some(from) {
+            self.last_heard = Some(now);
+        }
         if !check.has_class(MessageClass::Request) || !check.has_method(BINDING) {
             return None;
         }
@@ -113,7 +119,7 @@ impl Agent {
         answer.add_attribute(&XorMappedAddress::new(from, check.transaction_id())).ok()?;
         let answer = sealed(answer, &password, algorithm)?;
 
-        self.last_check = Some(now);
+        self.last_heard = Some(now);
         self.remember(from);
         let chosen = check.has_attribute(USE_CANDIDATE) && self.selected != Some(from);
         if check.has_attribute(USE_CANDIDATE) {

@@ -1,7 +1,7 @@
 //! One handshake, and what remains of it, by the library that suits the party.
 //!
-//! Browsers have certificates of ECDSA, and the latest version. Phones and gateways may have a certificate of RSA and no more than DTLS 1.2;
-//! so may whoever waits for our first words, which a browser never does.
+//! DTLS 1.2 is used with every peer that offers it, which includes all browsers (RFC 8827 §6.5). The version has to be
+//! chosen before the peer's certificate is known, and the library for DTLS 1.3 cannot verify RSA certificates.
 
 use crate::classic::Classic;
 use crate::modern::Modern;
@@ -13,7 +13,7 @@ use clock::Instant;
 pub(crate) const MAX_DATAGRAM: usize = 2048;
 
 pub(crate) enum Association {
-    /// DTLS 1.2 and 1.3, with certificates of ECDSA.
+    /// DTLS 1.3, with certificates of ECDSA.
     Modern(Box<Modern>),
     /// DTLS 1.2, with certificates of any kind.
     Classic(Box<Classic>),
@@ -22,11 +22,10 @@ pub(crate) enum Association {
 impl Association {
     /// With whoever has begun with this datagram, or else waits for our first words. Nothing is said yet.
     pub(crate) fn new(now: Instant, identity: &Identity, terms: &Terms, begun: Option<&[u8]>) -> Self {
-        let is_classic = begun.is_none_or(hello::is_classic);
-        if is_classic {
-            Self::Classic(Box::new(Classic::new(identity, terms)))
-        } else {
+        if begun.is_some_and(hello::requires_dtls_1_3) {
             Self::Modern(Box::new(Modern::new(now, identity, terms)))
+        } else {
+            Self::Classic(Box::new(Classic::new(identity, terms)))
         }
     }
 

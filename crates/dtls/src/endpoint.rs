@@ -110,6 +110,10 @@ pub struct Endpoint {
     stage: Stage,
     /// When a party that has closed its connection should have hung up.
     farewell: Option<Instant>,
+    /// When authenticated SRTP or SRTCP last came.
+    last_media: Option<Instant>,
+    /// A handshake is due only because the roles have changed; the peer's certificate is the same.
+    is_role_change: bool,
     output: VecDeque<Output>,
 }
 
@@ -148,6 +152,8 @@ impl Endpoint {
             pause: None,
             stage,
             farewell: None,
+            last_media: None,
+            is_role_change: false,
             output: VecDeque::new(),
         }
     }
@@ -165,7 +171,12 @@ impl Endpoint {
         self.host = host;
     }
 
-    /// The same as [`Self::expect`], and it begins as browsers do.
+    /// Sets when authenticated SRTP or SRTCP last came from the party. Call it before [`Self::handle_timeout`].
+    pub const fn note_media(&mut self, last: Option<Instant>) {
+        self.last_media = last;
+    }
+
+    /// The same as [`Self::expect`], and it offers only DTLS 1.3.
     #[cfg(test)]
     pub(crate) fn expect_as_browser(&mut self, now: Instant) {
         if let (Stage::Early, Some(with)) = (self.stage, self.remote) {
@@ -190,6 +201,10 @@ impl Endpoint {
             }
         }
         let is_other_party = self.terms.theirs != terms.theirs || self.terms.active != terms.active;
+        if is_other_party {
+            let has_keys = self.is_role_change || matches!(self.stage, Stage::Secured(_));
+            self.is_role_change = has_keys && self.terms.theirs == terms.theirs;
+        }
         self.terms = terms.clone();
         if is_other_party || (is_sought && is_elsewhere) {
             self.talks.clear();
@@ -243,8 +258,13 @@ impl Endpoint {
             return self.fail(Failure::Closed);
         }
         match self.stage {
+            // Some peers change `a=setup` in a re-INVITE and keep their association. Their media shows that.
+            Stage::Due(at) if at <= now && self.is_role_change && self.has_recent_media(now) => {
+                self.stage = Stage::Secured(now);
+                self.talks.clear();
+            }
             Stage::Due(at) if at <= now => return self.fail(self.missing()),
-            Stage::Secured(since) if self.consent_ends(since).is_some_and(|at| at <= now) => {
+            Stage::Secured(since) if self.expires(since).is_some_and(|at| at <= now) => {
                 return self.fail(Failure::Gone);
             }
             Stage::Early | Stage::Due(_) | Stage::Secured(_) | Stage::Failed => {}
@@ -264,7 +284,7 @@ impl Endpoint {
             Stage::Failed => return None,
             Stage::Early => None,
             Stage::Due(at) => Some(at),
-            Stage::Secured(since) => self.consent_ends(since),
+            Stage::Secured(since) => self.expires(since),
         };
         let retries = self.talks.iter().filter_map(|talk| talk.association.timer());
         let opens = self.pause.filter(|_| self.opens());
@@ -276,8 +296,15 @@ impl Endpoint {
         self.output.pop_front()
     }
 
-    fn consent_ends(&self, since: Instant) -> Option<Instant> {
-        self.agent.as_ref().map(|agent| agent.consent_ends(since))
+    /// When a peer with ICE, which has had keys `since` then, counts as gone.
+    fn expires(&self, since: Instant) -> Option<Instant> {
+        let since = self.last_media.map_or(since, |last| last.max(since));
+        self.agent.as_ref().map(|agent| agent.expires(since))
+    }
+
+    /// Whether media came while the handshake that is due `now` was awaited.
+    fn has_recent_media(&self, now: Instant) -> bool {
+        self.last_media.is_some_and(|last| now.since(last) < SETUP_TIME)
     }
 
     fn check(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {

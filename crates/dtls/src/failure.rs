@@ -24,7 +24,7 @@ pub enum Failure {
     /// One of both sides has refused what the other said in the handshake.
     #[error("the DTLS handshake failed: {0}")]
     Refused(String),
-    /// A party that could be heard makes no more checks, and wants nothing any more (RFC 7675).
+    /// A party that could be heard has sent no ICE check, keepalive or media for 30 s.
     #[error("the ICE checks have ended")]
     Gone,
     /// The party has closed the connection and did not hang up.

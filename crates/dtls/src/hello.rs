@@ -6,9 +6,10 @@ const CLIENT_HELLO: u8 = 1;
 /// Where the message begins behind the header of its record, and its body behind its own.
 const MESSAGE: usize = 13;
 const BODY: usize = MESSAGE + 12;
-/// The extension that names versions later than 1.2 (RFC 8446 §4.2.1), and the one that there is (RFC 9147 §5.3).
-const SUPPORTED_VERSIONS: usize = 43;
-const DTLS_1_3: [u8; 2] = [0xfe, 0xfc];
+/// First byte of the cipher suites of TLS 1.3 (RFC 8446 §B.4).
+const TLS_1_3_SUITES: u8 = 0x13;
+/// Values in the list of suites that are only signals (RFC 5746 §3.3, RFC 7507 §2).
+const SIGNALS: [[u8; 2]; 2] = [[0x00, 0xff], [0x56, 0x00]];
 
 /// Whether a datagram begins a handshake: its first record is whole, and has the first ClientHello or a part of it.
 pub(crate) fn is_hello(datagram: &[u8]) -> bool {
@@ -25,38 +26,28 @@ pub(crate) fn random(datagram: &[u8]) -> Option<[u8; 32]> {
     (is_begin && is_hello(datagram)).then_some(random)
 }
 
-/// Whether whoever begins so speaks DTLS 1.2 at most. Only keys of a later version are so long that they come in several datagrams.
-pub(crate) fn is_classic(datagram: &[u8]) -> bool {
-    offers_later(datagram).is_some_and(|later| !later)
+/// Whether a ClientHello offers no cipher suite of DTLS 1.2. The suites are in its first fragment, unlike the extension
+/// that lists versions; any ClientHello may be fragmented (RFC 6347 §4.2.3).
+pub(crate) fn requires_dtls_1_3(datagram: &[u8]) -> bool {
+    let is_grease = |suite: &[u8]| suite[0] == suite[1] && suite[0] & 0x0f == 0x0a;
+    let is_older =
+        |suite: &[u8]| suite[0] != TLS_1_3_SUITES && !is_grease(suite) && SIGNALS.iter().all(|signal| signal != suite);
+    suites(datagram).is_some_and(|suites| !suites.chunks_exact(2).any(is_older))
 }
 
-/// `None` for what is no whole ClientHello.
-fn offers_later(datagram: &[u8]) -> Option<bool> {
-    let mut rest = datagram.get(MESSAGE + 1..).filter(|_| is_hello(datagram))?;
-    let length = number(&mut rest, 3)?;
-    take(&mut rest, 2)?;
-    if (number(&mut rest, 3)?, number(&mut rest, 3)?) != (0, length) {
-        return None;
-    }
+/// The cipher suites of a ClientHello; `None` unless all of them are in the first record of this datagram.
+fn suites(datagram: &[u8]) -> Option<&[u8]> {
+    random(datagram)?;
+    let length = number(&mut datagram.get(BODY - 3..)?, 3)?;
     let mut rest = datagram.get(BODY..)?.get(..length)?;
-    // Version and random; then, each behind its length, session, cookie, suites and compressions.
+    // Version and random; then session ID and cookie, each after its length.
     take(&mut rest, 34)?;
-    for width in [1, 1, 2, 1] {
-        let length = number(&mut rest, width)?;
+    for _ in 0..2 {
+        let length = number(&mut rest, 1)?;
         take(&mut rest, length)?;
     }
-    if rest.is_empty() {
-        return Some(false);
-    }
-    take(&mut rest, 2)?;
-    while !rest.is_empty() {
-        let (kind, length) = (number(&mut rest, 2)?, number(&mut rest, 2)?);
-        let value = take(&mut rest, length)?;
-        if kind == SUPPORTED_VERSIONS {
-            return Some(value.get(1..)?.chunks_exact(2).any(|version| version == DTLS_1_3));
-        }
-    }
-    Some(false)
+    let length = number(&mut rest, 2)?;
+    take(&mut rest, length)
 }
 
 fn take<'a>(rest: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
@@ -73,28 +64,28 @@ fn number(rest: &mut &[u8], width: usize) -> Option<usize> {
 mod tests {
     use super::*;
 
-    /// A ClientHello with these extensions, and what its header says of the place of this part.
-    fn hello(extensions: &[u8], offset: u8) -> Vec<u8> {
-        let mut body = [[0xfe, 0xfd].as_slice(), &[7; 32], &[0, 0, 0, 2, 0xc0, 0x2b, 1, 0]].concat();
-        if !extensions.is_empty() {
-            body.extend([0, u8::try_from(extensions.len()).expect("short")]);
-            body.extend_from_slice(extensions);
-        }
-        let length = u8::try_from(body.len()).expect("short");
-        let header = [CLIENT_HELLO, 0, 0, length, 0, 0, 0, 0, offset, 0, 0, length];
-        [&[HANDSHAKE, 0xfe, 0xff], &[0; 9][..], &[length + 12], &header, &body].concat()
+    /// The first `kept` bytes of a ClientHello with these suites, as the fragment at `offset`.
+    fn hello(suites: &[u8], offset: u8, kept: usize) -> Vec<u8> {
+        let short = |bytes: &[u8]| u8::try_from(bytes.len()).expect("short");
+        let mut body =
+            [[0xfe, 0xfd].as_slice(), &[7; 32], &[0, 0, 0, short(suites)], suites, &[1, 0], &[0; 40]].concat();
+        let whole = short(&body);
+        body.truncate(kept);
+        let header = [CLIENT_HELLO, 0, 0, whole, 0, 0, 0, 0, offset, 0, 0, short(&body)];
+        [&[HANDSHAKE, 0xfe, 0xff], &[0; 9][..], &[short(&body) + 12], &header, &body].concat()
     }
 
     #[test]
-    fn who_offers_a_later_version_is_told_from_who_does_not() {
-        let groups = [0, 10, 0, 2, 0, 29];
-        let versions = |version: [u8; 2]| [&groups[..], &[0, 43, 0, 5, 4], &version, &[0xfe, 0xfd]].concat();
-        assert!(is_classic(&hello(&[], 0)) && is_classic(&hello(&groups, 0)));
-        assert!(is_classic(&hello(&versions([0xfe, 0xff]), 0)));
-        assert!(!is_classic(&hello(&versions(DTLS_1_3), 0)));
-        assert!(!is_classic(&hello(&groups, 1)), "a part of a long one");
-        let whole = hello(&groups, 0);
+    fn dtls_1_3_is_chosen_only_without_a_suite_of_1_2() {
+        let (both, only_new) = ([0x13, 1, 0xc0, 0x2b], [0x3a, 0x3a, 0x13, 1, 0x13, 2, 0, 0xff]);
+        for kept in [200, 50] {
+            assert!(!requires_dtls_1_3(&hello(&both[2..], 0, kept)) && !requires_dtls_1_3(&hello(&both, 0, kept)));
+            assert!(requires_dtls_1_3(&hello(&only_new, 0, kept)));
+        }
+        assert!(!requires_dtls_1_3(&hello(&both, 0, 40)), "the list continues in the next fragment");
+        assert!(!requires_dtls_1_3(&hello(&only_new, 1, 200)), "a later fragment");
+        let whole = hello(&both, 0, 200);
         assert!((0..whole.len()).all(|length| !is_hello(&whole[..length])), "nothing that is cut off is one");
-        assert_eq!((random(&whole), random(&hello(&groups, 1))), (Some([7; 32]), None));
+        assert_eq!((random(&whole), random(&hello(&both, 1, 200))), (Some([7; 32]), None));
     }
 }

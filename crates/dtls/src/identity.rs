@@ -83,7 +83,7 @@ impl Identity {
     /// One side of a handshake. Whoever is not known to receive at its address has to return a cookie first (RFC 6347 §4.2.1).
     pub(crate) fn begin(&self, now: Instant, active: bool, is_reached: bool) -> dimpl::Dtls {
         let config = if is_reached { &self.reached } else { &self.unknown };
-        let mut dtls = dimpl::Dtls::new_auto(Arc::clone(config), self.certificate.clone(), self.std_time(now));
+        let mut dtls = dimpl::Dtls::new_13(Arc::clone(config), self.certificate.clone(), self.std_time(now));
         dtls.set_active(active);
         dtls
     }

@@ -1,18 +1,15 @@
-//! A handshake of DTLS 1.2 or 1.3 with a browser: the library's machine, with the certificate checked and the keys cut up.
+//! A handshake with a peer that offers only DTLS 1.3: the library's machine, with the certificate checked and the keys cut up.
 
 use crate::step::Step;
 use crate::{Failure, Identity, Keys, Suite, Terms};
 use clock::Instant;
-use dimpl::{Dtls, Error, Output, SrtpProfile, UnexpectedMessageError};
+use dimpl::{Dtls, Error, Output, SrtpProfile};
 use std::time::Duration;
 
 /// Room for the largest thing that the library hands out, the certificate of a party: it keeps 30 datagrams of at most [`crate::association::MAX_DATAGRAM`].
 const BUFFER: usize = 64 << 10;
 /// What the library calls never is ten years.
 const NEVER: Duration = Duration::from_secs(24 * 3600);
-
-/// What comes to a port that waits for a server, and is of none. Anybody can send it, and the true one may still answer.
-const STRAY: Error = Error::UnexpectedMessage(UnexpectedMessageError::UnrecognizedAutoServerResponse);
 
 pub(crate) struct Modern {
     dtls: Dtls,
@@ -47,11 +44,7 @@ impl Modern {
         self.dtls.handle_timeout(identity.std_time(now)).map_err(|error| refused(&error))?;
         self.drain(now, (identity, terms), &mut buffer, steps)?;
         let Some(datagram) = datagram else { return Ok(()) };
-        if let Err(error) = self.dtls.handle_packet(datagram)
-            && error != STRAY
-        {
-            return Err(refused(&error));
-        }
+        self.dtls.handle_packet(datagram).map_err(|error| refused(&error))?;
         self.drain(now, (identity, terms), &mut buffer, steps)
     }
 

@@ -216,6 +216,43 @@ fn a_browser_that_checks_no_more_is_gone() {
 }
 
 #[test]
+fn media_or_an_indication_on_the_selected_pair_keeps_a_peer_without_consent_checks() {
+    const INDICATION: [u8; 20] = [0, 0x11, 0, 0, 0x21, 0x12, 0xa4, 0x42, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12];
+    for (source, stays) in [(None, true), (Some("203.0.113.9:9000"), true), (Some("203.0.113.9:9002"), false)] {
+        let mut network = Network::new(0, 0.0);
+        let (mut ours, mut phone) = Party::with_browser(&network, &credentials(1), &credentials(1));
+        network.run(&mut [&mut ours, &mut phone], Duration::from_secs(5));
+        let mut now = network.now;
+        for _ in 0..8 {
+            now = now + Duration::from_secs(15);
+            match source {
+                Some(source) => ours.endpoint.handle_datagram(now, source.parse().expect("an address"), &INDICATION),
+                None => ours.endpoint.note_media(Some(now)),
+            }
+            ours.endpoint.handle_timeout(now);
+        }
+        assert_eq!(ours.endpoint.poll_output().is_none(), stays, "{source:?}");
+        ours.endpoint.handle_timeout(now + Duration::from_secs(30));
+        assert_eq!(ours.endpoint.poll_output(), stays.then_some(Output::Failed(Failure::Gone)));
+    }
+}
+
+#[test]
+fn media_under_the_old_keys_excuses_a_handshake_after_a_new_role_but_not_after_a_new_certificate() {
+    for is_same_peer in [true, false] {
+        let mut network = Network::new(0, 0.0);
+        let [mut ours, mut phone] = Party::pair(&network, true);
+        network.run(&mut [&mut ours, &mut phone], Duration::from_secs(5));
+        let theirs =
+            if is_same_peer { ours.terms.theirs.clone() } else { vec![Fingerprint::of(Hash::Sha256, b"other")] };
+        ours.endpoint.update(network.now, &Terms { active: false, theirs, ice: None }, None);
+        ours.endpoint.note_media(Some(network.now + SETUP_TIME));
+        ours.endpoint.handle_timeout(network.now + SETUP_TIME);
+        assert_eq!(ours.endpoint.poll_output(), (!is_same_peer).then_some(Output::Failed(Failure::NoHandshake)));
+    }
+}
+
+#[test]
 fn a_node_that_takes_over_needs_ice_alone() {
     let mut network = Network::new(0, 0.0);
     let (mut ours, mut browser) = Party::with_browser(&network, &credentials(1), &credentials(1));

@@ -146,6 +146,15 @@ fn a_client_gets_the_same_keys_and_its_farewell_is_heard() {
 }
 
 #[test]
+fn a_client_with_rsa_and_a_fragmented_hello_gets_the_same_keys() {
+    let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
+    let (address, protocols) = (socket.local_addr().expect("bound").to_string(), "p".repeat(200));
+    let client = OpenSsl::start(KINDS[1], &["s_client", "-connect", &address, "-mtu", "300", "-alpn", &protocols]);
+    let ours = Port::open(socket, false, &client.fingerprint, None).keys(false);
+    assert_eq!(ours, client.keys());
+}
+
+#[test]
 fn a_server_gets_the_same_keys() {
     for kind in KINDS {
         let free = UdpSocket::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound");

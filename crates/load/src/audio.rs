@@ -170,7 +170,7 @@ impl Audio {
             return;
         }
         let (begin, now) = (Progress::default(), clock::Wall::default());
-        let (sealer, opener) = (Sealer::new(ours, &begin, now), Opener::new(theirs, &begin, now));
+        let (sealer, opener) = (Sealer::new(ours), Opener::new(theirs, &begin, now));
         open.guard = Some(Box::new(Guard { theirs: theirs.clone(), sealer, opener }));
     }
 

@@ -188,6 +188,7 @@ pub struct Update {
     /// The side finds us by ICE, gets its keys by a handshake, or both. After a takeover these stand beside the keys.
     pub handshake: Option<Arc<Terms>>,
     /// The call was answered on another node: its party knows what it was told, and is late if it has no keys yet.
+    /// From then on all SRTP of the session is sent under new SSRCs.
     pub resumes: bool,
     /// How far [`Protection::Keys`] were used on another node: what was sent to the side, and what came from it.
     pub progress: Option<Arc<[Progress; 2]>>,

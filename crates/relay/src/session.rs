@@ -10,6 +10,7 @@ mod mos;
 mod quality;
 mod report;
 mod rtcp;
+mod rtcp_dtls;
 mod rtp;
 mod stream;
 
@@ -47,13 +48,15 @@ pub enum Verdict {
     Drop(Reason),
 }
 
-/// A datagram that is no media: to be sent from the port of a side's RTP.
+/// A datagram that is no media, to be sent to a side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
     /// To whose party.
     pub side: Side,
     /// The stream.
     pub stream: u8,
+    /// The port to send it from.
+    pub component: Component,
     /// Where to.
     pub to: SocketAddr,
     /// At most 1,200 bytes.
@@ -68,6 +71,8 @@ struct Own {
     identity: Option<Arc<Identity>>,
     /// The call is answered, here or elsewhere: both parties have our descriptions, and heed them.
     is_answered: bool,
+    /// The call was taken over: any of its keys may have been used on another node.
+    is_resumed: bool,
 }
 
 impl Own {
@@ -146,6 +151,7 @@ impl Session {
         let expected = self.is_expecting();
         let (both, audio) = (self.expects_both(), self.audio());
         self.own.is_answered |= update.resumes;
+        self.own.is_resumed |= update.resumes;
         if let Some(stream) = self.streams.get_mut(usize::from(update.stream)) {
             stream.update(now, &self.own, update);
             self.is_guarded = self.streams.iter().any(Stream::is_guarded);
@@ -160,17 +166,18 @@ impl Session {
         }
     }
 
-    /// Takes what came to the RTP port of a side and is no media: ICE, or a handshake of DTLS (RFC 7983). Whether it was that; then
+    /// Takes what came to a port of a side and is no media: ICE, or a handshake of DTLS (RFC 7983). Whether it was that; then
     /// [`Self::poll_transmit`] may have something, and after it [`Self::poll_event`].
     pub fn handle_handshake(
         &mut self,
         now: Instant,
         side: Side,
         stream: u8,
+        component: Component,
         source: SocketAddr,
         datagram: &[u8],
     ) -> bool {
-        self.guarded(stream).is_some_and(|stream| stream.handle_handshake(now, side, source, datagram))
+        self.guarded(stream).is_some_and(|stream| stream.handle_handshake(now, side, component, source, datagram))
     }
 
     /// Does what is due in handshakes, as [`Self::handle_handshake`].
@@ -190,8 +197,8 @@ impl Session {
     pub fn poll_transmit(&mut self, now: Instant) -> Option<Transmit> {
         let own = &self.own;
         let take = |(index, stream): (usize, &mut Stream)| {
-            let (side, to, bytes) = stream.poll_transmit(now, own)?;
-            Some(Transmit { side, stream: u8::try_from(index).unwrap_or(u8::MAX), to, bytes })
+            let (side, component, to, bytes) = stream.poll_transmit(now, own)?;
+            Some(Transmit { side, stream: u8::try_from(index).unwrap_or(u8::MAX), component, to, bytes })
         };
         self.streams.iter_mut().enumerate().find_map(take)
     }

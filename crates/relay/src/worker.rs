@@ -330,7 +330,7 @@ impl Slot {
         tally: &mut Tally,
     ) {
         let Token { stream, side, component, .. } = token;
-        if component == Component::Rtp && self.session.handle_handshake(now, side, stream, source, &buffer[..length]) {
+        if self.session.handle_handshake(now, side, stream, component, source, &buffer[..length]) {
             self.endpoints[usize::from(stream)][side.index()].sockets[component as usize].confirm();
             return self.answer(now);
         }
@@ -385,10 +385,10 @@ impl Slot {
 
     /// Sends what handshakes want sent, and tells what they have come to.
     fn answer(&mut self, now: Instant) {
-        while let Some(Transmit { side, stream, to, bytes }) = self.session.poll_transmit(now) {
+        while let Some(Transmit { side, stream, component, to, bytes }) = self.session.poll_transmit(now) {
             let endpoint = &self.endpoints[usize::from(stream)][side.index()];
             // What is lost is sent again.
-            let _ = endpoint.sockets[Component::Rtp as usize].send_to(&bytes, to);
+            let _ = endpoint.sockets[component as usize].send_to(&bytes, to);
         }
         while let Some(event) = self.session.poll_event() {
             (self.events)(event);

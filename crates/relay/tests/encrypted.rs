@@ -42,7 +42,7 @@ impl Phone {
     fn new(protection: &Protection) -> Self {
         let Protection::Keys { ours, theirs } = protection else { panic!("a phone with keys") };
         let begin = Progress::default();
-        Self { sealer: Sealer::new(theirs, &begin, TODAY), opener: Opener::new(ours, &begin, TODAY) }
+        Self { sealer: Sealer::new(theirs), opener: Opener::new(ours, &begin, TODAY) }
     }
 
     fn seal(&mut self, packet: &[u8]) -> Vec<u8> {
@@ -259,13 +259,115 @@ fn another_node_goes_on_with_the_keys_of_a_call() {
     // The other node has a clock of its own; the sequence numbers have begun again meanwhile.
     let mut next = Session::new(at(7), 1, Duration::from_secs(60));
     next.introduce(at(7), Wall(TODAY.0 + 70_000), None);
-    next.handle_update(at(7), Update { progress: Some(Arc::from(progress)), ..update(Side::A, protection) });
+    next.handle_update(
+        at(7),
+        Update { progress: Some(Arc::from(progress)), resumes: true, ..update(Side::A, protection) },
+    );
     next.handle_update(at(7), update(Side::B, Protection::Clear));
     for sequence in 250..260 {
         assert_eq!(pass(&mut next, 8, Side::A, A, &phone.seal(&rtp(8, sequence))), Ok(rtp(8, sequence)));
         let sealed = pass(&mut next, 8, Side::B, B, &rtp(8, sequence)).expect("forwarded");
-        assert_eq!(phone.open(&sealed), rtp(8, sequence));
+        assert_eq!(phone.open(&sealed)[12..], rtp(8, sequence)[12..]);
     }
+}
+
+/// Sends packets from side B, and returns how many of them the phone on side A gets. The phone's replay check fails the
+/// test if an SSRC and index come twice.
+fn play(session: &mut Session, phone: &mut Phone, sequences: impl IntoIterator<Item = u16>) -> usize {
+    let sent = sequences.into_iter().filter_map(|sequence| pass(session, 10, Side::B, B, &rtp(8, sequence)).ok());
+    sent.map(|sealed| assert_eq!(phone.open(&sealed)[12..], [0x55; 160])).count()
+}
+
+/// The session of a node that takes the call over `ms` after [`TODAY`].
+fn take_over(protection: &Protection, progress: Option<Arc<[Progress; 2]>>, ms: u64) -> Session {
+    let mut next = Session::new(at(7), 1, Duration::from_secs(60));
+    next.introduce(at(7), Wall(TODAY.0 + ms), None);
+    next.handle_update(at(7), Update { progress, resumes: true, ..update(Side::A, protection.clone()) });
+    next.handle_update(at(7), Update { resumes: true, ..update(Side::B, Protection::Clear) });
+    next
+}
+
+#[test]
+fn no_index_is_reused_over_several_takeovers_whatever_the_checkpoint_has() {
+    for has_progress in [true, false] {
+        let protection = protected(Suite::AeadAes128Gcm, 1);
+        let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), Protection::Clear));
+        play(&mut session, &mut phone, 900..910);
+        let Some(Event::Progress { progress, .. }) = session.poll_progress(at(4_000)) else { panic!("progress") };
+        let progress = has_progress.then(|| Arc::from(progress));
+        play(&mut session, &mut phone, 910..1_200);
+        // The sender restarts its sequence at each takeover, and every node starts from the same checkpoint.
+        for (takeover, first) in [(1, 20), (2, 20), (3, 950), (4, 65_500)] {
+            let report = pass(&mut session, 10, Side::B, B, &REPORT).expect("forwarded");
+            phone.open(&report);
+            session = take_over(&protection, progress.clone(), 4_000 + takeover);
+            assert_eq!(play(&mut session, &mut phone, (0..100).map(|n: u16| n.wrapping_add(first))), 100);
+        }
+    }
+}
+
+#[test]
+fn no_index_is_reused_when_a_key_comes_back() {
+    let protection = protected(Suite::AesCm128HmacSha1_80, 1);
+    let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), Protection::Clear));
+    for between in [Protection::Awaited, Protection::Clear, protected(Suite::AeadAes256Gcm, 5), Protection::Awaited] {
+        assert_eq!(play(&mut session, &mut phone, 300..350), 50);
+        session.handle_update(at(10), update(Side::A, between));
+        session.handle_update(at(10), update(Side::A, protection.clone()));
+    }
+}
+
+#[test]
+fn rtcp_matches_a_replaced_ssrc_in_both_directions() {
+    let protection = protected(Suite::AesCm128HmacSha1_80, 1);
+    let (mut phone, mut session) = (Phone::new(&protection), take_over(&protection, None, 1));
+    let ssrc = pass(&mut session, 10, Side::B, B, &rtp(8, 1)).expect("forwarded")[8..12].to_vec();
+    assert_ne!(ssrc, [0, 0, 0, 7]);
+    let with_name = |ssrc: &[u8]| [&REPORT[..4], ssrc, &[0x81, 202, 0, 2], ssrc, &[1, 1, b'x', 0]].concat();
+    let sealed = pass(&mut session, 10, Side::B, B, &with_name(&[0, 0, 0, 7])).expect("forwarded");
+    assert_eq!(phone.open(&sealed), with_name(&ssrc));
+    let about = |ssrc: &[u8]| [&[0x81, 201, 0, 7, 0, 0, 0, 9], ssrc, &[0; 20]].concat();
+    assert_eq!(pass(&mut session, 11, Side::A, A, &phone.seal(&about(&ssrc))), Ok(about(&[0, 0, 0, 7])));
+}
+
+/// Three roll-overs in few packets.
+fn leaps() -> impl Iterator<Item = u16> {
+    (0..10_u16).map(|n| n.wrapping_mul(22_000))
+}
+
+#[test]
+fn a_new_key_of_the_phone_works_whether_it_keeps_or_resets_its_roll_over_counters() {
+    for keeps in [true, false] {
+        let suite = Suite::AesCm128HmacSha1_80;
+        let (mut phone, mut session) =
+            (Phone::new(&protected(suite, 1)), session(protected(suite, 1), Protection::Clear));
+        play(&mut session, &mut phone, leaps());
+        assert!(leaps().all(|sequence| pass(&mut session, 10, Side::A, A, &phone.seal(&rtp(8, sequence))).is_ok()));
+        let rekeyed = Protection::Keys { ours: keys(suite, 1), theirs: keys(suite, 9) };
+        session.handle_update(at(10), update(Side::A, rekeyed.clone()));
+        let mut next = Phone::new(&rekeyed);
+        if keeps {
+            leaps().for_each(|sequence| drop(next.seal(&rtp(8, sequence))));
+            next.opener = phone.opener;
+        }
+        assert_eq!(pass(&mut session, 10, Side::A, A, &next.seal(&rtp(8, 1_400))), Ok(rtp(8, 1_400)), "{keeps}");
+        assert_eq!(play(&mut session, &mut next, 1_400..1_410), 10);
+        let sealed = pass(&mut session, 10, Side::B, B, &rtp(8, 1_410)).expect("forwarded");
+        assert_ne!(sealed[8..12], [0, 0, 0, 7]);
+    }
+}
+
+#[test]
+fn a_phone_that_resets_its_counters_under_the_same_key_gets_a_new_ssrc() {
+    let protection = protected(Suite::AeadAes128Gcm, 1);
+    let (mut phone, mut session) = (Phone::new(&protection), session(protection.clone(), Protection::Clear));
+    play(&mut session, &mut phone, leaps());
+    assert!(leaps().all(|sequence| pass(&mut session, 10, Side::A, A, &phone.seal(&rtp(8, sequence))).is_ok()));
+    session.handle_update(at(10), update(Side::A, protection.clone()));
+    let mut phone = Phone::new(&protection);
+    assert_eq!(pass(&mut session, 10, Side::A, A, &phone.seal(&rtp(8, 1_400))), Ok(rtp(8, 1_400)));
+    session.poll_progress(at(1_000));
+    assert_eq!(play(&mut session, &mut phone, 1_400..1_410), 10);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use clock::{Instant, Wall};
 use dtls::{Endpoint, Failure, Identity, Output, Terms};
 use relay::session::{Session, Transmit, Verdict};
 use relay::{Component, Event, Options, Protection, Reason, Relay, Remote, Side, Update};
-use srtp::{Keys, Progress, Sealer, TRAILER};
+use srtp::{Keys, Sealer, TRAILER};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +28,7 @@ fn terms(active: bool, theirs: &Identity) -> Terms {
 /// Both ends, and what is between them.
 struct Call {
     session: Session,
+    ours: Arc<Identity>,
     phone: Endpoint,
     now: Instant,
     /// What the phone has come to.
@@ -49,7 +50,7 @@ impl Call {
         session.handle_update(now, Update::new(0, Side::B, Some(address(OTHER))));
         let mut phone = Endpoint::new(phone, &terms(true, &ours), Some(address(PORT)));
         phone.expect(now);
-        Self { session, phone, now, keys: None }
+        Self { session, ours, phone, now, keys: None }
     }
 
     /// Carries datagrams until the relay has something to tell.
@@ -59,7 +60,14 @@ impl Call {
                 match output {
                     Output::Send { to, bytes } => {
                         assert_eq!(to, address(PORT));
-                        assert!(self.session.handle_handshake(self.now, Side::A, 0, address(PHONE), &bytes));
+                        assert!(self.session.handle_handshake(
+                            self.now,
+                            Side::A,
+                            0,
+                            Component::Rtp,
+                            address(PHONE),
+                            &bytes
+                        ));
                     }
                     Output::Keys(keys) => self.keys = Some(keys),
                     Output::Selected(_) | Output::Renews | Output::Failed(_) => {}
@@ -112,7 +120,7 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     let suite = keys.suite.name().parse().expect("one of ours");
     assert_eq!(Keys::from_bytes(suite, &keys.ours).as_ref(), Ok(&theirs));
     assert_eq!(Keys::from_bytes(suite, &keys.theirs).as_ref(), Ok(&ours));
-    let (mut sealer, mut buffer) = (Sealer::new(&theirs, &Progress::default(), Wall::default()), rtp());
+    let (mut sealer, mut buffer) = (Sealer::new(&theirs), rtp());
     buffer.extend_from_slice(&[0; TRAILER]);
     let length = sealer.seal_rtp(&mut buffer, rtp().len()).expect("sealed");
     assert_eq!(call.pass(&buffer[..length]), Ok(rtp()));
@@ -125,6 +133,34 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     };
     call.session.handle_update(call.now, refresh);
     assert_eq!(call.pass(&buffer[..length]), Err(Reason::Repeated));
+}
+
+#[test]
+fn a_second_handshake_on_the_rtcp_port_gives_the_keys_of_rtcp() {
+    let phone = identity();
+    let mut call = Call::new(&phone, &phone);
+    assert!(matches!(call.shake(), Event::Secured { .. }));
+    let (now, source) = (call.now, address("192.0.2.1:4001"));
+    let mut second = Endpoint::new(&phone, &terms(true, &call.ours), Some(address(PORT)));
+    second.expect(now);
+    let keys = loop {
+        match second.poll_output().expect("the handshake goes on") {
+            Output::Send { bytes, .. } => {
+                assert!(call.session.handle_handshake(now, Side::A, 0, Component::Rtcp, source, &bytes));
+            }
+            Output::Keys(keys) => break keys,
+            Output::Selected(_) | Output::Renews | Output::Failed(_) => panic!("no keys"),
+        }
+        while let Some(Transmit { component, to, bytes, .. }) = call.session.poll_transmit(now) {
+            assert_eq!((component, to), (Component::Rtcp, source));
+            second.handle_datagram(now, address(PORT), &bytes);
+        }
+    };
+    assert_eq!(call.session.poll_event(), None, "the keys of RTP stay");
+    let keys = Keys::from_bytes(keys.suite.name().parse().expect("a known suite"), &keys.ours).expect("valid");
+    let mut report = [&[0x80, 201, 0, 1, 0, 0, 0, 7][..], &[0; TRAILER]].concat();
+    let length = Sealer::new(&keys).seal_rtcp(&mut report, 8).expect("sealed");
+    assert_eq!(call.session.open(now, Side::A, 0, Component::Rtcp, &mut report[..length]), Ok(8));
 }
 
 #[test]
@@ -232,6 +268,7 @@ fn a_handshake_that_nobody_answers_is_repeated_in_time() {
         let begins = Update {
             protection: Protection::Awaited,
             handshake: Some(Arc::new(terms(true, &identity()))),
+            rtcp_mux: true,
             ..Update::new(0, Side::A, Some(phone.local_addr().expect("bound")))
         };
         relay.handle().update(call.id, begins).expect("queued");

@@ -12,7 +12,7 @@ fn main() -> Result<(), Error> {
     for suite in Suite::ALL {
         let keys = Keys::from_bytes(suite, &vec![7; suite.key_len() + suite.salt_len()])?;
         let begin = Progress::default();
-        let mut sealer = Sealer::new(&keys, &begin, Wall::default());
+        let mut sealer = Sealer::new(&keys);
         let mut opener = Opener::new(&keys, &begin, Wall::default());
         let (mut packet, mut sealing, mut opening) = ([0x55; LENGTH + TRAILER], Duration::ZERO, Duration::ZERO);
         packet[0] = 0x80;

@@ -1,9 +1,9 @@
 //! SRTP and SRTCP (RFC 3711, RFC 7714): packets of media sealed and opened in place, under keys that a description names
 //! (RFC 4568) or a handshake has brought (RFC 5764).
 //!
-//! Ciphers and hashes are those of kept crates. The packets around them are written here, because a call outlives its node: another
-//! one goes on under the same keys, and for that it must set the roll-over counter, which the SRTP crates that there are keep to
-//! themselves.
+//! Ciphers and hashes come from maintained crates. Key derivation, packet layout and the replay window are implemented
+//! here: a relay must renumber streams and search for the roll-over counter of a call that it takes over, and the
+//! bindings to libsrtp2, which can set that counter, would add a C library to the packet path.
 //!
 //! No packet allocates. What this crate never does: draw a key, read a clock, or know where a packet goes.
 
@@ -12,6 +12,7 @@ mod header;
 mod keys;
 mod opener;
 mod progress;
+mod rtcp;
 mod sealer;
 mod streams;
 mod suite;

@@ -3,7 +3,7 @@
 use crate::header::{Header, RTCP, sender};
 use crate::streams::{Stream, Streams};
 use crate::transform::Transform;
-use crate::window::{Window, nearest};
+use crate::window::{ROUND, Window, nearest};
 use crate::{Keys, Progress, Refused};
 use clock::Wall;
 use smallvec::SmallVec;
@@ -12,13 +12,27 @@ use smallvec::SmallVec;
 pub struct Opener {
     transform: Transform,
     streams: Streams,
+    /// The sender has reset a roll-over counter, and [`Self::take_reset`] has not reported that yet.
+    was_reset: bool,
 }
 
 impl Opener {
     /// For packets under these keys. With the `progress` of another one it goes on from there; with none it begins.
     #[must_use]
     pub fn new(keys: &Keys, progress: &Progress, now: Wall) -> Self {
-        Self { transform: Transform::new(keys), streams: progress.streams(now) }
+        Self { transform: Transform::new(keys), streams: progress.streams(now), was_reset: false }
+    }
+
+    /// For the same sender after a key change. It should keep its roll-over counters (RFC 3711 §3.3.1) and often resets
+    /// them, so both are tried.
+    #[must_use]
+    pub fn rekeyed(&self, keys: &Keys) -> Self {
+        let stream = |former: &Stream| Stream {
+            expected: Some(former.expected.unwrap_or(former.rtp.highest())),
+            is_renewed: true,
+            ..Stream::new(former.ssrc)
+        };
+        Self { transform: Transform::new(keys), streams: self.streams.iter().map(stream).collect(), was_reset: false }
     }
 
     /// Opens an RTP packet in its place; answers how long it is now.
@@ -35,7 +49,10 @@ impl Opener {
             return Ok(length);
         };
         if stream.expected.is_some() || stream.is_renewed || stream.rtp.highest() == 0 {
-            return settle(&self.transform, stream, packet, header);
+            let before = stream.rtp.highest();
+            let length = settle(&self.transform, stream, packet, header)?;
+            self.was_reset |= stream.rtp.highest() < before;
+            return Ok(length);
         }
         let index = nearest(stream.rtp.highest(), header.sequence).filter(|index| stream.rtp.is_new(*index));
         let index = index.ok_or(Refused::Repeated)?;
@@ -73,6 +90,11 @@ impl Opener {
         self.streams.iter_mut().for_each(|stream| stream.is_renewed = true);
     }
 
+    /// Whether the sender has reset a roll-over counter after [`Self::renew`]. Returns `true` once per reset.
+    pub fn take_reset(&mut self) -> bool {
+        std::mem::take(&mut self.was_reset)
+    }
+
     /// Whether somebody has begun to send of whom no [`Self::progress`] knows.
     #[must_use]
     pub fn has_news(&self) -> bool {
@@ -85,9 +107,6 @@ impl Opener {
     }
 }
 
-/// Packets from one roll-over to the next.
-const ROUND: u64 = 1 << 16;
-
 /// Opens a packet of a stream whose roll-over counter is only supposed: the one that fits is it. The first packets of a stream may be
 /// lost just before its sequence numbers begin again.
 fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header: Header) -> Result<usize, Refused> {
@@ -96,7 +115,7 @@ fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header:
     let near = stream.expected.unwrap_or(if has_come { stream.rtp.highest() } else { begin });
     let first = nearest(near, header.sequence).unwrap_or(begin);
     // Only after a first round: else it would open again what has been.
-    let anew = Some(begin).filter(|_| stream.is_renewed && stream.rtp.highest() >= ROUND);
+    let anew = Some(begin).filter(|_| stream.is_renewed && (stream.rtp.is_empty() || stream.rtp.highest() >= ROUND));
     let guesses = [
         (stream.rtp, Some(first)),
         (stream.rtp, first.checked_add(ROUND)),

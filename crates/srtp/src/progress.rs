@@ -10,12 +10,10 @@ use smallvec::SmallVec;
 const LEAST_MS: u64 = 5_000;
 /// So many of them are told: a call talks with one.
 const MOST: usize = 4;
-/// SRTCP packets that a node may have sealed in a second since it told.
-const REPORTS_A_SECOND: u64 = 100;
 
 /// How far a [`crate::Sealer`] or an [`crate::Opener`] has come, small enough for the state of a call.
 ///
-/// A node that goes on with it takes the roll-over counter that puts the first packet nearest to where the stream should be by then.
+/// An opener that goes on with it takes the roll-over counter that puts the first packet nearest to where the stream should be by then.
 /// That is right if no more than ten minutes of audio lie between, sent or not: tell every five.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
@@ -38,7 +36,7 @@ struct Reached {
 
 impl Progress {
     pub(crate) fn of(now: Wall, reports: u32, streams: &mut Streams) -> Self {
-        let reached = streams.iter_mut().filter(|stream| stream.has_begun()).take(MOST).map(|stream| {
+        let reached = streams.iter_mut().filter(|stream| stream.is_resumable()).take(MOST).map(|stream| {
             let index = stream.rtp.highest();
             stream.look(now);
             stream.is_told = true;
@@ -55,7 +53,7 @@ impl Progress {
 
     /// Whether a stream has begun since the last one was made: whoever goes on without it would begin it anew.
     pub(crate) fn lacks_one(streams: &Streams) -> bool {
-        streams.iter().filter(|stream| stream.has_begun()).take(MOST).any(|stream| !stream.is_told)
+        streams.iter().filter(|stream| stream.is_resumable()).take(MOST).any(|stream| !stream.is_told)
     }
 
     /// The streams as they should be by now.
@@ -67,28 +65,18 @@ impl Progress {
                 rtp: Window::after(reached.index),
                 expected: Some(reached.index.saturating_add(ahead)),
                 is_renewed: true,
-                shift: reached.shift,
                 rate: reached.rate,
                 ..Stream::new(reached.ssrc)
             }
         };
         self.streams.iter().map(stream).collect()
     }
-
-    /// An index for SRTCP that cannot have been used.
-    pub(crate) fn reports(&self, now: Wall) -> u32 {
-        if self.reports == 0 && self.streams.is_empty() {
-            return 0;
-        }
-        let passed_s = now.0.saturating_sub(self.at.0) / 1000 + 10;
-        let since = u32::try_from(passed_s.saturating_mul(REPORTS_A_SECOND)).unwrap_or(u32::MAX);
-        self.reports.saturating_add(since)
-    }
 }
 
 impl Stream {
-    const fn has_begun(&self) -> bool {
-        self.rtp.highest() > 0
+    /// Whether it has begun, under its own SSRC.
+    const fn is_resumable(&self) -> bool {
+        self.rtp.highest() > 0 && self.sent_as == self.ssrc
     }
 
     /// Takes its rate since it was last looked at.

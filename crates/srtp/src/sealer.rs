@@ -3,26 +3,45 @@
 use crate::header::{Header, RTCP, sender};
 use crate::streams::{Stream, Streams};
 use crate::transform::{LAST_REPORT, Transform};
-use crate::window::{low, nearest};
-use crate::{Keys, Progress, Refused};
+use crate::window::{ROUND, low, nearest};
+use crate::{Keys, Progress, Refused, rtcp};
 use clock::Wall;
+use ring::digest;
 
 /// Seals the packets of one direction.
 ///
-/// Packets are numbered by whoever has sent them first, and two that differ must never be sealed under one number. So a packet that
-/// has been is refused, and a sender that begins anew under its old SSRC gets numbers that go on from where it was.
+/// Two packets must never share key, SSRC and index (RFC 3711 §9.1, RFC 7714 §6). For a stream that the sealer
+/// remembers, it refuses a repeated index and renumbers a sender that restarts its sequence. Where it cannot know
+/// which indexes were used, because another sealer had the key or the stream was evicted, it does not estimate them:
+/// the stream is sent under a new SSRC.
 pub struct Sealer {
     transform: Transform,
     streams: Streams,
     /// Numbers all SRTCP under the key: each sender's packets then have rising ones too.
     reports: u32,
+    /// A stream that is not in `streams` may have been sealed under this key before.
+    replaces_ssrcs: bool,
+    next_ssrc: u32,
 }
 
 impl Sealer {
-    /// For packets under these keys. With the `progress` of another one it goes on from there; with none it begins.
+    /// For keys that have never sealed a packet. Streams keep their SSRC and sequence numbers.
     #[must_use]
-    pub fn new(keys: &Keys, progress: &Progress, now: Wall) -> Self {
-        Self { transform: Transform::new(keys), streams: progress.streams(now), reports: progress.reports(now) }
+    pub fn new(keys: &Keys) -> Self {
+        Self { replaces_ssrcs: false, ..Self::with_new_ssrcs(keys, &[]) }
+    }
+
+    /// For keys that may have sealed packets before, on this node or another. Every stream gets a new SSRC, derived
+    /// from the key and `nonce`, which must differ for each sealer of the key.
+    #[must_use]
+    pub fn with_new_ssrcs(keys: &Keys, nonce: &[u64]) -> Self {
+        // Hashed with the key, so that the other leg cannot predict the SSRCs and use them first.
+        let mut hash = digest::Context::new(&digest::SHA256);
+        hash.update(keys.key_and_salt().0);
+        nonce.iter().for_each(|part| hash.update(&part.to_be_bytes()));
+        let next_ssrc = u32::from_be_bytes(*hash.finish().as_ref().first_chunk().expect("a hash has 32 bytes"));
+        let (transform, streams) = (Transform::new(keys), Streams::default());
+        Self { transform, streams, reports: 0, replaces_ssrcs: true, next_ssrc }
     }
 
     /// Seals the RTP packet in the first `length` bytes of `buffer`, with room for [`crate::TRAILER`] bytes behind it; answers how long
@@ -32,20 +51,12 @@ impl Sealer {
     ///
     /// [`Refused`]; what the buffer holds must not be sent then.
     pub fn seal_rtp(&mut self, buffer: &mut [u8], length: usize) -> Result<usize, Refused> {
-        let mut header = buffer.get(..length).and_then(Header::parse).ok_or(Refused::Malformed)?;
-        let index = match self.streams.get(header.ssrc) {
-            Some(stream) => stream.number(header.sequence)?,
-            None => {
-                let mut stream = Stream::new(header.ssrc);
-                stream.rtp.take(header.sequence.into());
-                self.streams.add(stream);
-                header.sequence.into()
-            }
-        };
-        if low(index) != header.sequence {
-            header.sequence = low(index);
-            buffer[2..4].copy_from_slice(&header.sequence.to_be_bytes());
-        }
+        let header = buffer.get(..length).and_then(Header::parse).ok_or(Refused::Malformed)?;
+        let stream = self.stream(header.ssrc);
+        let index = stream.number(header.sequence)?;
+        let header = Header { ssrc: stream.sent_as, sequence: low(index), ..header };
+        buffer[2..4].copy_from_slice(&header.sequence.to_be_bytes());
+        buffer[8..12].copy_from_slice(&header.ssrc.to_be_bytes());
         self.transform.seal_rtp(buffer, length, header, index)
     }
 
@@ -61,7 +72,32 @@ impl Sealer {
             return Err(Refused::Full);
         }
         self.reports += 1;
-        self.transform.seal_rtcp(buffer, length, ssrc, self.reports)
+        let sent_as = self.stream(ssrc).sent_as;
+        if sent_as != ssrc {
+            rtcp::replace_sender(&mut buffer[..length], ssrc, sent_as);
+        }
+        self.transform.seal_rtcp(buffer, length, sent_as, self.reports)
+    }
+
+    /// Takes decrypted RTCP from the receiver of this sealer's packets, and restores the original SSRC of each stream
+    /// that it reports on, so that the sender recognises the report.
+    pub fn restore_ssrcs(&self, report: &mut [u8]) {
+        if self.replaces_ssrcs {
+            let original = |sent_as| self.streams.iter().find(|stream| stream.sent_as == sent_as);
+            rtcp::replace_sources(report, |sent_as| original(sent_as).map(|stream| stream.ssrc));
+        }
+    }
+
+    /// Whether it has sealed any packet.
+    #[must_use]
+    pub fn is_used(&self) -> bool {
+        self.streams.iter().next().is_some()
+    }
+
+    /// Whether the roll-over counter of some stream is above 0. A receiver that resets its context loses that stream.
+    #[must_use]
+    pub fn has_rolled_over(&self) -> bool {
+        self.streams.iter().any(|stream| stream.rtp.highest() >= ROUND)
     }
 
     /// Whether somebody has begun to send of whom no [`Self::progress`] knows.
@@ -70,23 +106,43 @@ impl Sealer {
         Progress::lacks_one(&self.streams)
     }
 
-    /// How far it is.
+    /// The indexes of the streams that kept their SSRC. Only a node of protocol 7 or older continues from them.
     pub fn progress(&mut self, now: Wall) -> Progress {
         Progress::of(now, self.reports, &mut self.streams)
+    }
+
+    /// The state of the stream that arrives with this SSRC; created on first use.
+    fn stream(&mut self, ssrc: u32) -> &mut Stream {
+        self.streams.get_or_add(ssrc, |evicts| {
+            self.replaces_ssrcs |= evicts;
+            let mut stream = Stream::new(ssrc);
+            if self.replaces_ssrcs {
+                stream.sent_as = self.next_ssrc;
+                self.next_ssrc = self.next_ssrc.wrapping_add(1);
+            }
+            stream
+        })
     }
 }
 
 impl Stream {
     /// The index under which a packet is sealed.
     fn number(&mut self, sequence: u16) -> Result<u64, Refused> {
-        let near = self.expected.unwrap_or(self.rtp.highest());
-        let found = nearest(near, sequence.wrapping_add(self.shift)).filter(|index| self.rtp.is_new(*index));
+        let found = if self.rtp.is_empty() {
+            if self.sent_as != self.ssrc {
+                // Start below 2^15 (RFC 4568 §6.4): a receiver that misses the first packets must not miss a roll-over.
+                self.shift = sequence & 0x8000;
+            }
+            Some(sequence.wrapping_add(self.shift).into())
+        } else {
+            nearest(self.rtp.highest(), sequence.wrapping_add(self.shift)).filter(|index| self.rtp.is_new(*index))
+        };
         let index = match found {
             Some(index) => index,
             // Two in sequence that have been: it counts anew.
             None if self.restart == Some(sequence) => {
                 let next = self.rtp.highest() + 1;
-                self.shift = low(next).wrapping_sub(sequence);
+                (self.shift, self.is_told) = (low(next).wrapping_sub(sequence), false);
                 next
             }
             None => {
@@ -94,7 +150,7 @@ impl Stream {
                 return Err(Refused::Repeated);
             }
         };
-        (self.expected, self.restart) = (None, None);
+        self.restart = None;
         self.rtp.take(index);
         Ok(index)
     }

@@ -4,7 +4,7 @@ use crate::window::Window;
 use smallvec::SmallVec;
 
 /// So many are remembered: a party that changes its SSRC with every announcement must not fill the memory. A stream that comes
-/// back after so many others begins anew.
+/// back after so many others is treated as a new one.
 const MOST: usize = 32;
 /// Packets a second of a stream of which nothing better is known: audio in pieces of 20 ms.
 const USUAL_RATE: u16 = 50;
@@ -13,6 +13,8 @@ const USUAL_RATE: u16 = 50;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stream {
     pub(crate) ssrc: u32,
+    /// The SSRC that a sealer sends it under.
+    pub(crate) sent_as: u32,
     pub(crate) rtp: Window,
     pub(crate) rtcp: Window,
     /// Where the next packet should be about. It counts until one has proved its index.
@@ -35,6 +37,7 @@ impl Stream {
         let (rtp, rtcp) = (Window::default(), Window::default());
         Self {
             ssrc,
+            sent_as: ssrc,
             rtp,
             rtcp,
             expected: None,
@@ -59,6 +62,14 @@ impl Streams {
             self.0[..=at].rotate_right(1);
         }
         self.0.first_mut()
+    }
+
+    /// The stream with this SSRC. `make` creates a missing one; its argument says whether that evicts another.
+    pub(crate) fn get_or_add(&mut self, ssrc: u32, make: impl FnOnce(bool) -> Stream) -> &mut Stream {
+        if self.get(ssrc).is_none() {
+            self.add(make(self.0.len() == MOST));
+        }
+        &mut self.0[0]
     }
 
     pub(crate) fn add(&mut self, stream: Stream) {

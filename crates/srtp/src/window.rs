@@ -4,6 +4,8 @@
 const SIZE: u64 = 128;
 /// The highest index: 32 bits of the roll-over counter, 16 of the sequence number.
 const LAST: u64 = (1 << 48) - 1;
+/// Packets from one roll-over to the next.
+pub(crate) const ROUND: u64 = 1 << 16;
 
 /// The latest packets, by their index.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,6 +24,11 @@ impl Window {
     /// The highest index that has been.
     pub(crate) const fn highest(&self) -> u64 {
         self.highest
+    }
+
+    /// Whether no index was taken yet.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.seen == 0
     }
 
     pub(crate) const fn is_new(&self, index: u64) -> bool {

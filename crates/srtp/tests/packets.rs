@@ -26,7 +26,7 @@ fn keys(suite: Suite) -> Keys {
 
 fn pair(suite: Suite) -> (Sealer, Opener) {
     let begin = Progress::default();
-    (Sealer::new(&keys(suite), &begin, NOW), Opener::new(&keys(suite), &begin, NOW))
+    (Sealer::new(&keys(suite)), Opener::new(&keys(suite), &begin, NOW))
 }
 
 fn rtp_of(ssrc: u32, sequence: u16) -> Vec<u8> {
@@ -158,7 +158,7 @@ fn the_identifier_of_a_key_stands_in_each_packet() {
     for suite in Suite::ALL {
         let named = Keys::from_sdes(suite, &format!("{}|2^20|513:4", keys(suite).to_sdes())).expect("valid");
         let begin = Progress::default();
-        let (mut sealer, mut opener) = (Sealer::new(&named, &begin, NOW), Opener::new(&named, &begin, NOW));
+        let (mut sealer, mut opener) = (Sealer::new(&named), Opener::new(&named, &begin, NOW));
         for packet in [rtp(1), REPORT.to_vec()] {
             let sealed = seal(&mut sealer, &packet).expect("sealed");
             assert!(sealed.windows(4).any(|bytes| bytes == [0, 0, 2, 1]), "{suite}");
@@ -185,14 +185,10 @@ fn another_node_goes_on_where_the_first_one_was() {
         let told = [sealer.progress(NOW), opener.progress(NOW)];
         let stored = postcard::to_allocvec(&told).expect("written");
         assert!(stored.len() < 60, "{} bytes", stored.len());
-        let [sealed, opened]: [Progress; 2] = postcard::from_bytes(&stored).expect("read");
+        let [_, opened]: [Progress; 2] = postcard::from_bytes(&stored).expect("read");
         // Five minutes of audio on, or of silence, the numbers have begun again or not.
         for (minutes, next) in [(5, 75_100), (5, 60_100), (0, 60_100), (9, 66_000)] {
             let now = Wall(NOW.0 + minutes * 60_000);
-            // The party goes on with what it has; who seals and who opens may both be new.
-            let (mut party, mut other) = pair(suite);
-            talk(&mut party, &mut other, (60_000..60_100).chain((60_100..next).next_back()));
-            talk(&mut Sealer::new(&keys(suite), &sealed, now), &mut other, next..next + 50);
             let (mut party, mut other) = pair(suite);
             talk(&mut party, &mut other, (60_000..60_100).chain((60_100..next).next_back()));
             talk(&mut party, &mut Opener::new(&keys(suite), &opened, now), next..next + 50);
@@ -207,7 +203,7 @@ fn a_party_that_begins_anew_under_the_same_keys_is_heard_once_it_has_said_so() {
     let first = seal(&mut sealer, &rtp(60_000)).expect("sealed");
     assert_eq!(open(&mut opener, &first), Ok(rtp(60_000)));
     talk(&mut sealer, &mut opener, (60_001..70_000).step_by(100));
-    let mut anew = Sealer::new(&keys(suite), &Progress::default(), NOW);
+    let mut anew = Sealer::new(&keys(suite));
     let sealed = seal(&mut anew, &rtp(5_000)).expect("sealed");
     assert_eq!(open(&mut opener, &sealed), Err(Refused::Forged));
     opener.renew();
@@ -222,16 +218,12 @@ fn a_party_that_begins_anew_under_the_same_keys_is_heard_once_it_has_said_so() {
 }
 
 #[test]
-fn reports_of_another_node_have_new_numbers() {
-    let (mut sealer, mut opener) = pair(Suite::AesCm128HmacSha1_80);
-    for _ in 0..500 {
-        let sealed = seal(&mut sealer, &REPORT).expect("sealed");
-        open(&mut opener, &sealed).expect("opened");
-    }
-    let told = sealer.progress(NOW);
-    let mut next = Sealer::new(&keys(Suite::AesCm128HmacSha1_80), &told, NOW);
-    let sealed = seal(&mut next, &REPORT).expect("sealed");
-    assert_eq!(open(&mut opener, &sealed), Ok(REPORT.to_vec()));
+fn a_stream_under_a_new_ssrc_starts_far_from_a_roll_over() {
+    let suite = Suite::AesCm128HmacSha1_80;
+    let (mut sealer, (_, mut opener)) = (Sealer::with_new_ssrcs(&keys(suite), &[1]), pair(suite));
+    let sealed = [65_534, 65_535, 0, 1].map(|sequence| seal(&mut sealer, &rtp(sequence)).expect("sealed"));
+    assert!(!sealer.has_rolled_over());
+    assert_eq!(open(&mut opener, &sealed[3]).expect("opened")[2..4], 32_769_u16.to_be_bytes());
 }
 
 #[test]
@@ -243,9 +235,6 @@ fn a_sender_that_counts_anew_under_its_old_name_is_heard_on() {
         let sealed = seal(&mut sealer, &rtp(51 + n)).expect("sealed");
         assert_eq!(open(&mut opener, &sealed), Ok(rtp(1_100 + n)), "its numbers go on");
     }
-    let mut next = Sealer::new(&keys(Suite::AeadAes128Gcm), &sealer.progress(NOW), NOW);
-    let sealed = seal(&mut next, &rtp(151)).expect("sealed");
-    assert_eq!(open(&mut opener, &sealed), Ok(rtp(1_200)), "on another node too");
 }
 
 #[test]
@@ -253,8 +242,10 @@ fn many_senders_in_turn_are_heard_and_not_all_remembered() {
     let (mut sealer, mut opener) = pair(Suite::AesCm128HmacSha1_80);
     for ssrc in 0..1_000 {
         let sealed = seal(&mut sealer, &rtp_of(ssrc, 9)).expect("sealed");
-        assert_eq!(open(&mut opener, &sealed), Ok(rtp_of(ssrc, 9)));
+        assert_eq!(open(&mut opener, &sealed).expect("opened")[12..], rtp(9)[12..]);
     }
+    let again = seal(&mut sealer, &rtp_of(0, 9)).expect("sealed");
+    assert_ne!(again[8..12], [0; 4], "an evicted stream does not start again under its old SSRC");
     assert!(postcard::to_allocvec(&opener.progress(NOW)).expect("written").len() < 100);
 }
 
@@ -270,6 +261,29 @@ fn without_room_nothing_is_sealed() {
 }
 
 proptest! {
+    /// Each step is a packet, or with kind 0 the start of another sealer for the same key.
+    #[test]
+    fn no_ssrc_and_index_is_sealed_twice(
+        steps in proptest::collection::vec((0_u8..40, prop_oneof![0_u32..2, 0_u32..60], 0_u16..12), 1..600),
+    ) {
+        let keys = keys(Suite::AesCm128HmacSha1_80);
+        let (mut sealer, mut key_streams) = (Sealer::new(&keys), std::collections::HashSet::new());
+        for (step, (kind, ssrc, sequence)) in (0_u64..).zip(steps) {
+            let packet = match kind {
+                0 => {
+                    sealer = Sealer::with_new_ssrcs(&keys, &[step]);
+                    continue;
+                }
+                1..=5 => [&REPORT[..4], &ssrc.to_be_bytes(), &REPORT[8..]].concat(),
+                _ => rtp_of(ssrc, sequence),
+            };
+            // All payloads are equal, so equal ciphertext means an equal key stream.
+            if let Ok(sealed) = seal(&mut sealer, &packet) {
+                prop_assert!(key_streams.insert(sealed[packet.len() - 8..packet.len()].to_vec()), "step {}", step);
+            }
+        }
+    }
+
     #[test]
     fn no_bytes_panic(mut packet in proptest::collection::vec(any::<u8>(), 0..90), suite in 0_usize..4) {
         let (mut sealer, mut opener) = pair(Suite::ALL[suite]);

@@ -114,7 +114,7 @@ fn events(call: CallRef) -> Events {
             }
             Event::Renews { side, stream } => Input::MediaRenews { side: media_side(side), stream: stream.into() },
             Event::Insecure { side, reason, .. } => {
-                tracing::info!(%reason, "a party gets no keys for its audio");
+                tracing::info!(%reason, "media: ICE or DTLS failed");
                 Input::MediaInsecure { side: media_side(side), reason: insecure(&reason) }
             }
             Event::Released(stats) => Input::MediaFreed(Box::new(figures(&stats))),

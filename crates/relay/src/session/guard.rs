@@ -16,7 +16,16 @@ const TOLD: Duration = Duration::from_secs(300);
 
 /// The protection of one side.
 #[derive(Default)]
-pub(super) enum Guard {
+pub(super) struct Guard {
+    state: State,
+    /// How many sealers this side has had.
+    sealers: u64,
+    /// The keys that come next may have sealed packets already, so their streams need new SSRCs.
+    may_reuse_keys: bool,
+}
+
+#[derive(Default)]
+enum State {
     /// None that is ours: packets pass as they come.
     #[default]
     Open,
@@ -27,11 +36,14 @@ pub(super) enum Guard {
 }
 
 /// The keys of one side, at work.
-pub(super) struct Keyed {
+struct Keyed {
     ours: Keys,
     theirs: Keys,
     sealer: Sealer,
     opener: Opener,
+    /// The sealer's progress on the previous node. It is passed on unchanged, because a node of protocol 7 or older
+    /// that takes the call over continues the original SSRCs from it.
+    inherited: Option<Progress>,
     /// For what was sealed before the keys changed, and since when they have.
     former: Option<(Opener, Instant)>,
     /// The last packet was opened with the keys of now, not with the former ones.
@@ -41,6 +53,11 @@ pub(super) struct Keyed {
 }
 
 impl Guard {
+    /// Notes that the next keys may have been used on another node or stream.
+    pub(super) const fn expect_used_keys(&mut self) {
+        self.may_reuse_keys = true;
+    }
+
     /// Takes what was agreed. The same keys again go on where they are.
     pub(super) fn set(
         &mut self,
@@ -49,57 +66,99 @@ impl Guard {
         protection: Protection,
         progress: Option<Arc<[Progress; 2]>>,
     ) {
-        *self = match (protection, std::mem::take(self)) {
-            (Protection::Clear | Protection::Passed, _) => Self::Open,
-            (Protection::Awaited, _) => Self::Shut,
-            (Protection::Keys { ours, theirs }, Self::Keyed(mut keyed)) => {
-                keyed.change(now, wall, ours, theirs);
-                Self::Keyed(keyed)
+        let former = std::mem::take(&mut self.state);
+        // A key can come back: after T.38, after a failed transfer, or when an earlier fork answers.
+        self.may_reuse_keys |= matches!(&former, State::Keyed(keyed) if keyed.sealer.is_used());
+        self.state = match (protection, former) {
+            (Protection::Clear | Protection::Passed, _) => State::Open,
+            (Protection::Awaited, _) => State::Shut,
+            (Protection::Keys { ours, theirs }, State::Keyed(mut keyed)) => {
+                // A peer with a new key may have reset its receiving context too. A new SSRC works either way.
+                if ours != keyed.ours || (theirs != keyed.theirs && keyed.sealer.has_rolled_over()) {
+                    keyed.sealer = self.sealer(now, wall, &ours);
+                    keyed.inherited.take_if(|_| ours != keyed.ours);
+                    (keyed.ours, keyed.tells) = (ours, now + FIRST_TOLD);
+                }
+                keyed.expect(now, theirs);
+                State::Keyed(keyed)
             }
-            (Protection::Keys { ours, theirs }, Self::Open | Self::Shut) => {
+            (Protection::Keys { ours, theirs }, State::Open | State::Shut) => {
                 let [sealed, opened] = progress.map_or_else(Default::default, |progress| (*progress).clone());
-                let (sealer, opener) = (Sealer::new(&ours, &sealed, wall), Opener::new(&theirs, &opened, wall));
-                let tells = now + FIRST_TOLD;
-                Self::Keyed(Box::new(Keyed { ours, theirs, sealer, opener, former: None, is_current: false, tells }))
+                State::Keyed(Box::new(Keyed {
+                    sealer: self.sealer(now, wall, &ours),
+                    opener: Opener::new(&theirs, &opened, wall),
+                    inherited: Some(sealed).filter(|sealed| !sealed.is_empty()),
+                    ours,
+                    theirs,
+                    former: None,
+                    is_current: false,
+                    tells: now + FIRST_TOLD,
+                }))
             }
         };
     }
 
+    /// A sealer that repeats no SSRC and index of an earlier one. Both clocks tell it apart from those of other nodes.
+    fn sealer(&mut self, now: Instant, wall: Wall, keys: &Keys) -> Sealer {
+        self.sealers += 1;
+        match self.may_reuse_keys {
+            true => Sealer::with_new_ssrcs(keys, &[wall.0, now.as_micros(), self.sealers]),
+            false => Sealer::new(keys),
+        }
+    }
+
     pub(super) const fn has_keys(&self) -> bool {
-        matches!(self, Self::Keyed(_))
+        matches!(self.state, State::Keyed(_))
     }
 
     pub(super) const fn is_open(&self) -> bool {
-        matches!(self, Self::Open)
+        matches!(self.state, State::Open)
     }
 
     /// The packet that was opened last can only come from the party that is described now.
     pub(super) fn proves(&self) -> bool {
-        matches!(self, Self::Keyed(keyed) if keyed.is_current)
+        matches!(&self.state, State::Keyed(keyed) if keyed.is_current)
     }
 
     /// Opens what came, in its place; answers how long it is now.
     pub(super) fn open(&mut self, now: Instant, is_rtcp: bool, packet: &mut [u8]) -> Result<usize, Reason> {
-        match self {
-            Self::Open => Ok(packet.len()),
-            Self::Shut => Err(Reason::Keyless),
-            Self::Keyed(keyed) => keyed.open(now, is_rtcp, packet).map_err(reason),
+        match &mut self.state {
+            State::Open => Ok(packet.len()),
+            State::Shut => Err(Reason::Keyless),
+            State::Keyed(keyed) => {
+                let length = keyed.open(now, is_rtcp, packet).map_err(reason)?;
+                if is_rtcp {
+                    keyed.sealer.restore_ssrcs(&mut packet[..length]);
+                }
+                Ok(length)
+            }
         }
     }
 
     /// Seals what is in the first `length` bytes; answers how long it is now.
     pub(super) fn seal(&mut self, is_rtcp: bool, buffer: &mut [u8], length: usize) -> Result<usize, Reason> {
-        match self {
-            Self::Open => Ok(length),
-            Self::Shut => Err(Reason::Keyless),
-            Self::Keyed(keyed) if is_rtcp => keyed.sealer.seal_rtcp(buffer, length).map_err(reason),
-            Self::Keyed(keyed) => keyed.sealer.seal_rtp(buffer, length).map_err(reason),
+        match &mut self.state {
+            State::Open => Ok(length),
+            State::Shut => Err(Reason::Keyless),
+            State::Keyed(keyed) if is_rtcp => keyed.sealer.seal_rtcp(buffer, length).map_err(reason),
+            State::Keyed(keyed) => keyed.sealer.seal_rtp(buffer, length).map_err(reason),
+        }
+    }
+
+    /// A peer that has reset the roll-over counter of its own stream has also reset that of ours: restarts ours under
+    /// a new SSRC.
+    pub(super) fn follow_reset(&mut self, now: Instant, wall: Wall) {
+        let State::Keyed(keyed) = &mut self.state else { return };
+        if keyed.opener.take_reset() && keyed.sealer.has_rolled_over() {
+            self.sealers += 1;
+            keyed.sealer = Sealer::with_new_ssrcs(&keyed.ours, &[wall.0, now.as_micros(), self.sealers]);
+            self.may_reuse_keys = true;
         }
     }
 
     /// How far packets to and from the side have come, if that is to be told now.
     pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<Box<[Progress; 2]>> {
-        let Self::Keyed(keyed) = self else { return None };
+        let State::Keyed(keyed) = &mut self.state else { return None };
         // Somebody new speaks, and the next node has to know.
         if keyed.sealer.has_news() || keyed.opener.has_news() {
             keyed.tells = keyed.tells.min(now + FIRST_TOLD);
@@ -107,7 +166,8 @@ impl Guard {
         if now < keyed.tells {
             return None;
         }
-        let progress = [keyed.sealer.progress(wall), keyed.opener.progress(wall)];
+        let sealed = keyed.sealer.progress(wall);
+        let progress = [keyed.inherited.clone().unwrap_or(sealed), keyed.opener.progress(wall)];
         let has_begun = !progress.iter().all(Progress::is_empty);
         keyed.tells = now + if has_begun { TOLD } else { FIRST_TOLD };
         has_begun.then(|| Box::new(progress))
@@ -115,15 +175,12 @@ impl Guard {
 }
 
 impl Keyed {
-    fn change(&mut self, now: Instant, wall: Wall, ours: Keys, theirs: Keys) {
-        if ours != self.ours {
-            (self.sealer, self.tells) = (Sealer::new(&ours, &Progress::default(), wall), now + FIRST_TOLD);
-            self.ours = ours;
-        }
+    /// The peer has named these keys in a new SDP.
+    fn expect(&mut self, now: Instant, theirs: Keys) {
         if theirs == self.theirs {
             self.opener.renew();
         } else {
-            let opener = Opener::new(&theirs, &Progress::default(), wall);
+            let opener = self.opener.rekeyed(&theirs);
             self.former = Some((std::mem::replace(&mut self.opener, opener), now));
             (self.theirs, self.tells) = (theirs, now + FIRST_TOLD);
         }

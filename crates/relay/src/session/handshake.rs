@@ -84,10 +84,12 @@ impl Handshake {
         true
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Instant) {
+    /// `last_media` is when RTP or RTCP last came from the party.
+    pub(super) fn handle_timeout(&mut self, now: Instant, last_media: Option<Instant>) {
         if let Some(endpoint) = &mut self.endpoint
             && endpoint.poll_timeout().is_some_and(|at| at <= now)
         {
+            endpoint.note_media(last_media);
             endpoint.handle_timeout(now);
         }
     }
@@ -109,7 +111,7 @@ impl Handshake {
                 Output::Send { to, bytes } => return Some((to, bytes)),
                 Output::Selected(address) => place.choose(Some(address)),
                 Output::Keys(found) => {
-                    let Some([ours, theirs]) = keys(&found) else { continue };
+                    let Some([ours, theirs]) = srtp_keys(&found) else { continue };
                     self.outcome = Some(Box::new(Outcome::Secured([ours.clone(), theirs.clone()])));
                     guard.set(now, own.wall(now), Protection::Keys { ours, theirs }, None);
                 }
@@ -126,7 +128,7 @@ impl Handshake {
 }
 
 /// What a handshake exports has the lengths of its suite.
-fn keys(found: &dtls::Keys) -> Option<[Keys; 2]> {
+pub(super) fn srtp_keys(found: &dtls::Keys) -> Option<[Keys; 2]> {
     let suite = found.suite.name().parse().ok()?;
     Some([Keys::from_bytes(suite, &found.ours).ok()?, Keys::from_bytes(suite, &found.theirs).ok()?])
 }

@@ -6,6 +6,7 @@ use super::handshake::{Handshake, Outcome};
 use super::learn::{Learn, Numbers, Places, Probation, Reports};
 use super::quality::Reception;
 use super::report::{Reported, Sent};
+use super::rtcp_dtls::RtcpDtls;
 use super::rtp::Header;
 use super::{Own, Verdict, keepalive, mos, rtcp};
 use crate::{
@@ -47,6 +48,7 @@ struct Party {
     protocol: Protocol,
     guard: Guard,
     handshake: Handshake,
+    rtcp_dtls: Option<Box<RtcpDtls>>,
     payloads: SmallVec<[Payload; 8]>,
     reception: Reception,
     datagrams: Datagrams,
@@ -71,10 +73,15 @@ pub(super) struct Stream {
 impl Stream {
     pub(super) fn update(&mut self, now: Instant, own: &Own, mut update: Update) {
         let (party, other) = self.of(update.side);
+        // DTLS keys that this stream's own handshake has not produced were in use before.
+        let has_dtls_keys = update.handshake.is_some() && matches!(update.protection, Protection::Keys { .. });
+        if own.is_resumed || has_dtls_keys {
+            party.guard.expect_used_keys();
+        }
         update.protocol = readable(update.protocol, &update.protection);
         if let Stage::Offered { to_new } = update.stage {
             if to_new {
-                other.leave(update.protocol);
+                other.leave(now, own, update.protocol);
             }
             other.sends |= update.receives;
             if party.is_described {
@@ -91,27 +98,49 @@ impl Stream {
     }
 
     /// Takes a datagram of a handshake or of ICE; whether it was one.
-    pub(super) fn handle_handshake(&mut self, now: Instant, side: Side, source: SocketAddr, datagram: &[u8]) -> bool {
+    pub(super) fn handle_handshake(
+        &mut self,
+        now: Instant,
+        side: Side,
+        component: Component,
+        source: SocketAddr,
+        datagram: &[u8],
+    ) -> bool {
         let party = &mut self.parties[side.index()];
-        party.handshake.handle_datagram(now, party.rtp.host(), source, datagram)
+        let host = party.rtp.host();
+        match component {
+            Component::Rtp => party.handshake.handle_datagram(now, host, source, datagram),
+            Component::Rtcp => {
+                party.rtcp_dtls.as_mut().is_some_and(|dtls| dtls.handle_datagram(now, host, source, datagram))
+            }
+        }
     }
 
     /// Does what is due in handshakes.
     pub(super) fn drive_handshakes(&mut self, now: Instant) {
-        self.parties.iter_mut().for_each(|party| party.handshake.handle_timeout(now));
+        for party in &mut self.parties {
+            party.handshake.handle_timeout(now, party.last_sign);
+            party.rtcp_dtls.iter_mut().for_each(|dtls| dtls.handle_timeout(now));
+        }
     }
 
     /// When the next of that is.
     pub(super) fn next_handshake(&self) -> Option<Instant> {
-        self.parties.iter().filter_map(|party| party.handshake.poll_timeout()).min()
+        let timers = |party: &Party| {
+            [party.handshake.poll_timeout(), party.rtcp_dtls.as_ref().and_then(|dtls| dtls.poll_timeout())]
+        };
+        self.parties.iter().flat_map(timers).flatten().min()
     }
 
-    /// A datagram that a handshake wants sent to a side, from the port of its RTP.
-    pub(super) fn poll_transmit(&mut self, now: Instant, own: &Own) -> Option<(Side, SocketAddr, Vec<u8>)> {
+    /// A datagram that a handshake wants sent to a side, and the port to send it from.
+    pub(super) fn poll_transmit(&mut self, now: Instant, own: &Own) -> Option<(Side, Component, SocketAddr, Vec<u8>)> {
         let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
         parties.find_map(|(side, party)| {
-            let (to, bytes) = party.handshake.poll_transmit(now, own, &mut party.guard, &mut party.rtp)?;
-            Some((side, to, bytes))
+            if let Some((to, bytes)) = party.handshake.poll_transmit(now, own, &mut party.guard, &mut party.rtp) {
+                return Some((side, Component::Rtp, to, bytes));
+            }
+            let (to, bytes) = party.rtcp_dtls.as_mut()?.poll_transmit(now, own)?;
+            Some((side, Component::Rtcp, to, bytes))
         })
     }
 
@@ -141,12 +170,16 @@ impl Stream {
         buffer: &mut [u8],
         length: usize,
     ) -> Result<usize, Reason> {
-        self.parties[side.index()].guard.seal(is_rtcp, buffer, length)
+        let party = &mut self.parties[side.index()];
+        party.guard_of(is_rtcp).seal(is_rtcp, buffer, length)
     }
 
     pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<(Side, Box<[Progress; 2]>)> {
         let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
-        parties.find_map(|(side, party)| Some((side, party.guard.poll_progress(now, wall)?)))
+        parties.find_map(|(side, party)| {
+            party.guard.follow_reset(now, wall);
+            Some((side, party.guard.poll_progress(now, wall)?))
+        })
     }
 
     /// Where the parties are, as far as that is known before their media.
@@ -171,6 +204,7 @@ impl Stream {
         for party in &mut self.parties {
             party.rtp.reopen(now);
             party.handshake.expect(now);
+            party.rtcp_dtls.iter_mut().for_each(|dtls| dtls.expect(now));
         }
     }
 
@@ -273,6 +307,7 @@ impl Party {
     fn update(&mut self, now: Instant, own: &Own, update: Update) {
         let has_shaken = self.handshake.is_some() && self.guard.has_keys();
         self.handshake.update(now, own, &update);
+        self.rtcp_dtls = RtcpDtls::updated(self.rtcp_dtls.take(), now, own, &update);
         let is_found = self.handshake.is_some() && update.handshake.as_ref().is_some_and(|terms| terms.ice.is_some());
         if let Some(host) = update.host {
             self.rtp.meet(host);
@@ -320,13 +355,14 @@ impl Party {
     }
 
     /// Another party takes this side; the figures stay those of the side.
-    fn leave(&mut self, protocol: Protocol) {
+    fn leave(&mut self, now: Instant, own: &Own, protocol: Protocol) {
         self.rtp.forget();
         self.rtcp = Reports::default();
         (self.probation, self.host) = (None, None);
         (self.is_described, self.is_deaf, self.rtcp_mux) = (false, false, false);
         (self.sends, self.receives) = (false, false);
-        (self.protocol, self.guard, self.handshake) = (protocol, Guard::Open, Handshake::default());
+        (self.protocol, self.handshake, self.rtcp_dtls) = (protocol, Handshake::default(), None);
+        self.guard.set(now, own.wall(now), Protection::Clear, None);
         self.payloads.clear();
     }
 
@@ -336,7 +372,13 @@ impl Party {
             return Ok(packet.len());
         }
         let is_rtcp = component == Component::Rtcp || self.multiplexes(packet);
-        self.guard.open(now, is_rtcp, packet)
+        self.guard_of(component == Component::Rtcp).open(now, is_rtcp, packet)
+    }
+
+    /// The keys for RTP, or for RTCP on its own port, which may have had a DTLS handshake of its own.
+    fn guard_of(&mut self, is_rtcp_port: bool) -> &mut Guard {
+        let own = self.rtcp_dtls.as_mut().filter(|_| is_rtcp_port).and_then(|dtls| dtls.guard());
+        own.unwrap_or(&mut self.guard)
     }
 
     /// The source is looked at before anything else that may speak against a packet: whoever is on hold, or sends what was not

@@ -292,7 +292,11 @@ impl Turn<'_> {
     fn tell_undecipherable(&self, now: Now, side: MediaSide, reason: &str) {
         let call = self.call.summary(now);
         let trunk = if side == MediaSide::A { call.ingress_trunk } else { call.egress_trunk };
-        tracing::info!(%trunk, ?side, reason, "the audio of a party cannot be decrypted");
+        if reason == ::call::record::UNREADABLE {
+            tracing::info!(%trunk, ?side, reason, "the audio of a party cannot be decrypted");
+        } else {
+            tracing::info!(%trunk, ?side, reason, "media: ICE or DTLS with a party failed; ending the call");
+        }
     }
 
     /// Audio of a side is heard for the first time here.
