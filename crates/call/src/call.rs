@@ -108,7 +108,7 @@ impl Call {
                 }
                 None
             }
-            Input::MediaRenews { side, stream } => self.renew_keys(side, stream, now),
+            Input::MediaRenews { side, .. } => self.renew_keys(side, now),
             Input::MediaInsecure { reason, .. } => Some(Event::Hangup { reason }),
             Input::MediaProgress { side, stream, progress } => {
                 if core.media.note_progress(side, stream, *progress) {
@@ -200,11 +200,11 @@ impl Call {
     }
 
     /// A party wants other keys than those of another node: it is told our certificate.
-    fn renew_keys(&mut self, side: MediaSide, stream: usize, now: Now) -> Option<Event> {
+    fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<Event> {
         let core = &mut self.core;
         // It asks again where somebody has to be told something else first.
         let is_free = core.reinvite.is_none() && self.moving.is_none();
-        let is_told = is_free && core.media.forget_keys(side, stream);
+        let is_told = is_free && core.media.forget_keys(side);
         core.reinvite = core.reinvite.or_else(|| is_told.then(|| TransferReinvite::news(side, now.mono)));
         is_told.then_some(Event::Alarm)
     }

@@ -9,6 +9,7 @@ mod handshake;
 mod key_lines;
 mod key_maker;
 mod keying;
+mod layout;
 mod moving;
 mod room;
 mod steering;
@@ -22,8 +23,7 @@ use crate::media::keying::Keyed;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{
-    Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, agreeing, following, media_count,
-    resumed,
+    DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following, media_count, resumed,
 };
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -54,11 +54,15 @@ struct Offer {
     /// An answer has been taken: the relay knows it, should it come again.
     #[serde(skip)]
     answered: bool,
+    /// The offer as its sender wrote it, which gives the answer to a DTLS leg its `m=` lines. Absent where we repeat an
+    /// earlier SDP of the sender.
+    #[serde(skip)]
+    received: Option<Arc<Session>>,
 }
 
 impl Offer {
     const fn new(from: MediaSide, session: Arc<Session>, former: Option<Bytes>) -> Self {
-        Self { from, session, settled: false, former, answered: false }
+        Self { from, session, settled: false, former, answered: false, received: None }
     }
 }
 
@@ -82,6 +86,9 @@ pub(crate) struct Media {
     /// What the relay is still to be told of an offer.
     #[serde(skip)]
     early: Vec<Steer>,
+    /// The call was taken over, and the relay of this node has had no agreed update yet.
+    #[serde(skip)]
+    resumes: bool,
     /// Absent where keys pass from end to end. In a checkpoint it stands behind everything else.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
@@ -142,6 +149,7 @@ impl Media {
             codec: Arc::default(),
             read: None,
             early: Vec::new(),
+            resumes: false,
             security: None,
         }
     }
@@ -213,8 +221,8 @@ impl Media {
 
     /// What one side said last, offered to the other one anew; `None` where it said nothing.
     pub(crate) fn offer_again(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
-        let said = self.remote[from.index()].clone()?;
-        self.offer(from, &said, codecs).ok()
+        let said = self.said(from)?;
+        self.offer_read(from, Arc::new(said), codecs).ok()
     }
 
     /// Whose offer waits for its answer.
@@ -245,10 +253,15 @@ impl Media {
     pub(crate) fn offer(&mut self, from: MediaSide, body: &Bytes, codecs: &Codecs) -> Result<Bytes, Error> {
         let session = self.read(body.clone())?;
         self.put_away();
-        self.offer_read(from, session, codecs)
+        let aligned = self.align_offer(from, &session).map_or_else(|| Arc::clone(&session), Arc::new);
+        let out = self.offer_read(from, aligned, codecs)?;
+        if let Some(offer) = &mut self.offer {
+            offer.received = Some(session);
+        }
+        Ok(out)
     }
 
-    /// [`Self::offer`] of a description that was read already.
+    /// [`Self::offer`] of a description that was read already, and has the layout of the call.
     pub(crate) fn offer_read(
         &mut self,
         from: MediaSide,
@@ -299,10 +312,10 @@ impl Media {
         offer: &Session,
         body: &Bytes,
     ) -> Result<Bytes, Error> {
-        let answer = read_answer(offer, body)?;
+        let answer = self.read_answer(offerer.other(), offer, body)?;
         self.check_keys(offerer.other(), &answer)?;
         let description = self.write_answer(offerer, offer, &answer)?;
-        self.steer(out, offerer, (offer, &answer), false);
+        self.steer(out, offerer, (offer, &answer));
         let offered = &mut self.remote[offerer.index()];
         if offered.as_ref() != Some(offer.body()) {
             *offered = Some(compact(offer.body()));
@@ -337,7 +350,11 @@ impl Media {
     /// Makes one side's answer the one for the other side, which made this offer.
     fn write_answer(&mut self, to: MediaSide, offer: &Session, answer: &Session) -> Result<Bytes, Error> {
         let plan = Rewrite { offer: Some(offer), ..Rewrite::default() };
-        let keyed = self.key_answer(to, offer, answer);
+        let mut keyed = self.key_answer(to, offer, answer);
+        let received = self.offer.as_ref().filter(|open| open.from == to).and_then(|open| open.received.as_deref());
+        if let (Some(peer), Some(received)) = (&mut keyed.dtls, received) {
+            peer.layout = Some(received.clone());
+        }
         write(&mut self.local[to.index()], &self.ports, to, answer, &plan, &keyed)
     }
 
@@ -352,11 +369,6 @@ impl Media {
             Some(Err(_)) | None => write(local, &self.ports, to, session, &plan, &keyed),
         }
     }
-}
-
-/// An answer to this offer, as [`agreeing`] has it. It stays, so not in the buffer of its datagram.
-fn read_answer(offer: &Session, body: &Bytes) -> Result<Session, Error> {
-    agreeing(offer, Session::from_bytes(compact(body))?)
 }
 
 /// Makes a description the one for the leg on `to`.
@@ -387,7 +399,16 @@ fn write(
         })
         .collect();
     let (keying, beside) = (&keyed.streams, &keyed.session);
-    local.write(session, first[to.index()].ip(), &Rewrite { media: &targets, keying, session: beside, ..*plan })
+    let dtls_leg = keyed.dtls.as_ref().map(|peer| DtlsLeg {
+        layout: peer.layout.as_ref(),
+        audio: peer.said.as_ref().and_then(handshake::audio),
+        is_webrtc: peer.is_webrtc,
+    });
+    local.write(
+        session,
+        first[to.index()].ip(),
+        &Rewrite { media: &targets, keying, session: beside, dtls_leg, ..*plan },
+    )
 }
 
 #[cfg(test)]

@@ -46,10 +46,10 @@ impl Outline {
     }
 }
 
-/// Whether a message has a description with keys (RFC 4568 §9.1). All of it is searched: a body may end with an empty line, as a message
+/// Whether a message has a description with keys (RFC 4568 §9.1), also wrapped as in RFC 5939. All of it is searched: a body may end with an empty line, as a message
 /// without one does.
 fn has_key(message: &[u8]) -> bool {
-    static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"a=crypto:"));
+    static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"crypto"));
     KEY.find(message).is_some()
 }
 

@@ -14,7 +14,8 @@ const BLANK: u8 = b'x';
 const SECRET: [&[u8]; 2] = [b"authorization", b"proxy-authorization"];
 /// Before a key (RFC 4568 §9.1).
 const INLINE: &[u8] = b"inline:";
-const KEY_LINE: &[u8] = b"a=crypto:";
+/// In `a=crypto`, and in lines that wrap it, such as `a=acap` (RFC 5939).
+const KEY_LINE: &[u8] = b"crypto";
 
 /// A copy of the message without its secrets; nothing if it has none.
 pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
@@ -138,6 +139,12 @@ mod tests {
         let shown = masked(text.as_bytes()).unwrap_or_else(|| Bytes::copy_from_slice(text.as_bytes()));
         assert_eq!(shown.len(), text.len(), "lengths stay");
         String::from_utf8(shown.to_vec()).expect("text")
+    }
+
+    #[test]
+    fn a_key_inside_another_attribute_is_blanked() {
+        let text = "SIP/2.0 200 OK\r\n\r\na=acap:1 crypto:1 AES_CM_128_HMAC_SHA1_80 inline:c2VjcmV0|2^20\r\n";
+        assert_eq!(shown(text), text.replace("c2VjcmV0", "xxxxxxxx"));
     }
 
     #[test]

@@ -127,6 +127,8 @@ pub(crate) struct Try {
     pub(crate) insists: bool,
     /// It refuses those too, and may want a handshake for them.
     pub(crate) offers_handshake: bool,
+    /// It refuses the handshake with the feedback profile (SAVPF), and is offered it without.
+    pub(crate) refuses_feedback: bool,
     /// Its place came over WebSocket and refuses a handshake: it is no browser.
     pub(crate) is_plain: bool,
 }
@@ -176,6 +178,7 @@ impl Try {
             srtp: Srtp::Off,
             insists: false,
             offers_handshake: false,
+            refuses_feedback: false,
             is_plain: false,
         }
     }
@@ -187,7 +190,13 @@ impl Try {
 
     /// How its place is reached.
     pub(crate) fn way(&self, env: &Env<'_>) -> Way {
-        Way { shakes: self.shakes(), is_read: self.hops.front().is_some_and(|hop| is_read(env, hop.carrier())) }
+        let hop = self.hops.front();
+        Way {
+            shakes: self.shakes(),
+            is_read: hop.is_some_and(|hop| is_read(env, hop.carrier())),
+            is_web: hop.is_some_and(Hop::is_web),
+            refuses_feedback: self.refuses_feedback,
+        }
     }
 
     /// Why no keys can be agreed on with its place, which has to have some.

@@ -48,6 +48,7 @@ impl Media {
     /// Whether an offer of a side tells the other one nothing: it refreshes the session, or its sender has moved behind the relay.
     pub(crate) fn is_no_news(&self, side: MediaSide, body: &Bytes) -> bool {
         let (Some(before), Ok(now)) = (self.said(side), Session::from_bytes(body.clone())) else { return false };
+        let now = self.align_offer(side, &now).unwrap_or(now);
         // Keys that end here are none of the other side's business.
         let passes_keys = !self.is_secured();
         let is_same = |(a, b): (Description<'_>, Description<'_>)| {
@@ -70,6 +71,7 @@ impl Media {
         }
         // Its keys may be new.
         let (offer, other) = (Session::from_bytes(body.clone()).ok()?, self.said(side.other())?);
+        let offer = self.align_offer(side, &offer).unwrap_or(offer);
         self.exchange(out, side, &offer, other.body()).ok()
     }
 

@@ -2,7 +2,7 @@
 //! of whoever answers may overtake the answer.
 
 use crate::effect::{Effect, MediaSide, Steer};
-use crate::media::{Media, steering};
+use crate::media::{Media, handshake, steering};
 use sip::sdp::{Session, hold};
 
 impl Media {
@@ -34,12 +34,14 @@ impl Media {
         let passes = !to_new || self.is_plain(from.other(), offer);
         let [told, said] = self.in_force(from);
         let live = offer.medias().enumerate().take(self.ports.len()).filter(|(_, media)| !media.is_rejected());
+        let audio = told.as_ref().and_then(|_| offer.live_audio()).map(|(index, _)| index);
         let mut steers = Vec::with_capacity(offer.media_count().min(self.ports.len()));
         steers.extend(live.map(|(stream, media)| {
-            let [told, said] = [&told, &said].map(|session| session.as_ref().and_then(|session| session.media(stream)));
-            let protection = self.protect((from, stream), told, said.or(Some(media)), media.protocol());
+            let told = told.as_ref().and_then(|told| handshake::section(told, stream, audio));
+            let said = said.as_ref().and_then(|said| said.media(stream));
+            let protection = self.protect(from, told, said.or(Some(media)), media.protocol());
             let steer = steering::offering(from, stream, &media, to_new, protection);
-            Steer { receives: steer.receives && passes, ..steer }
+            Steer { receives: steer.receives && passes, resumes: self.resumes, ..steer }
         }));
         steers
     }

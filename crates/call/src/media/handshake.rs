@@ -18,6 +18,32 @@ pub(super) fn is_shaken(stream: &Stream<'_>) -> bool {
     stream.protocol() == Protocol::DtlsSrtp
 }
 
+/// The audio of a leg that uses DTLS-SRTP.
+pub(super) fn audio(session: &Session) -> Option<Stream<'_>> {
+    session.live_audio().map(|(_, audio)| audio).filter(is_shaken)
+}
+
+/// The part of our SDP that describes stream `index` of the call, whose audio is stream `audio_index`. A DTLS leg gets
+/// only the audio, so its `m=` lines are not numbered like the streams of the call.
+pub(super) fn section(told: &Session, index: usize, audio_index: Option<usize>) -> Option<Stream<'_>> {
+    match audio(told) {
+        Some(audio) => (audio_index == Some(index)).then_some(audio),
+        None => told.media(index),
+    }
+}
+
+/// Whether a peer's audio has the marks of WebRTC.
+pub(super) fn is_webrtc(said: &Stream<'_>) -> bool {
+    said.attribute("mid").is_some() && said.attribute_of_any("ice-ufrag").is_some()
+}
+
+/// Whether a peer will send ICE checks. Two lite agents send none and use their default candidates (RFC 8445 §6.1.1),
+/// and `a=ice-mismatch` turns ICE off (RFC 8839 §5.3).
+fn sends_checks(said: &Stream<'_>) -> bool {
+    let has = |name| said.attribute_of_any(name).is_some();
+    has("ice-ufrag") && !has("ice-lite") && !has("ice-mismatch")
+}
+
 /// The certificates that may stand at the other end.
 fn fingerprints(stream: &Stream<'_>) -> Vec<Fingerprint> {
     stream.fingerprints().into_iter().filter_map(|value| value.parse().ok()).collect()
@@ -62,7 +88,7 @@ impl Own {
             attributes.push(format!("candidate:1 1 udp 2130706431 {} {} typ host", at.ip(), at.port()));
             attributes.push("end-of-candidates".to_owned());
         }
-        Keying { proto: proto.to_owned(), attributes, strips: OF_BROWSERS }
+        Keying { proto: proto.to_owned(), attributes, strips: &[] }
     }
 }
 
@@ -71,10 +97,9 @@ pub(super) fn offer(
     maker: &mut KeyMaker,
     told: Option<&Stream<'_>>,
     has_keys: bool,
-    stream: usize,
+    proto: &str,
     at: SocketAddr,
 ) -> Option<Keying> {
-    let told = told.filter(|told| is_shaken(told));
     let mut own = told.and_then(Own::of).or_else(|| Own::new(maker))?;
     if told.is_some_and(|told| told.rtp_address() != Some(at)) {
         // Whoever is to send elsewhere looks for a way there (RFC 5245 §9.1.1.1).
@@ -85,9 +110,7 @@ pub(super) fn offer(
         // made with this one's.
         maker.fingerprint()?.clone_into(&mut own.fingerprint);
     }
-    let mid =
-        told.and_then(|told| told.attribute("mid")).map_or_else(|| format!("mid:{stream}"), |mid| format!("mid:{mid}"));
-    let proto = told.map_or("UDP/TLS/RTP/SAVPF", Stream::proto);
+    let mid = format!("mid:{}", told.and_then(|told| told.attribute("mid")).unwrap_or("0"));
     Some(own.keying(proto, "actpass", [Some(mid), Some("rtcp-mux".to_owned())], at))
 }
 
@@ -114,8 +137,16 @@ pub(super) fn answer(
         maker.fingerprint()?.clone_into(&mut own.fingerprint);
     }
     own.ice = own.ice.filter(|_| does_ice);
-    // A browser begins as soon as it has found a way (RFC 5763 §5).
-    let setup = if offer.setup() == Some("passive") { "active" } else { "passive" };
+    // An association keeps its roles (RFC 8842 §5.3). A new one is started by the peer, which knows first when its
+    // packets get through (RFC 5763 §5).
+    let ids = said.and_then(|said| said.attribute("tls-id")).zip(offer.attribute("tls-id"));
+    let is_kept = is_certified && ids.is_none_or(|(before, now)| before == now);
+    let was_active = told.zip(said).and_then(|(told, said)| terms(told, said)).is_some_and(|terms| terms.active);
+    let setup = match offer.setup() {
+        Some("passive") => "active",
+        Some("actpass") if is_kept && was_active => "active",
+        _ => "passive",
+    };
     let mid = offer.attribute("mid").map(|mid| format!("mid:{mid}"));
     let mux = offer.rtcp_mux().then(|| "rtcp-mux".to_owned());
     Some(own.keying(offer.proto(), setup, [mid, mux], at))
@@ -131,7 +162,7 @@ pub(super) fn terms(told: &Stream<'_>, said: &Stream<'_>) -> Option<Terms> {
         (Some("passive"), _) => false,
         (_, theirs) => theirs == Some("passive"),
     };
-    let ice = Own::of(told)?.ice.filter(|_| said.attribute_of_any("ice-ufrag").is_some());
+    let ice = Own::of(told)?.ice.filter(|_| sends_checks(said));
     Some(Terms { active, theirs: fingerprints(said), ice })
 }
 

@@ -47,6 +47,7 @@ pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]
 /// What a stream says with these lines, written after what another party `said`.
 pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = Line>, said: &Stream<'_>) -> Keying {
     let attribute = |line: Line| format!("crypto:{} {} {}", line.tag, line.keys.suite(), line.keys.to_sdes());
-    let strips: &[&str] = if handshake::is_shaken(said) { handshake::OF_BROWSERS } else { &[] };
+    // The relay may send a stream under another SSRC than its sender announces.
+    let strips: &[&str] = if handshake::is_shaken(said) { handshake::OF_BROWSERS } else { &["ssrc", "ssrc-group"] };
     Keying { proto: proto.to_owned(), attributes: lines.into_iter().map(attribute).collect(), strips }
 }

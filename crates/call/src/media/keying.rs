@@ -4,6 +4,8 @@
 //! Nothing of an agreement is stored by itself. Our keys stand in what a party was told last and its own in what it said, so both are always
 //! those that were agreed on last, whatever was refused since, and both are in every checkpoint.
 
+mod dtls_srtp;
+
 use crate::effect::{MediaSide, Protection};
 use crate::media::key_lines::{Line, agreed, keying, lines};
 use crate::media::key_maker::KeyMaker;
@@ -12,7 +14,7 @@ use bytes::Bytes;
 use dtls::{Fingerprint, Terms};
 use model::Srtp;
 use serde::{Deserialize, Serialize};
-use sip::sdp::{Error, Keying, Media as Stream, Protocol, Session};
+use sip::sdp::{Error, Keying, Media as Stream, Protocol, Session, without_keys};
 use smallvec::SmallVec;
 use srtp::{Keys, Progress, Suite};
 use std::net::SocketAddr;
@@ -50,6 +52,12 @@ pub(crate) struct Way {
     pub(crate) shakes: bool,
     /// None in messages, which anybody on the way can read.
     pub(crate) is_read: bool,
+    /// It is connected over WebSocket, and presumably a browser. Matters only until it has sent SDP.
+    #[serde(skip)]
+    pub(crate) is_web: bool,
+    /// It has refused `UDP/TLS/RTP/SAVPF` and is offered `UDP/TLS/RTP/SAVP`. Matters only until it has sent SDP.
+    #[serde(skip)]
+    pub(crate) refuses_feedback: bool,
 }
 
 /// The keys that a handshake has given.
@@ -82,6 +90,16 @@ pub(super) struct Keyed {
     refused: u16,
     /// Keys that would pass from end to end are left out: anybody on the way could read them.
     hides: bool,
+    /// Present if the leg uses DTLS-SRTP.
+    pub(super) dtls: Option<DtlsPeer>,
+}
+
+/// The owned parts of a [`sip::sdp::DtlsLeg`].
+#[derive(Default)]
+pub(super) struct DtlsPeer {
+    pub(super) layout: Option<Session>,
+    pub(super) said: Option<Session>,
+    pub(super) is_webrtc: bool,
 }
 
 impl Keyed {
@@ -93,11 +111,7 @@ impl Keyed {
 
     /// A description that goes on as it is.
     pub(super) fn pass(&self, body: &Bytes) -> Bytes {
-        if !self.hides {
-            return body.clone();
-        }
-        let is_shown = |line: &&[u8]| !line.starts_with(b"a=crypto:");
-        body.split_inclusive(|byte| *byte == b'\n').filter(is_shown).collect::<Vec<_>>().concat().into()
+        if self.hides { without_keys(body).into() } else { body.clone() }
     }
 
     pub(super) const fn refuses(&self, stream: usize) -> bool {
@@ -200,12 +214,19 @@ impl Security {
         let live = || offer.medias().enumerate().filter(|(_, stream)| !stream.is_rejected());
         // All that a browser sends comes to one port, and there it is the audio.
         let shares = self.ways.iter().any(|way| way.shakes) || is_shaken(offer);
-        let audio = live().find(|(_, stream)| stream.kind() == "audio" && fits(stream)).map(|(index, _)| index);
+        let is_relayed = |stream: &Stream<'_>| stream.is_audio() && stream.protocol() != Protocol::Connection;
+        let audio = live()
+            .find(|(_, stream)| is_relayed(stream) && fits(stream) && !has_better(stream))
+            .map(|(index, _)| index);
         let is_beside = |index: usize| shares && Some(index) != audio;
         let unfit = live().filter(|(index, stream)| is_beside(*index) || !fits(stream) || has_better(stream));
         let refused = unfit.fold(0_u16, |refused, (index, _)| refused | 1 << index);
         let is_empty = live().next().is_some() && live().all(|(index, _)| refused >> index & 1 == 1);
-        if is_empty { Err(Error::NoKeys) } else { Ok(refused) }
+        match is_empty {
+            true if live().any(|(_, stream)| fits(&stream)) => Err(Error::NoCommonCodec),
+            true => Err(Error::NoKeys),
+            false => Ok(refused),
+        }
     }
 
     /// How an offer to a party is keyed that was `told` and has `said` this last.
@@ -219,40 +240,17 @@ impl Security {
     ) -> Result<Keyed, Error> {
         self.ways[to.other().index()].shakes |= is_shaken(offer);
         let refused = self.refused(to.other(), offer)?;
+        if let Some(keyed) = self.offer_handshake(to, [told, said], (offer, refused), ports) {
+            return Ok(keyed);
+        }
         let stream = |(index, stream): (usize, Stream<'_>)| {
             let [told, said] = [told, said].map(|session| session.and_then(|session| session.media(index)));
-            if !stream.is_rtp() {
-                return None;
-            }
-            // What is refused needs no keys.
-            let at = ports.get(index).filter(|_| refused >> index & 1 == 0 && !stream.is_rejected());
-            let shaken = at.and_then(|at| self.offer_handshake(to, told, said, (index, at[to.index()])));
-            Some(shaken.unwrap_or_else(|| self.offer(to, told, said, &stream)))
+            stream.is_rtp().then(|| self.offer(to, told, said, &stream))
         };
-        let streams: Streams = offer.medias().enumerate().map(stream).collect();
-        Ok(Keyed { session: handshake::of_session(&streams, true), streams, refused, hides: false })
+        Ok(Keyed { streams: offer.medias().enumerate().map(stream).collect(), refused, ..Keyed::default() })
     }
 
-    /// Whether a handshake has given keys to a side of a stream.
-    fn has_keys(&self, side: MediaSide, stream: usize) -> bool {
-        self.shaken.iter().any(|shaken| (shaken.side, shaken.stream) == (side, stream))
-    }
-
-    /// The offer of a stream at this address to a party that wants a handshake, or has made one.
-    fn offer_handshake(
-        &mut self,
-        to: MediaSide,
-        told: Option<Stream<'_>>,
-        said: Option<Stream<'_>>,
-        (stream, at): (usize, SocketAddr),
-    ) -> Option<Keying> {
-        let agreed = told.zip(said).filter(|(told, said)| !told.is_rejected() && !said.is_rejected());
-        let shakes = agreed.map_or(self.ways[to.index()].shakes, |(told, _)| handshake::is_shaken(&told));
-        let has_keys = self.has_keys(to, stream);
-        if shakes { handshake::offer(&mut self.maker, told.as_ref(), has_keys, stream, at) } else { None }
-    }
-
-    /// The offer of a stream to any other party.
+    /// The offer of a stream to a party that uses no handshake.
     fn offer(
         &mut self,
         to: MediaSide,
@@ -320,7 +318,9 @@ impl Security {
             let has_keys = || agreed(&told, &said).is_some() || handshake::terms(&told, &said).is_some();
             said.is_rtp() && !said.is_rejected() && (needs || takes()) && !has_keys()
         };
-        if told.medias().zip(answer.medias()).any(lacks_keys) { Err(Error::NoKeys) } else { Ok(()) }
+        let audio = answer.live_audio().map(|(index, _)| index);
+        let pair = |(index, said)| Some((handshake::section(told, index, audio)?, said));
+        if answer.medias().enumerate().filter_map(pair).any(lacks_keys) { Err(Error::NoKeys) } else { Ok(()) }
     }
 }
 
@@ -372,21 +372,21 @@ impl Media {
 
     /// A handshake has given the keys of a stream; whether it is one of the call as it is.
     pub(crate) fn note_keys(&mut self, side: MediaSide, stream: usize, keys: [Keys; 2]) -> bool {
-        let in_force = self.in_force(side);
-        let [told, said] =
-            in_force.each_ref().map(|session| session.as_ref().and_then(|session| session.media(stream)));
+        let [told, said] = self.in_force(side);
+        let (told, said) =
+            (told.as_ref().and_then(handshake::audio), said.as_ref().and_then(|said| said.media(stream)));
         let terms = told.zip(said).and_then(|(told, said)| handshake::terms(&told, &said));
         let (Some(security), Some(terms)) = (&mut self.security, terms) else { return false };
-        security.shaken.retain(|shaken| (shaken.side, shaken.stream) != (side, stream));
+        security.shaken.retain(|shaken| shaken.side != side);
         security.shaken.push(Shaken { side, stream, with: terms.theirs, keys });
         true
     }
 
     /// A party gives up the keys that a handshake with another node has given; whether it is to be told our certificate. One that has refused
     /// that, or has not answered, asks again.
-    pub(crate) fn forget_keys(&mut self, side: MediaSide, stream: usize) -> bool {
+    pub(crate) fn forget_keys(&mut self, side: MediaSide) -> bool {
         let Some(security) = &mut self.security else { return false };
-        security.shaken.retain(|shaken| (shaken.side, shaken.stream) != (side, stream));
+        security.shaken.retain(|shaken| shaken.side != side);
         let is_told = security.told_anew < MOST_TOLD_ANEW;
         security.told_anew += u8::from(is_told);
         is_told
@@ -400,16 +400,14 @@ impl Media {
         true
     }
 
-    pub(super) fn progress(&self, side: MediaSide, stream: usize) -> Option<Arc<[Progress; 2]>> {
-        let reached = self.security.as_ref()?.reached.iter();
-        reached
-            .filter(|reached| reached.side == side)
-            .find(|reached| reached.stream == stream)
-            .map(|reached| reached.progress.clone())
+    /// The last progress of a side in `stream`, or in any stream if that is `None`.
+    pub(super) fn progress(&self, side: MediaSide, stream: Option<usize>) -> Option<Arc<[Progress; 2]>> {
+        let is_its = |reached: &&Reached| reached.side == side && stream.is_none_or(|stream| reached.stream == stream);
+        self.security.as_ref()?.reached.iter().rfind(is_its).map(|reached| reached.progress.clone())
     }
 
     /// What a side was told last.
-    fn told(&self, side: MediaSide) -> Option<Session> {
+    pub(super) fn told(&self, side: MediaSide) -> Option<Session> {
         Session::from_bytes(self.local[side.index()].last()?.clone()).ok()
     }
 
@@ -448,21 +446,16 @@ impl Media {
             return self.passing();
         }
         let Some(security) = &mut self.security else { return Keyed::default() };
+        if let Some(keyed) =
+            security.answer_handshake(from, [told.as_ref(), said.as_ref()], [offer, answer], &self.ports)
+        {
+            return keyed;
+        }
         let stream = |(index, (offered, answered)): (usize, (Stream<'_>, Stream<'_>))| {
             let before = [&told, &said].map(|session| session.as_ref().and_then(|session| session.media(index)));
-            if !offered.is_rtp() {
-                return None;
-            }
-            let at = self.ports.get(index).filter(|_| handshake::is_shaken(&offered) && !answered.is_rejected());
-            let shaken = at.and_then(|at| {
-                let has_keys = security.has_keys(from, index);
-                let before = before.each_ref().map(Option::as_ref);
-                handshake::answer(&mut security.maker, before, has_keys, &offered, at[from.index()])
-            });
-            Some(shaken.unwrap_or_else(|| security.answer(from, before, &offered, &answered)))
+            offered.is_rtp().then(|| security.answer(from, before, &offered, &answered))
         };
-        let streams: Streams = offer.medias().zip(answer.medias()).enumerate().map(stream).collect();
-        Keyed { session: handshake::of_session(&streams, handshake::bundles(offer)), streams, ..Keyed::default() }
+        Keyed { streams: offer.medias().zip(answer.medias()).enumerate().map(stream).collect(), ..Keyed::default() }
     }
 
     /// Whether an answer of `from` has the keys that it needs.
@@ -478,7 +471,7 @@ impl Media {
     /// How the packets of a stream are to be taken on a side, which was `told` and has `said` this of it.
     pub(super) fn protect(
         &self,
-        (side, stream): (MediaSide, usize),
+        side: MediaSide,
         told: Option<Stream<'_>>,
         said: Option<Stream<'_>>,
         protocol: Protocol,
@@ -489,8 +482,7 @@ impl Media {
         };
         let Some(said) = said.filter(Stream::is_rtp) else { return Protected::new(protocol, Protection::Clear) };
         if let Some(terms) = told.and_then(|told| handshake::terms(&told, &said)) {
-            let is_its =
-                |shaken: &&Shaken| (shaken.side, shaken.stream) == (side, stream) && shaken.with == terms.theirs;
+            let is_its = |shaken: &&Shaken| shaken.side == side && shaken.with == terms.theirs;
             let keys = security.shaken.iter().find(is_its).map(|shaken| shaken.keys.clone());
             let protection = keys.map_or(Protection::Awaited, |[ours, theirs]| Protection::Keys { ours, theirs });
             return Protected { handshake: Some(Arc::new(terms)), ..Protected::new(Protocol::Rtp, protection) };

@@ -2,7 +2,7 @@
 //! both sides can be told at once.
 
 use crate::effect::{Effect, MediaSide, Port, Wanted};
-use crate::media::{Codecs, Media, Ports, read_answer};
+use crate::media::{Codecs, Media, Ports};
 use bytes::Bytes;
 use sip::sdp::{Error, NO_DIGITS, Session, negotiated};
 use std::collections::VecDeque;
@@ -15,6 +15,7 @@ impl Media {
     pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> Wanted {
         self.local.iter_mut().for_each(|local| local.take_over(spare));
         self.offer.take_if(|_| !waits);
+        self.resumes = true;
         self.ports.iter().map(|sides| sides.map(|former| Port { peer: former.ip(), held: None })).collect()
     }
 
@@ -28,7 +29,7 @@ impl Media {
         self.ports = ports;
         let (offerer, answerer) = (self.offerer, self.offerer.other());
         if let (Some(offer), Some(answer)) = (self.said(offerer), self.said(answerer)) {
-            self.steer(out, offerer, (&offer, &answer), true);
+            self.steer(out, offerer, (&offer, &answer));
         }
     }
 
@@ -52,9 +53,9 @@ impl Media {
         let Some(offer) = self.said(from.other()) else {
             return self.answer(out, from, body, true, true).map(Some);
         };
-        let answer = read_answer(&offer, body)?;
+        let answer = self.read_answer(from, &offer, body)?;
         self.check_keys(from, &answer)?;
-        self.steer(out, from.other(), (&offer, &answer), false);
+        self.steer(out, from.other(), (&offer, &answer));
         self.remote[from.index()] = Some(answer.body().clone());
         self.offerer = from.other();
         Ok(None)

@@ -1,40 +1,50 @@
 //! What the relay is told once offer and answer agree: where each side is, what it sends, and how that is to be taken.
 
 use crate::effect::{Effect, MediaSide, Payload, Protection, Stage, Steer, Unknown};
-use crate::media::Media;
 use crate::media::keying::Protected;
+use crate::media::{Media, handshake};
 use sip::sdp::{self, Common, Media as Description, Negotiated, Protocol, Session, common_codec, negotiated};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 impl Media {
-    /// Steers the relay by what offer and answer agree on. One that `resumes` hears how far the former one had come.
+    /// Steers the relay by what offer and answer agree on. After a takeover it also gets the progress of the former one.
     pub(super) fn steer(
         &mut self,
         out: &mut VecDeque<Effect>,
         offerer: MediaSide,
         (offer, answer): (&Session, &Session),
-        resumes: bool,
     ) {
         let codec = codec(offer, answer);
         if *self.codec != *codec {
             self.codec = codec.into();
         }
-        let told = self.told_keys();
+        let (told, resumes) = (self.told_keys(), std::mem::take(&mut self.resumes));
+        let is_audio = |stream: &usize| {
+            [offer, answer]
+                .iter()
+                .all(|session| session.media(*stream).is_some_and(|media| media.is_audio() && !media.is_rejected()))
+        };
+        let audio = self.security.as_ref().and_then(|_| (0..self.ports.len()).find(is_audio));
         // Where the media bypasses us nobody is steered.
         for stream in 0..self.ports.len() {
             let agreed = negotiated(offer, answer, stream);
             let protocol = protocol(offer.media(stream), answer.media(stream));
             for (side, said, offers) in [(offerer, offer, true), (offerer.other(), answer, false)] {
-                let (said, told) =
-                    (said.media(stream), told[side.index()].as_ref().and_then(|told| told.media(stream)));
+                let told = told[side.index()].as_ref().and_then(|told| handshake::section(told, stream, audio));
+                let said = said.media(stream);
                 // What a party said of its ports reaches the other one only where its keys do.
                 let own_mux = told.zip(said).map(|(told, said)| told.rtcp_mux() && said.rtcp_mux());
                 let mux = own_mux.unwrap_or_else(|| agreed.as_ref().is_some_and(|agreed| agreed.rtcp_mux));
                 let steer = side_of(said, agreed.as_ref(), offers, mux);
-                let Protected { protocol, protection, handshake } = self.protect((side, stream), told, said, protocol);
-                let progress = if resumes { self.progress(side, stream) } else { None };
+                let Protected { protocol, protection, handshake } = self.protect(side, told, said, protocol);
+                // DTLS keys follow the audio if it moves to another stream.
+                let progress = match handshake {
+                    Some(_) => self.progress(side, None),
+                    None if resumes => self.progress(side, Some(stream)),
+                    None => None,
+                };
                 let steer = Steer { stream, side, protocol, protection, handshake, resumes, progress, ..steer };
                 out.push_back(Effect::Steer(Box::new(steer)));
             }

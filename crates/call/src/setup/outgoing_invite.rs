@@ -130,6 +130,10 @@ impl Branch {
     fn insist(&mut self, env: &Env<'_>) -> bool {
         let may_shake = env.settings.fingerprint.is_some();
         let attempt = &mut self.attempt;
+        // Asterisk takes only the exact profile that it is configured for: SAVPF with `use_avpf`, otherwise SAVP.
+        if attempt.offers_handshake && !std::mem::replace(&mut attempt.refuses_feedback, true) {
+            return true;
+        }
         if may_shake && attempt.shakes() {
             let was_last = std::mem::take(&mut attempt.offers_handshake);
             attempt.is_plain = true;
@@ -155,6 +159,7 @@ impl Try {
         self.login = None;
         self.credentials = Headers::new();
         (self.raised, self.insists, self.offers_handshake, self.is_plain) = (false, false, false, false);
+        self.refuses_feedback = false;
     }
 
     /// Whether it goes to places that have registered.

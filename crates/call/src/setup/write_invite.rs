@@ -37,7 +37,12 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
         Ok(Some(offer)) => is_shaken(&offer),
         Ok(None) | Err(_) => caller.flow.transport.is_web(),
     };
-    let from = Way { shakes: offers_handshake, is_read: is_read(env, caller.flow.transport) };
+    let from = Way {
+        shakes: offers_handshake,
+        is_read: is_read(env, caller.flow.transport),
+        is_web: caller.flow.transport.is_web(),
+        refuses_feedback: false,
+    };
     let to = Way { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
     core.secure(env, [wish_of(&caller.source, caller.emergency), attempt.srtp], [from, to]);
     core.caller = Some(caller);

@@ -9,14 +9,14 @@ use std::time::Duration;
 use testkit::tables::{PARTNERS, view};
 use testkit::{Faults, Script, World};
 
-const SECOND: Duration = Duration::from_secs(1);
-const ALICE: usize = 0;
-const BOB: usize = 1;
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
+pub(crate) const ALICE: usize = 0;
+pub(crate) const BOB: usize = 1;
 
 const OURS: &str =
     "sha-256 0A:0B:0C:0D:0E:0F:10:11:12:13:14:15:16:17:18:19:1A:1B:1C:1D:1E:1F:20:21:22:23:24:25:26:27:28:29";
-const PLAIN: &str = "m=audio 4000 RTP/AVP 8\r\na=rtcp-mux\r\n";
-const OFFER: &str = "m=audio 9 UDP/TLS/RTP/SAVPF 111 8 126\r\nc=IN IP4 0.0.0.0\r\na=rtcp:9 IN IP4 0.0.0.0\r\na=ice-ufrag:T0dA\r\n\
+pub(crate) const PLAIN: &str = "m=audio 4000 RTP/AVP 8\r\na=rtcp-mux\r\n";
+pub(crate) const OFFER: &str = "m=audio 9 UDP/TLS/RTP/SAVPF 111 8 126\r\nc=IN IP4 0.0.0.0\r\na=rtcp:9 IN IP4 0.0.0.0\r\na=ice-ufrag:T0dA\r\n\
      a=ice-pwd:Ux3DzU7ifUqgrPGpJDz3dVbW\r\na=ice-options:trickle\r\n\
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
      a=setup:actpass\r\na=mid:audio-0\r\na=extmap:1 urn:ietf:params:rtp-hdrext:ssrc-audio-level\r\na=sendrecv\r\na=msid:s t\r\n\
@@ -26,16 +26,16 @@ const OFFER: &str = "m=audio 9 UDP/TLS/RTP/SAVPF 111 8 126\r\nc=IN IP4 0.0.0.0\r
 const RESTART: &str = "m=audio 9 UDP/TLS/RTP/SAVPF 111 8\r\nc=IN IP4 0.0.0.0\r\na=ice-ufrag:uQ3x\r\na=ice-pwd:0x3DzU7ifUqgrPGpJDz3dVbW\r\n\
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
      a=setup:actpass\r\na=mid:audio-0\r\na=rtcp-mux\r\na=rtpmap:111 opus/48000/2\r\n";
-const ANSWER: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufrag:T0dA\r\na=ice-pwd:Ux3DzU7ifUqgrPGpJDz3dVbW\r\n\
+pub(crate) const ANSWER: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufrag:T0dA\r\na=ice-pwd:Ux3DzU7ifUqgrPGpJDz3dVbW\r\n\
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
      a=setup:active\r\na=mid:0\r\na=rtcp-mux\r\n";
 
-fn saying(media: &'static str) -> Script {
+pub(crate) fn saying(media: &'static str) -> Script {
     Script { media: Some(media), ..Script::default() }
 }
 
 /// A partner calls a line, or is called by a browser; the node has a certificate.
-fn call(alice: &'static str, bob: Script, is_web: bool) -> World {
+pub(crate) fn call(alice: &'static str, bob: Script, is_web: bool) -> World {
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
     let mut world = World::new(4, Faults::default(), saying(alice), vec![bob]);
@@ -48,15 +48,15 @@ fn call(alice: &'static str, bob: Script, is_web: bool) -> World {
     world
 }
 
-fn told(world: &World, who: usize) -> Session {
+pub(crate) fn told(world: &World, who: usize) -> Session {
     Session::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
 }
 
-fn steer(world: &World, side: MediaSide) -> Steer {
+pub(crate) fn steer(world: &World, side: MediaSide) -> Steer {
     world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
 }
 
-fn reinvite(world: &mut World, who: usize, media: &'static str) {
+pub(crate) fn reinvite(world: &mut World, who: usize, media: &'static str) {
     world.agents[who].script.media = Some(media);
     world.act(who, |agent, now| {
         let body = agent.describe("");
@@ -65,14 +65,14 @@ fn reinvite(world: &mut World, who: usize, media: &'static str) {
     world.run_for(SECOND);
 }
 
-fn end(mut world: World) {
+pub(crate) fn end(mut world: World) {
     world.act(ALICE, testkit::Agent::hang_up);
     world.run_for(SECOND * 120);
     world.assert_settled();
 }
 
 /// What a handshake gives.
-fn keys() -> [Keys; 2] {
+pub(crate) fn keys() -> [Keys; 2] {
     [1, 2].map(|byte| Keys::from_bytes(Suite::AeadAes128Gcm, &[byte; 28]).expect("as long as it must be"))
 }
 
@@ -255,10 +255,10 @@ fn beside_the_audio_of_a_browser_nothing_is_taken() {
     const VIDEO: &str = "m=audio 4000 RTP/AVP 8\r\nm=video 4002 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n";
     const NONE: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufrag:T0dA\r\na=ice-pwd:Ux3DzU7ifUqgrPGpJDz3dVbW\r\n\
          a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
-         a=setup:active\r\na=rtcp-mux\r\nm=video 0 RTP/AVP 96\r\n";
+         a=setup:active\r\na=rtcp-mux\r\n";
     let world = call(VIDEO, saying(NONE), true);
     let ports = |who| -> Vec<bool> { told(&world, who).medias().map(|media| media.is_rejected()).collect() };
-    assert_eq!((ports(ALICE), ports(BOB)), (vec![false, true], vec![false, true]), "{}", world.trace());
+    assert_eq!((ports(ALICE), ports(BOB)), (vec![false, true], vec![false]), "{}", world.trace());
     end(world);
 }
 
@@ -281,7 +281,7 @@ const SHAKES: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\n\
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
 
 /// A partner, and a line with these phones that takes encrypted audio alone; the node has a certificate.
-fn encrypted_line(phones: Vec<Script>) -> World {
+pub(crate) fn encrypted_line(phones: Vec<Script>) -> World {
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"required\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
     let mut world = World::new(4, Faults::default(), saying(PLAIN), phones);
@@ -310,7 +310,8 @@ fn a_phone_that_refuses_keys_in_its_description_is_offered_a_handshake() {
         assert_eq!(proto(&world, BOB).as_deref(), Some("RTP/SAVP"));
         world.agents[BOB].script.answers = then.map_or_else(|| Script::default().answers, refuses);
         world.run_for(SECOND * 3);
-        assert_eq!(proto(&world, BOB).as_deref(), Some("UDP/TLS/RTP/SAVPF"), "{}", world.trace());
+        let last = if (code, then) == (488, Some(488)) { "UDP/TLS/RTP/SAVP" } else { "UDP/TLS/RTP/SAVPF" };
+        assert_eq!(proto(&world, BOB).as_deref(), Some(last), "{}", world.trace());
         assert_eq!(world.agents[ALICE].seen.finals, [told_caller], "{}", world.trace());
         if takes_it {
             assert!(steer(&world, MediaSide::B).handshake.is_some_and(|terms| !terms.active && terms.ice.is_none()));

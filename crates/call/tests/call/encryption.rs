@@ -134,6 +134,37 @@ fn each_leg_is_encrypted_as_its_row_says() {
 }
 
 #[test]
+fn no_form_of_a_key_reaches_the_other_leg() {
+    const KEY: &str = "AES_CM_128_HMAC_SHA1_80 inline:SECRETSECRETSECRETSECRETSECRETSECRETSECR";
+    let keys = format!(
+        "k=base64:SECRET\r\na=key-mgmt:mikey SECRET\r\na=acap:7 crypto:1 {KEY}\r\na=CRYPTO:2 {KEY}\r\n\
+         a=cryptoscale:1 client {KEY}\r\na=X-cpar: a=crypto:1 {KEY}\r\n"
+    );
+    let offers =
+        "a=tcap:1 RTP/SAVP\r\na=pcfg:1 t=1 a=7\r\na=cryptex\r\na=extmap:2 urn:ietf:params:rtp-hdrext:encrypt x\r\n";
+    let others =
+        format!("m=image 4002 udptl t38\r\n{keys}m=message 9 TCP/MSRP *\r\n{keys}m=video 0 RTP/SAVP 31\r\n{keys}");
+    let media: &'static str = format!("{keys}{offers}{PLAIN}{keys}{offers}{others}").leak();
+    let text = |world: &World, who| String::from_utf8_lossy(told(world, who).body()).into_owned();
+    let world = call(partners("optional", "off"), media, &[media]);
+    for who in [ALICE, BOB] {
+        let text = text(&world, who);
+        for gone in ["SECRET", "tcap", "pcfg", "cryptex", "encrypt"] {
+            assert!(!text.contains(gone), "{gone} in {text}");
+        }
+    }
+    end(world);
+    // Without the relay, where keys must not travel over UDP.
+    let mut world = World::new(3, Faults::default(), saying(media), vec![saying(media)]);
+    world.node.view = bypassing("");
+    world.node.settings.clear_keys = false;
+    world.call("442071230000");
+    world.run_for(SECOND * 2);
+    assert!([ALICE, BOB].iter().all(|who| !text(&world, *who).contains("SECRET")), "{}", world.trace());
+    end(world);
+}
+
+#[test]
 fn where_no_row_asks_for_it_keys_pass_from_end_to_end() {
     let world = call(partners("off", "off"), ALICE_SAVP, &[BOB_SAVP]);
     for (who, foreign) in [(ALICE, BOBS), (BOB, ALICES)] {

@@ -12,6 +12,7 @@ mod checkpoints;
 mod credentials;
 mod credit;
 mod dialog;
+mod dtls_legs;
 mod encryption;
 mod failover;
 mod flows;

@@ -57,6 +57,22 @@ pub fn following(offer: Session, former: &Session) -> Session {
     Session::from_bytes(out.into()).unwrap_or(offer)
 }
 
+/// `session` in the layout of `like`: its audio becomes stream `index`, and all other streams are refused. `None` if it
+/// has no live audio, or `like` has no such stream.
+#[must_use]
+pub fn with_audio_at(session: &Session, index: usize, like: &Session) -> Option<Session> {
+    let (_, audio) = session.live_audio().filter(|_| index < like.media_count())?;
+    let mut out = session_part(session);
+    for (at, other) in like.medias().enumerate() {
+        if at == index {
+            audio.lines().iter().for_each(|line| push(&mut out, line.whole(session.body())));
+        } else {
+            refuse(&mut out, &other);
+        }
+    }
+    Session::from_bytes(out.into()).ok()
+}
+
 /// Whether an answer's line can be meant for an offered one.
 fn is_same_kind(offered: &Media<'_>, said: &Media<'_>) -> bool {
     offered.kind().eq_ignore_ascii_case(said.kind()) && offered.is_rtp() == said.is_rtp()
@@ -76,9 +92,14 @@ pub(super) fn push(out: &mut Vec<u8>, line: &[u8]) {
 
 /// A stream of this kind with port 0; it needs a format, which nobody reads.
 fn refuse(out: &mut Vec<u8>, media: &Media<'_>) {
+    refuse_as(out, media, media.proto());
+}
+
+/// The same with another transport protocol.
+pub(super) fn refuse_as(out: &mut Vec<u8>, media: &Media<'_>, proto: &str) {
     let format = media.formats().next().unwrap_or("0");
     // A write to a vector cannot fail.
-    let _ = write!(out, "m={} 0 {} {format}\r\n", media.kind(), media.proto());
+    let _ = write!(out, "m={} 0 {proto} {format}\r\n", media.kind());
 }
 
 #[cfg(test)]

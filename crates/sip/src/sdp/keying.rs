@@ -84,9 +84,9 @@ impl fmt::Debug for Keying {
 
 impl Keying {
     /// Whether an attribute of the other leg stays.
-    pub(super) fn keeps(&self, name: &str) -> bool {
+    pub(super) fn keeps(&self, name: &str, value: &str) -> bool {
         let is_own = |own: &String| own.split(':').next() == Some(name);
-        !is_key(name) && !self.strips.contains(&name) && !self.attributes.iter().any(is_own)
+        !is_keying(name, value) && !is_dtls(name) && !self.strips.contains(&name) && !self.attributes.iter().any(is_own)
     }
 
     /// Whether it has an attribute of this name.
@@ -95,9 +95,29 @@ impl Keying {
     }
 }
 
-/// Attributes that say how a stream is keyed: with keys (RFC 4568), by MIKEY (RFC 4567), ZRTP (RFC 6189) or DTLS.
-fn is_key(name: &str) -> bool {
-    matches!(name, "crypto" | "key-mgmt" | "zrtp-hash") || is_dtls(name)
+/// Attributes that negotiate encryption with one peer: SDES (RFC 4568), MIKEY (RFC 4567), ZRTP (RFC 6189), encrypted
+/// header extensions (RFC 6904, RFC 9335), and capability negotiation, which can offer any of these (RFC 5939).
+pub(super) fn is_keying(name: &str, value: &str) -> bool {
+    const NAMES: [&str; 11] =
+        ["crypto", "key-mgmt", "zrtp-hash", "cryptex", "acap", "tcap", "pcfg", "acfg", "lcfg", "csup", "creq"];
+    NAMES.iter().any(|known| known.eq_ignore_ascii_case(name))
+        || (name == "extmap" && value.contains("rtp-hdrext:encrypt"))
+}
+
+/// Whether a line carries a key. It is recognised by content, because many attributes wrap `a=crypto` or imitate it.
+pub(super) fn has_key(line: &[u8]) -> bool {
+    let contains = |word: &[u8]| line.windows(word.len()).any(|part| part.eq_ignore_ascii_case(word));
+    match line {
+        [b'k' | b'K', b'=', ..] => true,
+        [b'a' | b'A', b'=', ..] => [&b"inline:"[..], b"crypto:", b"key-mgmt:"].into_iter().any(contains),
+        _ => false,
+    }
+}
+
+/// An SDP body without the lines that carry keys; all other bytes are unchanged.
+#[must_use]
+pub fn without_keys(body: &[u8]) -> Vec<u8> {
+    body.split_inclusive(|byte| *byte == b'\n').filter(|line| !has_key(line)).collect::<Vec<_>>().concat()
 }
 
 /// Attributes of a DTLS handshake (RFC 8122, RFC 4145, RFC 8842). Beside plain RTP, or SRTP with keys of its own, they offer

@@ -108,6 +108,12 @@ impl<'a> Media<'a> {
         self.head.is_rtp
     }
 
+    /// True for audio over RTP.
+    #[must_use]
+    pub fn is_audio(&self) -> bool {
+        self.is_rtp() && self.kind().eq_ignore_ascii_case("audio")
+    }
+
     /// How its packets are to be taken.
     #[must_use]
     pub const fn protocol(&self) -> Protocol {

@@ -3,12 +3,14 @@
 //! Changed are `o=`, the addresses and ports in `c=`, `m=` and `a=rtcp`, what the codec policy removes, names of codecs that
 //! are not the registered ones, and what cannot work through a relay: ICE, BUNDLE, and a DTLS handshake beside plain RTP. Where the legs
 //! are encrypted each by itself, keys change as well.
-//! Every other line keeps its bytes and its place. It never reorders lines.
+//! A refused stream loses its attributes. Every other line keeps its bytes and its place. It never reorders lines.
 
 use super::Error;
 use super::address::{Host, write_ip};
+use super::align;
 use super::direction::Direction;
-use super::keying::{Keying, is_dtls};
+use super::dtls_leg::DtlsLeg;
+use super::keying::{Keying, has_key, is_dtls, is_keying};
 use super::line::Line;
 use super::media::Media;
 use super::origin::Origin;
@@ -55,9 +57,12 @@ pub struct Rewrite<'a> {
     /// answer a hold as if it were none, and some hang up on such an answer.
     pub offer: Option<&'a Session>,
     /// How each stream is keyed on the leg that the new description is for; what its sender says of that passes where nothing stands.
+    /// Unless it is empty, no key of the sender passes, in the session part or in any stream.
     pub keying: &'a [Option<Keying>],
     /// Further attributes of the session, without their `a=`.
     pub session: &'a [String],
+    /// The reader uses DTLS-SRTP: its SDP is written from scratch.
+    pub dtls_leg: Option<DtlsLeg<'a>>,
 }
 
 /// Writes the new description. The same input always gives the same bytes.
@@ -65,6 +70,9 @@ pub struct Rewrite<'a> {
 /// # Errors
 /// [`Error::NoCommonCodec`] if no media stays alive, and some was so before.
 pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result<Bytes, Error> {
+    if let Some(leg) = &plan.dtls_leg {
+        return leg.write(session, origin, plan);
+    }
     let fates: SmallVec<[Fate<'_>; 4]> =
         session.medias().enumerate().map(|(index, media)| Fate::of(&media, index, plan)).collect();
     let is_live = session.medias().any(|media| !media.is_rejected());
@@ -76,8 +84,8 @@ pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result
     for (media, fate) in session.medias().zip(&fates) {
         match fate.target {
             Target::Pass => writer.passed(&media),
-            Target::Relay(address) => writer.media_part(&media, fate, Some(address)),
-            Target::Reject => writer.media_part(&media, fate, None),
+            Target::Relay(address) => writer.media_part(&media, fate, address),
+            Target::Reject => writer.refused(&media, fate),
         }
     }
     Ok(writer.out.into())
@@ -154,7 +162,6 @@ impl<'a> Writer<'a, '_> {
 
     /// A media description that goes from end to end; the session's address is no longer the one that it meant.
     fn passed(&mut self, media: &Media<'a>) {
-        let body = self.session.body();
         let inherited = self.session.session_lines().iter().find(|line| line.letter == b'c');
         let mut missing = inherited.filter(|_| media.own_connection().is_none());
         for line in media.lines() {
@@ -163,23 +170,34 @@ impl<'a> Writer<'a, '_> {
             {
                 self.line(*connection);
             }
-            self.out.extend_from_slice(line.whole(body));
-            self.out.extend_from_slice(b"\r\n");
+            self.line(*line);
         }
         if let Some(connection) = missing {
             self.line(*connection);
         }
     }
 
-    /// A media description that goes through the relay, or with `address` absent one that is refused.
-    fn media_part(&mut self, media: &Media<'a>, fate: &Fate<'a>, address: Option<MediaAddress>) {
-        let ip = address.map_or(self.origin.address, |address| address.rtp.ip());
+    /// A refused stream. Its formats and attributes mean nothing (RFC 3264 §8.2), except that `a=mid` identifies it.
+    fn refused(&mut self, media: &Media<'a>, fate: &Fate<'a>) {
+        let proto = fate.keying.map_or(media.proto(), |keying| keying.proto.as_str());
+        align::refuse_as(&mut self.out, media, proto);
+        if media.own_connection().is_some() || self.session.connection().is_none() {
+            self.connection(self.origin.address);
+        }
+        if let Some(mid) = media.attribute("mid").filter(|mid| keeps("mid", mid, fate)) {
+            let _ = write!(self.out, "a=mid:{mid}\r\n");
+        }
+    }
+
+    /// A media description that goes through the relay.
+    fn media_part(&mut self, media: &Media<'a>, fate: &Fate<'a>, address: MediaAddress) {
+        let ip = address.rtp.ip();
         let uses_dtls = fate.keying.is_none() && media.protocol().may_use_dtls();
         let mut connection = self.connection_to_add(media, ip);
-        let mut direction = self.direction_to_say(media, fate.allows, address.is_some());
+        let mut direction = self.direction_to_say(media, fate.allows);
         let replaces_direction = direction.is_some();
         let muxes = fate.keying.is_some_and(|keying| keying.says("rtcp-mux"));
-        let mut rtcp = address.filter(|_| !muxes).and_then(|address| rtcp_to_say(media, address));
+        let mut rtcp = rtcp_to_say(media, address).filter(|_| !muxes);
         for line in media.lines() {
             if !matches!(line.letter, b'm' | b'i')
                 && let Some(ip) = connection.take()
@@ -203,7 +221,7 @@ impl<'a> Writer<'a, '_> {
         }
         self.rtcp(ip, rtcp);
         self.direction(direction);
-        if let Some(keying) = fate.keying.filter(|_| address.is_some()) {
+        if let Some(keying) = fate.keying {
             self.attributes(&keying.attributes);
         }
     }
@@ -216,10 +234,7 @@ impl<'a> Writer<'a, '_> {
 
     /// The direction to write in place of what is there: one that the plan asks for, what is left of one that is not allowed,
     /// or the hold that only an address of 0.0.0.0 expressed, which would be lost with that address.
-    fn direction_to_say(&self, media: &Media<'a>, allowed: Direction, live: bool) -> Option<Direction> {
-        if !live {
-            return None;
-        }
+    fn direction_to_say(&self, media: &Media<'a>, allowed: Direction) -> Option<Direction> {
         let held = media.connection().is_some_and(Host::is_hold);
         let said = media.direction();
         let right = Direction::of(said.sends() && allowed.sends(), said.receives() && allowed.receives());
@@ -229,7 +244,8 @@ impl<'a> Writer<'a, '_> {
     fn keeps_for_session(&self, name: &str, value: &str) -> bool {
         let replaced = self.plan.direction.is_some() && Direction::from_attribute(name).is_some();
         let bundle = name == "group" && value.trim_start().starts_with("BUNDLE");
-        !(replaced || bundle || is_ice(name) || (is_dtls(name) && !self.uses_dtls()))
+        let is_rekeyed = !self.plan.keying.is_empty() && is_keying(name, value);
+        !(replaced || bundle || is_rekeyed || is_ice(name) || (is_dtls(name) && !self.uses_dtls()))
     }
 
     /// Whether any media may need what the session says of a DTLS handshake.
@@ -249,8 +265,8 @@ impl<'a> Writer<'a, '_> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    fn media_line(&mut self, media: &Media<'a>, fate: &Fate<'a>, address: Option<MediaAddress>) {
-        let port = address.map_or(0, |address| address.rtp.port());
+    fn media_line(&mut self, media: &Media<'a>, fate: &Fate<'a>, address: MediaAddress) {
+        let port = address.rtp.port();
         let proto = fate.keying.map_or(media.proto(), |keying| keying.proto.as_str());
         let _ = write!(self.out, "m={} {port} {proto}", media.kind());
         let mut push = |format: &str| {
@@ -262,7 +278,7 @@ impl<'a> Writer<'a, '_> {
             None => media.formats().for_each(&mut push),
         }
         if media.formats().next().is_none() {
-            // One at least, though nobody reads it where the port is 0 (RFC 8866 §5.14).
+            // One at least (RFC 8866 §5.14).
             push("0");
         }
         self.out.extend_from_slice(b"\r\n");
@@ -298,10 +314,12 @@ impl<'a> Writer<'a, '_> {
         }
     }
 
-    /// A line of the session as it came.
+    /// A line of the session as it came, unless it has a key that must stay on its leg.
     fn line(&mut self, line: Line) {
-        self.out.extend_from_slice(line.whole(self.session.body()));
-        self.out.extend_from_slice(b"\r\n");
+        let line = line.whole(self.session.body());
+        if self.plan.keying.is_empty() || !has_key(line) {
+            align::push(&mut self.out, line);
+        }
     }
 }
 
@@ -322,7 +340,7 @@ fn keeps(name: &str, value: &str, fate: &Fate<'_>) -> bool {
         Some(kept) => policy::format_of(name, value).is_some_and(|format| !kept.contains(&format)),
         None => false,
     };
-    !of_removed && !is_ice(name) && name != "bundle-only" && fate.keying.is_none_or(|keying| keying.keeps(name))
+    !of_removed && !is_ice(name) && name != "bundle-only" && fate.keying.is_none_or(|keying| keying.keeps(name, value))
 }
 
 /// Attributes that name addresses of the other leg's user agent, or checks that a relay does not answer: ICE (RFC 8839)

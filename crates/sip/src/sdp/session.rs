@@ -164,6 +164,12 @@ impl Session {
         (0..self.media.len()).map(|index| self.media_at(index))
     }
 
+    /// The first audio stream over RTP that is not refused, and its index.
+    #[must_use]
+    pub fn live_audio(&self) -> Option<(usize, Media<'_>)> {
+        self.medias().enumerate().find(|(_, media)| media.is_audio() && !media.is_rejected())
+    }
+
     /// The lines before the first `m=`.
     pub(super) fn session_lines(&self) -> &[Line] {
         let end = self.media.first().map_or(self.lines.len(), |first| usize::from(first.line));

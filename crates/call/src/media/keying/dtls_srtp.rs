@@ -1,0 +1,85 @@
+//! Offers and answers for a leg that uses DTLS-SRTP. Such a leg has one stream, the audio.
+
+use super::{DtlsPeer, Keyed, Security, Streams, is_shaken};
+use crate::effect::MediaSide;
+use crate::media::handshake;
+use sip::sdp::{Media as Stream, Session};
+use std::net::SocketAddr;
+
+impl Security {
+    /// Whether a handshake has given keys to a side. They stay valid if its audio moves to another stream of the call.
+    fn has_keys(&self, side: MediaSide) -> bool {
+        self.shaken.iter().any(|shaken| shaken.side == side)
+    }
+
+    /// How an offer is keyed for a party that wants a handshake, or has made one; `None` for any other party.
+    pub(super) fn offer_handshake(
+        &mut self,
+        to: MediaSide,
+        [told, said]: [Option<&Session>; 2],
+        (offer, refused): (&Session, u16),
+        ports: &[[SocketAddr; 2]],
+    ) -> Option<Keyed> {
+        let way = self.ways[to.index()];
+        let [ours, theirs] = [told, said].map(|session| Some(session?.live_audio()?.1));
+        let agreed = ours.zip(theirs);
+        if !agreed.map_or(way.shakes, |(ours, _)| handshake::is_shaken(&ours)) {
+            return None;
+        }
+        let proto = match agreed {
+            Some((ours, _)) => ours.proto(),
+            None if way.refuses_feedback => "UDP/TLS/RTP/SAVP",
+            None => "UDP/TLS/RTP/SAVPF",
+        };
+        let (ours, has_keys) = (ours.filter(handshake::is_shaken), self.has_keys(to));
+        let mut streams: Streams = offer.medias().map(|_| None).collect();
+        let is_taken = |(index, stream): &(usize, Stream<'_>)| {
+            refused >> index & 1 == 0 && stream.is_audio() && !stream.is_rejected()
+        };
+        if let Some((index, _)) = offer.medias().enumerate().take(ports.len()).find(is_taken) {
+            let at = ports[index][to.index()];
+            streams[index] = Some(handshake::offer(&mut self.maker, ours.as_ref(), has_keys, proto, at)?);
+        }
+        let peer = DtlsPeer {
+            // An offer that nobody has answered binds nothing: it may have gone to another phone.
+            layout: said.and(told).cloned(),
+            said: said.cloned(),
+            is_webrtc: theirs.map_or(way.is_web, |theirs| handshake::is_webrtc(&theirs)),
+        };
+        let session = handshake::of_session(&streams, true);
+        Some(Keyed { session, streams, refused, hides: false, dtls: Some(peer) })
+    }
+
+    /// How the answer is keyed to a party that offers a handshake; `None` if another of its streams was accepted.
+    pub(super) fn answer_handshake(
+        &mut self,
+        from: MediaSide,
+        [told, said]: [Option<&Session>; 2],
+        [offer, answer]: [&Session; 2],
+        ports: &[[SocketAddr; 2]],
+    ) -> Option<Keyed> {
+        let mut streams: Streams = offer.medias().map(|_| None).collect();
+        let is_accepted = |(_, (offered, answered)): &(usize, (Stream<'_>, Stream<'_>))| {
+            offered.is_audio() && !offered.is_rejected() && !answered.is_rejected()
+        };
+        if let Some((index, (offered, _))) = offer.medias().zip(answer.medias()).enumerate().find(is_accepted) {
+            if !handshake::is_shaken(&offered) {
+                return None;
+            }
+            let before = [told, said].map(|session| session.and_then(handshake::audio));
+            let (before, has_keys) = (before.each_ref().map(Option::as_ref), self.has_keys(from));
+            let at = ports.get(index)?[from.index()];
+            streams[index] = Some(handshake::answer(&mut self.maker, before, has_keys, &offered, at)?);
+        } else if !is_shaken(offer) {
+            return None;
+        }
+        let layout = told.filter(|told| handshake::audio(told).is_some()).unwrap_or(offer);
+        let dtls = Some(DtlsPeer { layout: Some(layout.clone()), ..DtlsPeer::default() });
+        Some(Keyed {
+            session: handshake::of_session(&streams, handshake::bundles(offer)),
+            streams,
+            dtls,
+            ..Keyed::default()
+        })
+    }
+}

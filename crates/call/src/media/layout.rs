@@ -1,0 +1,38 @@
+//! Maps the `m=` lines of a DTLS leg to the streams of the call.
+//!
+//! A DTLS leg is offered only the audio, as its first `m=` line, whatever else the other leg has. Its SDP is brought
+//! into the layout of the call when it arrives, so that everything else can pair streams by index.
+
+use crate::effect::MediaSide;
+use crate::media::{Media, compact, handshake};
+use bytes::Bytes;
+use sip::sdp::{Error, Session, agreeing, with_audio_at};
+
+impl Media {
+    /// The answer of `from` to this offer, as [`agreeing`] has it. It is kept, so it is copied out of its datagram.
+    pub(super) fn read_answer(&self, from: MediaSide, offer: &Session, body: &Bytes) -> Result<Session, Error> {
+        let answer = Session::from_bytes(compact(body))?;
+        let is_elsewhere = |index: &usize| answer.live_audio().is_some_and(|(now, _)| now != *index);
+        let moved =
+            self.offered_stream(from).filter(is_elsewhere).and_then(|index| with_audio_at(&answer, index, offer));
+        agreeing(offer, moved.unwrap_or(answer))
+    }
+
+    /// A new offer from a DTLS leg in the layout of the call; `None` if it needs no change.
+    pub(super) fn align_offer(&self, from: MediaSide, offer: &Session) -> Option<Session> {
+        if !self.is_secured() || handshake::audio(offer).is_none() {
+            return None;
+        }
+        let said = self.said(from)?;
+        let (before, now) = (said.live_audio()?.0, offer.live_audio()?.0);
+        (now != before || offer.media_count() < said.media_count()).then(|| with_audio_at(offer, before, &said))?
+    }
+
+    /// The stream of the call whose port is in our last SDP to a DTLS leg.
+    fn offered_stream(&self, side: MediaSide) -> Option<usize> {
+        // A call of one stream has nothing to map.
+        let told = (self.is_secured() && self.ports.len() > 1).then(|| self.told(side))??;
+        let address = handshake::audio(&told)?.rtp_address()?;
+        self.ports.iter().position(|ports| ports[side.index()] == address)
+    }
+}
