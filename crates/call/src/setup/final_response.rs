@@ -2,6 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
+use crate::core::encryption::Unfit;
 use crate::dialog::ack::await_ack;
 use crate::dialog::session_timers::{agree_session, session_of};
 use crate::effect::MediaSide;
@@ -27,9 +28,10 @@ pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
     core.respond(env, server, code, reply.finish());
 }
 
-/// Says why no media fitted, where that is what a refusal means.
+/// Says why no media fitted or the SDP could not be read, where that is what a refusal means.
 fn warn(core: &Core, env: &Env<'_>, reply: &mut Builder, code: u16) {
-    if let (Some(caller), Some(unfit), 488) = (&core.caller, core.unfit, code) {
+    let explains = |unfit: &Unfit| code == 488 || matches!(unfit, Unfit::Said(error) if error.status() == code);
+    if let (Some(caller), Some(unfit)) = (&core.caller, core.unfit.filter(explains)) {
         unfit.warn(env, reply, &caller.flow);
     }
 }

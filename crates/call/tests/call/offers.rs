@@ -41,6 +41,19 @@ fn who_calls_takes_media_from_its_offer_on() {
 }
 
 #[test]
+fn sdp_over_a_limit_is_refused_with_a_warning_that_names_the_limit() {
+    let media = "m=audio 4000 RTP/AVP 8\r\n".repeat(17).leak();
+    let world = call(Script { media: Some(media), ..Script::default() }, vec![Script::default()]);
+    let answer = world.agents[0].seen.answer.clone().expect("refused");
+    assert_eq!(answer.code(), Some(400));
+    assert!(
+        answer.get(sip::Name::Warning).is_some_and(|text| text.contains("more than 16 media")),
+        "{}",
+        world.trace()
+    );
+}
+
+#[test]
 fn who_ends_a_hold_hears_the_other_at_once() {
     let mut world = call(Script::default(), vec![Script::default()]);
     offer(&mut world, "sendonly");
