@@ -1,8 +1,10 @@
 //! A browser calls a telephone, and is called by one: Chromium with the page of `examples/browser`, and baresip.
 
+use std::sync::mpsc;
 use std::time::Duration;
 
 use tests::browser::{share_of, tone};
+use tests::datagram::{Datagrams, media_address, rtp};
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Baresip, Browser, Lab, Node, Page, Tool, node};
@@ -89,6 +91,59 @@ fn it_is_called_by_a_telephone_and_each_hears_the_other() {
     let rows = node.wait_cdrs(1);
     assert!(rows[0].is_answered() && rows[0].ended_by == "caller", "{rows:#?}");
     node.wait_idle();
+}
+
+#[test]
+fn it_plays_early_media_and_takes_the_answer_of_another_fork() {
+    if !tests::has(Tool::Chromium) {
+        return;
+    }
+    let lab = Lab::shared();
+    let node = start(&lab);
+    let (carrier, audio) = (Datagrams::bind(&lab, GATEWAY, 5060), Datagrams::bind(&lab, GATEWAY, 6000));
+    let browser = browser(&lab);
+    browser.dial(TELEPHONE);
+    let invite = carrier.receive_start("INVITE", Duration::from_secs(40)).expect("the carrier is called");
+    // Formats that browsers reject stand beside PCMU.
+    let respond = |status: &str, tag: &str, ptime: u8| {
+        let copied = invite
+            .lines()
+            .filter(|line| ["Via:", "From:", "Call-ID:", "CSeq:"].iter().any(|name| line.starts_with(name)));
+        let to = invite.lines().find(|line| line.starts_with("To:")).expect("a To header");
+        let (host, copied) = (lab.host(GATEWAY), copied.collect::<Vec<_>>().join("\r\n"));
+        let sdp = format!(
+            "v=0\r\no=- 1 1 IN IP4 {host}\r\ns=-\r\nc=IN IP4 {host}\r\nt=0 0\r\nm=audio 6000 RTP/AVP 0 2 80\r\n\
+             a=rtpmap:80 telephone-event/8000\r\na=fmtp:99 x\r\na=ptime:{ptime}\r\n"
+        );
+        let rest = format!("Contact: <sip:{host}>\r\nContent-Type: application/sdp\r\nContent-Length: {}", sdp.len());
+        carrier.send(
+            &node.sip(),
+            format!("SIP/2.0 {status}\r\n{copied}\r\n{to};tag={tag}\r\n{rest}\r\n\r\n{sdp}").as_bytes(),
+        );
+    };
+    let relay = media_address(&invite).expect("an offer").to_string();
+    // A square wave of 1,000 Hz, until `_playing` is dropped.
+    let (_playing, stopped) = mpsc::channel::<()>();
+    std::thread::spawn(move || {
+        let began = std::time::Instant::now();
+        for sequence in 0..u16::MAX {
+            let mut packet = rtp(sequence, 7, 0);
+            packet[12..]
+                .iter_mut()
+                .zip([0xa0, 0xa0, 0xa0, 0xa0, 0x20, 0x20, 0x20, 0x20].iter().cycle())
+                .for_each(|(byte, sample)| *byte = *sample);
+            audio.send(&relay, &packet);
+            let pause = (Duration::from_millis(20) * u32::from(sequence)).saturating_sub(began.elapsed());
+            if stopped.recv_timeout(pause) == Err(mpsc::RecvTimeoutError::Disconnected) {
+                return;
+            }
+        }
+    });
+    respond("183 Session Progress", "announcement", 20);
+    browser.wait_pitch(PITCHES[1]);
+    assert_eq!(browser.state(), "Calling");
+    respond("200 OK", "person", 40);
+    browser.wait_state("Connected");
 }
 
 #[test]

@@ -95,7 +95,6 @@ pub(super) struct Keyed {
 }
 
 /// The owned parts of a [`sip::sdp::DtlsLeg`].
-#[derive(Default)]
 pub(super) struct DtlsPeer {
     pub(super) layout: Option<Session>,
     pub(super) said: Option<Session>,

@@ -115,16 +115,16 @@ const ADAPTER: &str = "m=audio 4000 RTP/AVP 18 2 8 8 19 4 72 97\r\nb=AS:x\r\na=r
 
 #[test]
 fn a_browser_is_offered_webrtc_codecs_under_payload_types_that_it_accepts() {
-    let answer = ANSWER.replace("SAVPF 8\r\n", "SAVPF 8 97\r\na=rtpmap:97 telephone-event/8000\r\n");
+    let answer = ANSWER.replace("SAVPF 8\r\n", "SAVPF 8 96\r\na=rtpmap:96 telephone-event/8000\r\n");
     let world = call(ADAPTER, saying(joined(&[&answer])), true);
-    let expected = "UDP/TLS/RTP/SAVPF 8 96 97\r\na=rtpmap:8 PCMA/8000\r\na=rtpmap:96 CN/8000\r\n\
-         a=rtpmap:97 telephone-event/8000\r\na=fmtp:97 0-15\r\na=ptime:30\r\na=sendrecv\r\na=mid:0\r\n";
+    let expected = "UDP/TLS/RTP/SAVPF 8 96\r\na=rtpmap:8 PCMA/8000\r\n\
+         a=rtpmap:96 telephone-event/8000\r\na=fmtp:96 0-15\r\na=ptime:30\r\na=sendrecv\r\na=mid:0\r\n";
     assert!(text(&world, BOB).contains(expected), "{}", text(&world, BOB));
     let forwarded = |side, number| {
         let payloads = steer(&world, side).payloads;
         payloads.iter().find(|payload| payload.number == number).map(|payload| payload.forward_as)
     };
-    assert_eq!((forwarded(MediaSide::A, 72), forwarded(MediaSide::B, 97)), (Some(97), Some(72)), "DTMF is translated");
+    assert_eq!((forwarded(MediaSide::A, 72), forwarded(MediaSide::B, 96)), (Some(96), Some(72)), "DTMF is translated");
     end(world);
 }
 

@@ -20,8 +20,9 @@ use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
-/// The audio formats that browsers implement: those of RFC 7874 §3, and G.722.
-const WEBRTC_CODECS: [&str; 6] = ["opus", "G722", "PCMU", "PCMA", "CN", "telephone-event"];
+/// The audio formats that browsers implement: those of RFC 7874 §3, and G.722. Comfort noise is left out: with it
+/// Chromium sends no packets while it detects no speech, which cuts off tones and music.
+const WEBRTC_CODECS: [&str; 5] = ["opus", "G722", "PCMU", "PCMA", "telephone-event"];
 /// Payload types that RFC 3551 §6 reserves. Phones use 2 for G.726 and 19 for comfort noise; browsers reject them.
 const RESERVED: [u8; 3] = [1, 2, 19];
 /// Payload types that look like RTCP on a shared port (RFC 5761 §4).
@@ -87,7 +88,10 @@ impl<'a> DtlsLeg<'a> {
         let Some(Target::Relay(address)) = plan.media.get(index).filter(|_| !source.is_rejected()) else { return None };
         let keying = plan.keying.get(index)?.as_ref()?;
         let formats = plan.codecs.map_or_else(|| source.formats().collect(), |allowed| policy::apply(&source, allowed));
-        let listed: Payloads<'a> = formats.iter().filter_map(|format| source.payload(format)).collect();
+        let mut listed: Payloads<'a> = formats.iter().filter_map(|format| source.payload(format)).collect();
+        if self.is_webrtc {
+            listed.retain(|payload| !payload.is_auxiliary() || WEBRTC_CODECS.contains(&payload.name));
+        }
         let offer = plan.offer.and_then(|offer| offer.media(index));
         let payloads = match &offer {
             Some(offer) => answered(&listed, offer),
@@ -104,7 +108,7 @@ impl<'a> DtlsLeg<'a> {
     fn offered(&self, listed: &[Payload<'a>]) -> Payloads<'a> {
         let known: Payloads<'a> = self.audio.iter().flat_map(Media::payloads).collect();
         let is_usable = |payload: &Payload<'_>| {
-            let is_known = !payload.is_auxiliary() && known.iter().any(|own| own.same_codec(payload));
+            let is_known = known.iter().any(|own| own.same_codec(payload));
             !self.is_webrtc || is_known || WEBRTC_CODECS.contains(&payload.name)
         };
         let mut usable: Payloads<'a> = listed.iter().copied().filter(is_usable).collect();

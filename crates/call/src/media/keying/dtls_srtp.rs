@@ -73,8 +73,9 @@ impl Security {
         } else if !is_shaken(offer) {
             return None;
         }
+        let is_webrtc = handshake::audio(offer).is_some_and(|audio| handshake::is_webrtc(&audio));
         let layout = told.filter(|told| handshake::audio(told).is_some()).unwrap_or(offer);
-        let dtls = Some(DtlsPeer { layout: Some(layout.clone()), ..DtlsPeer::default() });
+        let dtls = Some(DtlsPeer { layout: Some(layout.clone()), said: None, is_webrtc });
         Some(Keyed {
             session: handshake::of_session(&streams, handshake::bundles(offer)),
             streams,
