@@ -54,15 +54,14 @@ struct Offer {
     /// An answer has been taken: the relay knows it, should it come again.
     #[serde(skip)]
     answered: bool,
-    /// The offer as its sender wrote it, which gives the answer to a DTLS leg its `m=` lines. Absent where we repeat an
-    /// earlier SDP of the sender.
+    /// It has just come from its sender, and is not an earlier SDP that we repeat.
     #[serde(skip)]
-    received: Option<Arc<Session>>,
+    is_received: bool,
 }
 
 impl Offer {
     const fn new(from: MediaSide, session: Arc<Session>, former: Option<Bytes>) -> Self {
-        Self { from, session, settled: false, former, answered: false, received: None }
+        Self { from, session, settled: false, former, answered: false, is_received: false }
     }
 }
 
@@ -255,8 +254,8 @@ impl Media {
         self.put_away();
         let aligned = self.align_offer(from, &session).map_or_else(|| Arc::clone(&session), Arc::new);
         let out = self.offer_read(from, aligned, codecs)?;
-        if let Some(offer) = &mut self.offer {
-            offer.received = Some(session);
+        if let (Some(offer), Some(security)) = (&mut self.offer, &mut self.security) {
+            (offer.is_received, security.received) = (true, Some(session));
         }
         Ok(out)
     }
@@ -300,7 +299,7 @@ impl Media {
             offer.answered = true;
         }
         if is_final {
-            self.offer = None;
+            self.take_offer();
         }
         Ok(description)
     }
@@ -327,9 +326,16 @@ impl Media {
 
     /// The offer is closed by a final response without a body: what early answers said stands, or else what held before.
     pub(crate) fn close_offer(&mut self) {
-        if let Some(Offer { from, settled: false, former: Some(former), .. }) = self.offer.take() {
+        if let Some(Offer { from, settled: false, former: Some(former), .. }) = self.take_offer() {
             self.local[from.other().index()].take_back(&former);
         }
+    }
+
+    fn take_offer(&mut self) -> Option<Offer> {
+        if let Some(security) = &mut self.security {
+            security.received = None;
+        }
+        self.offer.take()
     }
 
     /// Whether this offer of `from` may still be answered.
@@ -351,7 +357,8 @@ impl Media {
     fn write_answer(&mut self, to: MediaSide, offer: &Session, answer: &Session) -> Result<Bytes, Error> {
         let plan = Rewrite { offer: Some(offer), ..Rewrite::default() };
         let mut keyed = self.key_answer(to, offer, answer);
-        let received = self.offer.as_ref().filter(|open| open.from == to).and_then(|open| open.received.as_deref());
+        let is_received = self.offer.as_ref().is_some_and(|open| open.from == to && open.is_received);
+        let received = self.security.as_ref().filter(|_| is_received).and_then(|security| security.received.as_deref());
         if let (Some(peer), Some(received)) = (&mut keyed.dtls, received) {
             peer.layout = Some(received.clone());
         }

@@ -17,6 +17,7 @@ mod negotiate;
 mod offer_answer;
 mod origin;
 mod payload;
+mod plan;
 mod policy;
 mod protocol;
 mod rewrite;
@@ -30,7 +31,6 @@ pub use address::Host;
 pub use align::{answering, following, media_count, with_audio_at};
 pub use description::LocalDescription;
 pub use direction::Direction;
-pub use dtls_leg::DtlsLeg;
 pub use held::{agreeing, resumed};
 pub use keying::{Crypto, Fingerprint, Keying, without_keys};
 pub use media::Media;
@@ -38,8 +38,9 @@ pub use negotiate::{Common, Negotiated, common_codec, hold, negotiated};
 pub use offer_answer::{Answered, OfferAnswer, State};
 pub use origin::Origin;
 pub use payload::Payload;
+pub use plan::{DtlsLeg, MediaAddress, Rewrite, Target};
 pub use protocol::Protocol;
-pub use rewrite::{MediaAddress, Rewrite, Target, rewrite};
+pub use rewrite::rewrite;
 pub use session::{RemoteOrigin, Session};
 
 /// Longest body that is read, in bytes.

@@ -43,6 +43,9 @@ pub(crate) struct Security {
     /// How often a party was to be told the certificate of this node since it wants others.
     #[serde(skip)]
     told_anew: u8,
+    /// The open offer as its sender wrote it, which gives the answer to a DTLS leg its `m=` lines.
+    #[serde(skip)]
+    pub(super) received: Option<Arc<Session>>,
 }
 
 /// How a party is reached, which says what keys it gets.
@@ -164,7 +167,7 @@ fn pass_offer(security: Option<&Security>, offer: &Session) -> Result<Keyed, Err
 impl Security {
     fn new(wishes: [Srtp; 2], maker: KeyMaker) -> Self {
         let (reached, ways, shaken) = (Vec::new(), <[Way; 2]>::default(), Vec::new());
-        Self { wishes, maker, renews: [false; 2], reached, ways, shaken, told_anew: 0 }
+        Self { wishes, maker, renews: [false; 2], reached, ways, shaken, told_anew: 0, received: None }
     }
 
     /// A party stays while another one takes the place beside it: what handshakes have given it goes on.

@@ -2,7 +2,8 @@
 
 use super::Error;
 use super::origin::Origin;
-use super::rewrite::{Rewrite, rewrite};
+use super::plan::Rewrite;
+use super::rewrite::rewrite;
 use super::session::Session;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -106,7 +107,7 @@ impl LocalDescription {
 
 #[cfg(test)]
 mod tests {
-    use super::super::rewrite::{MediaAddress, Target};
+    use super::super::plan::{MediaAddress, Target};
     use super::super::samples::{BARESIP, PJSIP};
     use super::*;
 

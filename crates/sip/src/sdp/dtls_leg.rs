@@ -11,8 +11,8 @@ use super::keying::Keying;
 use super::media::Media;
 use super::origin::Origin;
 use super::payload::Payload;
+use super::plan::{DtlsLeg, Rewrite, Target};
 use super::policy;
-use super::rewrite::{Rewrite, Target};
 use super::session::Session;
 use bytes::Bytes;
 use smallvec::SmallVec;
@@ -30,18 +30,6 @@ const LIKE_RTCP: RangeInclusive<u8> = 64..=95;
 const DYNAMIC: RangeInclusive<u8> = 96..=127;
 
 type Payloads<'a> = SmallVec<[Payload<'a>; 8]>;
-
-/// What is known of a peer that uses DTLS-SRTP.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct DtlsLeg<'a> {
-    /// The `m=` lines that the new SDP has to keep (RFC 3264 §6, §8): those of the peer's offer, or of our last SDP.
-    /// Without it, the SDP has only the audio.
-    pub layout: Option<&'a Session>,
-    /// The audio in the peer's last SDP. An offer gives none of its payload types another meaning (RFC 3264 §8.3.2).
-    pub audio: Option<Media<'a>>,
-    /// The peer is a WebRTC endpoint: it is offered only WebRTC codecs and those that it has listed itself.
-    pub is_webrtc: bool,
-}
 
 /// The live stream of the new SDP.
 struct Audio<'a> {

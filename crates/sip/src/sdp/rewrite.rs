@@ -9,61 +9,18 @@ use super::Error;
 use super::address::{Host, write_ip};
 use super::align;
 use super::direction::Direction;
-use super::dtls_leg::DtlsLeg;
 use super::keying::{Keying, has_key, is_dtls, is_keying};
 use super::line::Line;
 use super::media::Media;
 use super::origin::Origin;
 use super::payload;
+use super::plan::{MediaAddress, Rewrite, Target};
 use super::policy::{self, Formats};
 use super::session::Session;
 use bytes::Bytes;
 use smallvec::SmallVec;
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
-
-/// Where the relay receives one media stream for the side that reads the new description.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct MediaAddress {
-    /// For RTP, or whatever the stream is.
-    pub rtp: SocketAddr,
-    /// For RTCP; `None` for the port after RTP's.
-    pub rtcp: Option<SocketAddr>,
-}
-
-/// What becomes of one media description.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Target {
-    /// The relay stands between.
-    Relay(MediaAddress),
-    /// It goes from end to end, all its lines as they came.
-    Pass,
-    /// It is refused with port 0.
-    Reject,
-}
-
-/// How to rewrite a description.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Rewrite<'a> {
-    /// What becomes of each media description, by its index. A missing one is refused; one that its sender has
-    /// refused stays so.
-    pub media: &'a [Target],
-    /// The codecs that may pass, in order of preference; `None` lets all pass.
-    pub codecs: Option<&'a [Arc<str>]>,
-    /// Says this direction for every live stream, in place of what the description says: hold and resume of our own.
-    pub direction: Option<Direction>,
-    /// The offer that the description answers: no stream is told to do more than that allows (RFC 3264 §6.1). Some user agents
-    /// answer a hold as if it were none, and some hang up on such an answer.
-    pub offer: Option<&'a Session>,
-    /// How each stream is keyed on the leg that the new description is for; what its sender says of that passes where nothing stands.
-    /// Unless it is empty, no key of the sender passes, in the session part or in any stream.
-    pub keying: &'a [Option<Keying>],
-    /// Further attributes of the session, without their `a=`.
-    pub session: &'a [String],
-    /// The reader uses DTLS-SRTP: its SDP is written from scratch.
-    pub dtls_leg: Option<DtlsLeg<'a>>,
-}
 
 /// Writes the new description. The same input always gives the same bytes.
 ///

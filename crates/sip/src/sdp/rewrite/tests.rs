@@ -2,6 +2,7 @@
 
 use super::super::samples::{ALL, BARESIP, IPV6, LINPHONE, MIXED, PJSIP, Random, T38, WEBRTC};
 use super::*;
+use std::sync::Arc;
 
 const RELAY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 1));
 const ORIGIN: Origin = Origin { id: 77, version: 1, address: RELAY };
