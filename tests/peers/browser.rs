@@ -27,8 +27,10 @@ fn start(lab: &Lab) -> Node<'_> {
     let lines = page.blocks("Configure the node").concat().replace("192.0.2.11", &address.to_string());
     let lines = lines.replace("/etc/tandem/sip", &folder.join("one").display().to_string());
     let (sip, tls) = lines.split_once("[sip.tls]").expect("the page has both");
+    // Every node of a test listens on UDP already.
+    let sip = sip.lines().filter(|line| !line.starts_with("udp") && *line != "[sip]").collect::<Vec<_>>().join("\n");
     let tables = Tables::usual(lab).with(&page.blocks("Configure the user").concat());
-    Node::start_with_sip(lab, &tables, sip.trim_start_matches("[sip]\n"), &format!("[sip.tls]{tls}"))
+    Node::start_with_sip(lab, &tables, &sip, &format!("[sip.tls]{tls}"))
 }
 
 fn browser(lab: &Lab) -> Browser {
