@@ -236,7 +236,11 @@ impl Book {
     pub(crate) fn standing(&self, run: Run, terms: &Terms, settled: &Settled) -> Standing {
         let own = self.purses.iter().find(|purse| purse.run == run);
         let may_give = |purse: &&Purse| purse.run != run && !settled.has(purse.run) && purse.rest() > Money::ZERO;
-        let free = self.free(terms, settled).into_iter().flatten().min();
+        let [balance, today] = self.free(terms, settled);
+        // Calls made before the account had a limit are charged, but are in no purse.
+        let is_day_spent = terms.daily.is_some_and(|daily| self.charged_on(self.day) >= daily);
+        let is_over = |free: Option<Money>| free.is_some_and(|free| free < Money::ZERO);
+        let free = if is_day_spent { Some(Money::ZERO) } else { balance.into_iter().chain(today).min() };
         Standing {
             sequence: own.map_or(0, |purse| purse.sequence),
             day: self.day,
@@ -245,6 +249,8 @@ impl Book {
                 today: if purse.day == self.day { purse.today } else { Money::ZERO },
             }),
             free: free.map_or(Money(i64::MAX), |free| free.max(Money::ZERO)),
+            is_over_balance: is_over(balance),
+            is_over_daily: is_day_spent || is_over(today),
             recall: self.recall,
             followed: own.map_or(self.recall, |purse| purse.recall),
             is_followed: self.purses.iter().filter(may_give).all(|purse| purse.recall >= self.recall),

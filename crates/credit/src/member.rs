@@ -112,6 +112,9 @@ pub struct Member {
     tickets: u64,
     sequence: u64,
     open: Option<Open>,
+    /// The account is over its balance, or over its daily limit: this node's spare credit is no longer covered.
+    is_over_balance: bool,
+    is_over_daily: bool,
     /// The books do not answer.
     is_lost: bool,
     /// After a failure nothing is asked before this.
@@ -147,6 +150,8 @@ impl Member {
             tickets: 0,
             sequence: 0,
             open: None,
+            is_over_balance: false,
+            is_over_daily: false,
             is_lost: false,
             retry_at: Instant::ORIGIN,
             recall: [0; 2],
@@ -287,12 +292,20 @@ impl Member {
         if day > self.day {
             self.day = day;
             (self.uses.today, self.allowance.today) = (Money::ZERO, Money::ZERO);
+            self.is_over_daily = false;
         }
+    }
+
+    /// While this holds the node spends none of its spare credit and returns it. Once every node has done so, whatever
+    /// the account still has is allocated again.
+    const fn is_over_limit(&self) -> bool {
+        self.is_over_balance || self.is_over_daily
     }
 
     /// Reserves what is wanted, or a part of what there is if it is enough: where little is left, one call must not have all of it.
     fn take(&mut self, want: Want) -> Option<Stake> {
         let Some(keeps) = self.keeps().map(|keeps| keeps.max(Money::ZERO)) else { return Some(self.add(want.most)) };
+        let keeps = if self.is_over_limit() { Money::ZERO } else { keeps };
         let part = Money(keeps.0 / PARTS);
         (keeps >= want.least).then(|| self.add(want.most.min(part).max(want.least)))
     }

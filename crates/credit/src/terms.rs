@@ -32,6 +32,6 @@ impl Terms {
     /// Whether a row may come to hold its account to something: where it does not, nobody has to look further.
     #[must_use]
     pub fn may_hold(account: &Account) -> bool {
-        account.billing == Billing::Prepaid || account.credit_limit.is_some() || account.daily_spend_limit.is_some()
+        account.is_limited()
     }
 }

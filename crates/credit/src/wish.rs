@@ -70,6 +70,10 @@ pub struct Standing {
     pub allowance: Funds,
     /// What could be given to somebody.
     pub free: Money,
+    /// Whether more is allocated than the balance and credit limit cover, as after a correction or a lowered limit.
+    pub is_over_balance: bool,
+    /// Whether more is allocated or charged on `day` than the daily limit allows.
+    pub is_over_daily: bool,
     /// The last recall.
     pub recall: u64,
     /// The last one that this run has followed.

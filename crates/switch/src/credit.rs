@@ -196,13 +196,29 @@ impl Credit {
         purses.iter().any(|purse| purse.state.lock().member.owes())
     }
 
-    /// Holds a purse to what the tables say now.
+    /// Applies a changed account row before the next reservation, so that a lowered limit binds at once.
     fn follow(&self, state: &mut State, row: &Arc<Account>, now: Now) {
         if !Arc::ptr_eq(&state.row, row) {
+            self.refresh(state, now);
+        }
+    }
+
+    /// Reads the account's row and book. Both are read under the purse's lock, so an older state never overwrites a
+    /// newer one.
+    fn refresh(&self, state: &mut State, now: Now) {
+        let Some(run) = self.run() else { return };
+        let row = self.tables.load().account(&state.row.name).map(Arc::clone);
+        if let Some(row) = row.as_ref().filter(|row| !Arc::ptr_eq(&state.row, row)) {
             state.calendar = Calendar::of(row.timezone.as_deref());
             state.row = Arc::clone(row);
-            state.member.hold_to(now.mono, self.tables.books().terms(row), trusts(row));
         }
+        // A deleted account has no limits. Its book is still read, or an open request would be repeated for ever.
+        let (terms, standing) = {
+            let books = self.tables.books();
+            (row.map(|row| books.terms(&row)).unwrap_or_default(), books.standing(&state.row, run))
+        };
+        state.member.hold_to(now.mono, terms, trusts(&state.row));
+        state.member.read(now.mono, &standing);
     }
 
     /// Works on a purse, and does what follows when its lock is free again.

@@ -24,6 +24,8 @@ impl Member {
     /// What stands in the books of this account now: after an entry of this member's, or after any other.
     pub fn read(&mut self, now: Instant, standing: &Standing) {
         self.begin_day(standing.day);
+        self.is_over_balance = standing.is_over_balance;
+        self.is_over_daily = standing.is_over_daily && standing.day == self.day;
         self.recall = [self.recall[0].max(standing.followed), self.recall[1].max(standing.recall)];
         let answered = if standing.sequence == self.sequence { self.open.take() } else { None };
         if let Some(open) = answered {
@@ -64,7 +66,14 @@ impl Member {
 
     /// Whether the books have to hear something, or are to be looked for.
     pub(super) fn wants(&self) -> bool {
-        self.owes() || self.is_lost || self.recall[0] < self.recall[1] || self.has_hope && !self.waiting.is_empty()
+        self.owes() || self.is_lost || self.must_return_spare() || self.has_hope && !self.waiting.is_empty()
+    }
+
+    /// Whether spare credit has to go back: another node recalled it, or the account's limits no longer cover it.
+    fn must_return_spare(&self) -> bool {
+        let has_spare = self.terms.credit.is_some() && self.allowance.balance > self.uses.balance
+            || self.terms.daily.is_some() && self.allowance.today > self.uses.today;
+        self.recall[0] < self.recall[1] || self.is_over_limit() && has_spare
     }
 
     /// Whether half of the stock is gone, and there may be more.
@@ -76,7 +85,7 @@ impl Member {
 
     /// Says all that is held; no earlier wish counts any more.
     pub(super) fn ask(&mut self, now: Instant) {
-        let follows = self.recall[0] < self.recall[1];
+        let follows = self.must_return_spare();
         self.recall[0] = self.recall[1];
         let mut keeps = self.allowance.with(self.uses, |allowance, uses| (allowance - uses).max(Money::ZERO));
         let mut lacks = Funds::default();

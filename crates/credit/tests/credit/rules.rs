@@ -322,3 +322,74 @@ fn calls_that_are_booked_before_their_node_was_lent_anything_are_counted_once() 
     desk.lend(Wish { uses, ..wish(ME, 1, 1_000_000) });
     assert_eq!((desk.books.lent("a"), desk.free()), (Money(1_000_000), 9_000_000));
 }
+
+/// A member that has made one call and holds spare credit.
+fn stocked(desk: &mut Desk, run: Run) -> Member {
+    let mut member = Member::new(run, desk.terms(), false);
+    assert!(is_granted(desk, &mut member, TODAY));
+    assert!(member.keeps() > Some(Money(1_000)));
+    member
+}
+
+/// Whether a call gets credit once the member has read the books.
+fn is_granted(desk: &mut Desk, member: &mut Member, day: Day) -> bool {
+    match member.reserve(T0, day, want(10, 50)) {
+        Reserve::Taken(_) => true,
+        Reserve::Refused(_) => false,
+        Reserve::Ask(_) => matches!(desk.serve(member, T0)[..], [Effect::Granted(..)]),
+    }
+}
+
+fn notify(desk: &Desk, member: &mut Member, run: Run) {
+    member.hold_to(T0, desk.terms(), false);
+    member.read(T0, &desk.standing(run));
+}
+
+#[test]
+fn spare_credit_is_not_spent_after_a_limit_is_lowered_or_the_balance_is_corrected() {
+    for (before, after, correction) in [
+        ("daily_spend_limit = \"40\"", "daily_spend_limit = \"0\"", 0),
+        ("credit_limit = \"40\"", "credit_limit = \"0\"", 0),
+        (PREPAID, PREPAID, -12_000_000),
+    ] {
+        let mut desk = Desk::new(before);
+        let mut member = stocked(&mut desk, ME);
+        desk.tables = tables(after);
+        desk.pay(correction);
+        notify(&desk, &mut member, ME);
+        assert!(!is_granted(&mut desk, &mut member, TODAY), "{after}");
+        assert_eq!(member.keeps(), Some(Money::ZERO), "{after}: the spare credit is returned");
+        desk.tables = tables(before);
+        desk.pay(-correction);
+        notify(&desk, &mut member, ME);
+        assert!(is_granted(&mut desk, &mut member, TODAY), "{before}: calls resume");
+    }
+}
+
+#[test]
+fn exactly_the_rest_of_a_lowered_limit_is_spent_across_nodes() {
+    let mut desk = Desk::new("credit_limit = \"40\"");
+    let mut members = [ME, OTHER].map(|run| (run, stocked(&mut desk, run)));
+    desk.tables = tables("credit_limit = \"0.001\"");
+    for _ in 0..200 {
+        for (run, member) in &mut members {
+            notify(&desk, member, *run);
+            desk.serve(member, T0);
+        }
+        is_granted(&mut desk, &mut members[0].1, TODAY);
+    }
+    let used: Money = members.iter().map(|(_, member)| member.uses().balance).sum();
+    assert!(Money(990) < used && used <= Money(1_000), "{used}");
+}
+
+#[test]
+fn a_first_daily_limit_counts_what_was_charged_earlier_that_day() {
+    let mut desk = Desk::new("");
+    desk.enter(&Entry::Charge { account: "a".into(), run: None, day: TODAY, amount: Money(30_000_000) });
+    desk.tables = tables("daily_spend_limit = \"20\"");
+    let mut member = Member::new(ME, desk.terms(), false);
+    assert!(!is_granted(&mut desk, &mut member, TODAY));
+    member.handle_timeout(T0 + PAUSE);
+    assert!(matches!(member.reserve(T0 + PAUSE, Day(TODAY.0 + 1), want(10, 50)), Reserve::Ask(_)));
+    assert!(matches!(desk.serve(&mut member, T0 + PAUSE)[..], [Effect::Granted(..)]), "the next day starts afresh");
+}

@@ -109,3 +109,11 @@ pub struct Account {
     #[serde(default)]
     pub without_ledger: WithoutLedger,
 }
+
+impl Account {
+    /// Whether its spending is capped: it is prepaid, or has a credit limit or a daily limit.
+    #[must_use]
+    pub fn is_limited(&self) -> bool {
+        self.billing == Billing::Prepaid || self.credit_limit.is_some() || self.daily_spend_limit.is_some()
+    }
+}

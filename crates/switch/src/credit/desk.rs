@@ -1,6 +1,6 @@
 //! Enters in the books what the accounts of this node want, reads what stands there then, and keeps their time.
 
-use super::{Credit, Purse, trusts};
+use super::{Credit, Purse};
 use crate::error::Error;
 use ::credit::{Entry, Wish};
 use clock::Instant;
@@ -145,20 +145,9 @@ impl Credit {
     }
 
     fn read(&self, purses: Vec<Arc<Purse>>) {
-        let (now, view, Some(run)) = (supervise::now(), self.tables.view(), self.run()) else { return };
+        let now = supervise::now();
         for purse in purses {
-            let row = view.account(&purse.name);
-            // One that was taken out of the tables is held to nothing any more. What stands in its book is read all the same: whoever has said
-            // something would say it for ever.
-            let last = row.map_or_else(|| Arc::clone(&purse.state.lock().row), Arc::clone);
-            let (terms, standing) = {
-                let books = self.tables.books();
-                (row.map(|row| books.terms(row)).unwrap_or_default(), books.standing(&last, run))
-            };
-            self.work(&purse, now, |state| {
-                state.member.hold_to(now.mono, terms, trusts(&last));
-                state.member.read(now.mono, &standing);
-            });
+            self.work(&purse, now, |state| self.refresh(state, now));
         }
     }
 }
