@@ -137,6 +137,39 @@ fn ten_units_are_spent_once_while_a_node_is_cut_off_for_a_minute() {
     spend(2, Duration::from_secs(60));
 }
 
+#[test]
+fn a_lowered_limit_binds_on_every_node_and_the_payer_export_adds_up() {
+    let lab = Lab::shared();
+    let cluster = Cluster::serving(&lab);
+    let limit = |daily: &str| {
+        let keys = format!("daily_spend_limit = \"{daily}\"\nsell_deck");
+        let revision = cluster.apply("fra-1", &thrifty(&lab, "100.00", 30).replace("sell_deck", &keys));
+        cluster.wait_revision(revision, Duration::from_secs(2));
+    };
+    let (pbx, _carrier) = (Agent::bind(&lab, THRIFTY, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let dial_everywhere = || cluster.sip().iter().map(|node| pbx.dial(node, "4420123456", WAIT)).collect::<Vec<_>>();
+
+    // Every node gets spare credit with its first call.
+    limit("50");
+    let answered: Vec<String> = dial_everywhere().into_iter().map(|call| call.expect("within the limit")).collect();
+    limit("0");
+    assert_eq!(dial_everywhere(), [Err(402), Err(402), Err(402)], "{}", cluster.logs());
+    assert!(pbx.hang_up_all(WAIT));
+
+    let charged = charged(&cluster, &answered);
+    let member = cluster.member("lon-1");
+    wait_until("the calls are booked", WAIT, || balance(member) == Some(100_000_000 - charged));
+    let (_, export) = member.cli(&["cdr", "--payer", "thrifty", "--all", "--csv"]);
+    let mut lines = export.lines().map(|line| line.split(',').collect::<Vec<_>>());
+    let amount =
+        lines.next().and_then(|header| header.iter().position(|name| *name == "sell_amount")).expect("a header");
+    assert_eq!(lines.map(|row| millionths(row[amount])).sum::<i64>(), charged, "{export}");
+    assert!(charged > 0 && !export.contains("alpha") && !export.contains("buy_"), "{export}");
+
+    limit("50");
+    assert!(dial_everywhere().iter().all(Result::is_ok), "{}", cluster.logs());
+}
+
 /// Three rounds of calls of an account that has money for all of them.
 #[test]
 #[ignore = "a figure: make figures"]

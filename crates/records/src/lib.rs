@@ -12,6 +12,7 @@ mod copying;
 mod csv_cell;
 mod csv_file;
 mod error;
+pub mod export;
 mod finished;
 mod folder;
 mod lag;

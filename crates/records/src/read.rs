@@ -29,8 +29,12 @@ pub struct Filter {
     pub until: Option<String>,
     /// Of this ingress or egress trunk.
     pub trunk: Option<String>,
-    /// Of this ingress or egress account.
+    /// Of this ingress, egress or paying account.
     pub account: Option<String>,
+    /// Charged to this account.
+    pub payer: Option<String>,
+    /// Sent to this trunk.
+    pub carrier: Option<String>,
     /// From or to this number, as received or as sent.
     pub number: Option<String>,
     /// Only calls that nobody answered.
@@ -234,7 +238,9 @@ struct Wanted<'f> {
     answered: Option<usize>,
     closes: Option<usize>,
     trunks: [Option<usize>; 2],
-    accounts: [Option<usize>; 2],
+    accounts: [Option<usize>; 3],
+    payer: Option<usize>,
+    carrier: Option<usize>,
     numbers: [Option<usize>; 4],
 }
 
@@ -247,7 +253,9 @@ impl<'f> Wanted<'f> {
             answered: at("answered"),
             closes: at("final"),
             trunks: ["ingress_trunk", "egress_trunk"].map(at),
-            accounts: ["ingress_account", "egress_account"].map(at),
+            accounts: ["ingress_account", "egress_account", "payer"].map(at),
+            payer: at("payer"),
+            carrier: at("egress_trunk"),
             numbers: ["caller_in", "called_in", "caller_out", "called_out"].map(at),
             header,
             filter,
@@ -264,6 +272,8 @@ impl<'f> Wanted<'f> {
             && filter.until.as_deref().is_none_or(|until| value(self.ended) < until)
             && is_any(&filter.trunk, &self.trunks)
             && is_any(&filter.account, &self.accounts)
+            && is_any(&filter.payer, &[self.payer])
+            && is_any(&filter.carrier, &[self.carrier])
             && (!filter.failed || value(self.closes) == "true" && value(self.answered).is_empty())
             && self.number.as_deref().is_none_or(|wanted| {
                 self.numbers

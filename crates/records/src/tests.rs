@@ -3,6 +3,7 @@
 mod booked;
 mod copies;
 mod crashes;
+mod exports;
 mod former;
 mod logs;
 mod prices;

@@ -350,9 +350,15 @@ pub struct CdrFilter {
     /// Of this ingress or egress trunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trunk: Option<String>,
-    /// Of this ingress or egress account.
+    /// Of this ingress, egress or paying account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
+    /// Charged to this account; only the columns that a customer may see.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payer: Option<String>,
+    /// Sent to this trunk; only the columns that a carrier may see.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub carrier: Option<String>,
     /// From or to this number, as received or as sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<String>,

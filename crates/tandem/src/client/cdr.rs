@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 use switch::cdr::read::Filter;
-use switch::cdr::{COLUMNS, csv_cell};
+use switch::cdr::{csv_cell, export};
 
 /// `tandem cdr`
 #[derive(Args)]
@@ -28,9 +28,15 @@ pub(crate) struct Arguments {
     /// Of this ingress or egress trunk.
     #[arg(long)]
     trunk: Option<String>,
-    /// Of this ingress or egress account.
+    /// Of this ingress, egress or paying account.
     #[arg(long)]
     account: Option<String>,
+    /// Calls charged to this account, without costs and carriers: the export for a customer.
+    #[arg(long, value_name = "ACCOUNT")]
+    payer: Option<String>,
+    /// Calls sent to this trunk, without sell prices and customers: the export to check a carrier's invoice.
+    #[arg(long, value_name = "TRUNK", conflicts_with = "payer")]
+    carrier: Option<String>,
     /// From or to this number, as received or as sent.
     #[arg(long)]
     number: Option<String>,
@@ -71,6 +77,28 @@ const SHOWN: [text_table::Column; 11] = [
     ("REASON", "reason"),
 ];
 
+const SHOWN_TO_PAYER: [text_table::Column; 8] = [
+    ("ENDED", "ended"),
+    ("CALL", "call_id"),
+    ("CALLER", "caller_in"),
+    ("CALLED", "called_in"),
+    ("DESTINATION", "destination"),
+    ("SECONDS", "billed_seconds"),
+    ("AMOUNT", "sell_amount"),
+    ("CURRENCY", "currency"),
+];
+
+const SHOWN_TO_CARRIER: [text_table::Column; 8] = [
+    ("ENDED", "ended"),
+    ("CALL", "call_id"),
+    ("CALLER", "caller_out"),
+    ("CALLED", "called_out"),
+    ("SIP", "sip_code"),
+    ("SECONDS", "buy_billed_seconds"),
+    ("AMOUNT", "buy_amount"),
+    ("CURRENCY", "buy_currency"),
+];
+
 /// Prints what is there; with `--follow`, what comes, each row once.
 ///
 /// # Errors
@@ -83,13 +111,20 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         Some(folder) => collected::answer(folder, &filter(arguments, now)?, place),
         None => client.get(&path(arguments, now, place)),
     };
+    let (payer, carrier) = (arguments.payer.clone(), arguments.carrier.clone());
+    let table: &[text_table::Column] = match (&payer, &carrier) {
+        (Some(_), _) => &SHOWN_TO_PAYER,
+        (None, Some(_)) => &SHOWN_TO_CARRIER,
+        (None, None) => &SHOWN,
+    };
+    let columns = export::columns(&Filter { payer, carrier, ..Filter::default() });
     each(arguments, get, |shown, is_first| {
         if arguments.csv {
-            say(csv(shown, is_first)?.trim_end());
+            say(csv(&columns, shown, is_first)?.trim_end());
         } else if client.json {
             shown.iter().for_each(|row| say(&row.to_string()));
         } else {
-            text_table::print(&SHOWN, shown, "no record");
+            text_table::print(table, shown, "no record");
         }
         Ok(())
     })
@@ -141,22 +176,22 @@ fn rest(answer: &Value) -> Vec<String> {
 }
 
 /// Rows as they stand in the files of nodes, below their header.
-fn csv(rows: &[Value], with_header: bool) -> anyhow::Result<String> {
+fn csv(columns: &[&str], rows: &[Value], with_header: bool) -> anyhow::Result<String> {
     let mut lines = csv::Writer::from_writer(Vec::new());
     if with_header {
-        lines.write_record(COLUMNS)?;
+        lines.write_record(columns)?;
     }
     for row in rows {
         // Files of earlier releases hold the caller's text as it came.
-        let cell = |column| csv_cell(row.get(column).and_then(Value::as_str).unwrap_or_default()).into_owned();
-        lines.write_record(COLUMNS.map(cell))?;
+        let cell = |column: &str| csv_cell(row.get(column).and_then(Value::as_str).unwrap_or_default()).into_owned();
+        lines.write_record(columns.iter().copied().map(cell))?;
     }
     Ok(String::from_utf8(lines.into_inner()?)?)
 }
 
 /// What is asked for, for files that no node has.
 fn filter(arguments: &Arguments, now: Wall) -> anyhow::Result<Filter> {
-    let Arguments { since, until, trunk, account, number, failed, limit, all, .. } = arguments;
+    let Arguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
     let time = |text: &str| {
         let time = parse_time(&moment(text, now)).map(show_time);
         time.with_context(|| format!("`{text}` is no time; write it as 2026-01-31T12:00:00Z"))
@@ -167,6 +202,8 @@ fn filter(arguments: &Arguments, now: Wall) -> anyhow::Result<Filter> {
         until: until.as_deref().map(time).transpose()?,
         trunk: trunk.clone(),
         account: account.clone(),
+        payer: payer.clone(),
+        carrier: carrier.clone(),
         number: number.clone(),
         failed: *failed,
         limit: if *all { api::LIMIT_MAX } else { *limit },
@@ -174,12 +211,20 @@ fn filter(arguments: &Arguments, now: Wall) -> anyhow::Result<Filter> {
 }
 
 fn path(arguments: &Arguments, now: Wall, after: Option<&str>) -> String {
-    let Arguments { since, until, trunk, account, number, failed, limit, all, .. } = arguments;
+    let Arguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
     let mut path = format!("cdrs?limit={}", if *all { api::LIMIT_MAX } else { *limit });
     let begin = || all.then(|| "1970-01-01".to_owned());
     let [since, until] = [since, until].map(|time| time.as_deref().map(|time| moment(time, now)));
     let since = since.or_else(begin);
-    let texts = [("since", &since), ("until", &until), ("trunk", trunk), ("account", account), ("number", number)];
+    let texts = [
+        ("since", &since),
+        ("until", &until),
+        ("trunk", trunk),
+        ("account", account),
+        ("payer", payer),
+        ("carrier", carrier),
+        ("number", number),
+    ];
     let given = texts.into_iter().filter_map(|(name, value)| Some((name, value.as_deref()?)));
     for (name, value) in given.chain(after.map(|after| ("after", after))) {
         path.push_str(&format!("&{name}={}", escape(value)));
@@ -238,12 +283,14 @@ mod tests {
 
     #[test]
     fn csv_has_the_columns_of_the_files_in_their_order() {
-        let text = csv(&[json!({ "call_id": "1.1.a", "reason": "no, thanks", "id": "1.1.a-1" })], true).expect("CSV");
+        let columns = export::columns(&Filter::default());
+        let text = csv(&columns, &[json!({ "call_id": "1.1.a", "reason": "no, thanks", "id": "1.1.a-1" })], true)
+            .expect("CSV");
         let lines: Vec<&str> = text.lines().collect();
         assert!(lines[0].starts_with("id,call_id,attempt,final,node,") && lines[0].ends_with(",payer"), "{text}");
         assert!(lines[1].starts_with("1.1.a-1,1.1.a,,") && lines[1].contains(",\"no, thanks\","), "{text}");
-        let old = csv(&[json!({ "id": "=A1", "call_id": "+4420" })], false).expect("CSV");
+        let old = csv(&columns, &[json!({ "id": "=A1", "call_id": "+4420" })], false).expect("CSV");
         assert!(old.starts_with("%3DA1,+4420,"), "{old}");
-        assert_eq!(csv(&[], false).expect("nothing"), "");
+        assert_eq!(csv(&columns, &[], false).expect("nothing"), "");
     }
 }

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, anyhow};
 use serde_json::{Value, json};
 use std::path::Path;
+use switch::cdr::export;
 use switch::cdr::read::{self, Filter, Place};
 
 /// What a node would answer that had these files: the next rows behind a place, or those with which a listing begins.
@@ -17,6 +18,6 @@ pub(super) fn answer(folder: &Path, filter: &Filter, place: Option<&str>) -> any
         (None, None) => read::newest(folder, filter).with_context(unreadable)?,
     };
     let part = read::after(folder, &from, filter, usize::MAX).with_context(unreadable)?;
-    let rows: Vec<_> = part.rows.into_iter().map(|(row, _)| row).collect();
+    let rows: Vec<_> = part.rows.into_iter().filter_map(|(row, _)| export::row(filter, row)).collect();
     Ok(json!({ "cdrs": rows, "more": part.more, "next": part.end.to_string(), "missing": [] }))
 }

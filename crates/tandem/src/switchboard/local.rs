@@ -162,10 +162,10 @@ impl Local {
     /// Why they cannot be told, in words that follow the name of the node.
     async fn records(&self, which: Records, limit: usize) -> Result<Page<Recorded>, String> {
         let folder = self.parts.cdr.folder();
-        let Records { after, since, until, trunk, account, number, failed } = which;
+        let Records { after, since, until, trunk, account, payer, carrier, number, failed } = which;
         let after = after.map(|text| text.parse::<Place>()).transpose();
         let after = after.map_err(|()| "does not know such a place in its call records".to_owned())?;
-        let filter = read::Filter { since, until, trunk, account, number, failed, limit };
+        let filter = read::Filter { since, until, trunk, account, payer, carrier, number, failed, limit };
         let records = self.parts.cdr.clone();
         let look = move || {
             let from = match (after, &filter.since) {

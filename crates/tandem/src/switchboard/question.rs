@@ -104,6 +104,12 @@ pub(super) struct Records {
     /// Of this account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
+    /// Charged to this account. A node before protocol 8 ignores it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payer: Option<String>,
+    /// Sent to this trunk. A node before protocol 8 ignores it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub carrier: Option<String>,
     /// From or to this number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<String>,

@@ -10,7 +10,8 @@ use console::{Problem, api, show_time};
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::str::FromStr;
-use switch::cdr::read::Place;
+use switch::cdr::export;
+use switch::cdr::read::{Filter, Place};
 
 /// Where a reader is.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,6 +61,8 @@ impl Board {
                 until: filter.until.clone(),
                 trunk: filter.trunk.clone(),
                 account: filter.account.clone(),
+                payer: filter.payer.clone(),
+                carrier: filter.carrier.clone(),
                 number: filter.number.clone(),
                 failed: filter.failed,
             };
@@ -68,7 +71,12 @@ impl Board {
         let read = |told| if let Answer::Records(page) = told { Some(page) } else { None };
         let is_asked_for = |before: &String| filter.since.as_ref().is_none_or(|since| since < before);
         // One more than is shown says that there are more, and each node may end with a place alone.
-        let Heard { told, missing } = self.gather_by_name(limit + 2, question, read).await?;
+        let Heard { mut told, missing } = self.gather_by_name(limit + 2, question, read).await?;
+        let api::CdrFilter { trunk, account, payer, carrier, .. } = filter.clone();
+        let parties = Filter { trunk, account, payer, carrier, ..Filter::default() };
+        for recorded in told.iter_mut().flat_map(|(_, page)| &mut page.rows) {
+            recorded.row = recorded.row.take().and_then(|row| export::row(&parties, row));
+        }
         let collected =
             told.iter().filter_map(|(_, page)| page.rows.last()?.collected.clone()).filter(is_asked_for).max();
         let (rows, more) =
