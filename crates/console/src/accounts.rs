@@ -126,6 +126,15 @@ impl Advice {
                     "account {name} goes with {balance} {}: it keeps them in the ledger, under this name",
                     was.currency
                 )),
+                Some(row) if row.currency != was.currency && book.balance() != Money::ZERO => {
+                    advice.losses.push(format!(
+                        "account {name}: its balance of {balance} {} is not converted and becomes {} {}; book the \
+                         difference with `tandem accounts pay`",
+                        was.currency,
+                        amount(book.balance(), Some(row.currency)),
+                        row.currency
+                    ));
+                }
                 Some(row) if row.balance != was.balance && book.has_opening() => advice.warnings.push(format!(
                     "account {name}: its opening balance is booked, and another one changes nothing; it has {balance} {}, which \
                      `tandem accounts pay` changes",
@@ -174,6 +183,8 @@ mod tests {
         assert_eq!(on(acme), Advice::default());
         let gone = on(&acme.replace("acme", "other")).losses;
         assert!(gone.len() == 1 && gone[0].contains("account acme goes with 250.00 EUR"), "{gone:?}");
+        let relabelled = on(&acme.replace("EUR", "NOK")).losses;
+        assert!(relabelled.concat().contains("250.00 EUR is not converted and becomes 250.00 NOK"), "{relabelled:?}");
         let refilled = on(&acme.replace("250", "300")).warnings;
         assert!(refilled.len() == 1 && refilled[0].contains("changes nothing; it has 250.00 EUR"), "{refilled:?}");
         let deck = "sell_deck = \"d\"\n[[deck]]\nname = \"d\"\ncurrency = \"USD\"\n";
