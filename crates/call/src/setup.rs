@@ -3,6 +3,7 @@
 pub(crate) mod attempts;
 pub(crate) mod final_response;
 pub(crate) mod fork;
+pub(crate) mod gate;
 pub(crate) mod outgoing_invite;
 pub(crate) mod provisional;
 pub(crate) mod redirect;

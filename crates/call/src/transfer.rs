@@ -2,6 +2,7 @@
 
 pub(crate) mod attended;
 pub(crate) mod blind;
+pub(crate) mod passing;
 pub(crate) mod refer;
 pub(crate) mod reinvite;
 pub(crate) mod subscription;

@@ -60,12 +60,8 @@ pub(crate) fn with_health(mut route: api::Route, standing: &api::Trunks) -> api:
 }
 
 /// Says who pays, and what is left there, if the account is held to its money.
-pub(crate) fn with_credit(mut route: api::Route, view: &View, origin: &str, ledger: &Ledger) -> api::Route {
-    let account = match view.trunk(origin) {
-        Some(trunk) => trunk.account.as_ref(),
-        None => view.user(origin).and_then(|user| user.account.as_ref()),
-    };
-    let account = account.and_then(|name| view.account(name)).filter(|_| route.refused.is_none() && !route.emergency);
+pub(crate) fn with_credit(mut route: api::Route, view: &View, ledger: &Ledger) -> api::Route {
+    let account = route.attempts.first().and_then(|first| view.account(first.payer.as_deref()?));
     if let Some(account) = account
         && let Some(left) = accounts::left(account, ledger, now())
     {
@@ -112,7 +108,12 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
             attempts: plan
                 .attempts
                 .iter()
-                .map(|one| attempt(view, one, identity.shown_to(account, one), plan.emergency))
+                .map(|one| {
+                    let payer =
+                        Some(one.sale(account, query.at).payer).filter(|payer| !payer.is_empty() && !plan.emergency);
+                    let shown = attempt(view, one, identity.shown_to(account, one), plan.emergency);
+                    api::Attempt { payer: payer.map(str::to_owned), ..shown }
+                })
                 .collect(),
             candidates,
             lrn: plan.lrn.map(|lrn| lrn.to_string()),
@@ -145,6 +146,7 @@ fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: b
         prefix: attempt.prefix.to_string(),
         called_out: Some(translate::egress(&attempt.called, prefix, &notation, is_emergency)),
         caller_out: caller.map(|number| translate::caller(number, &notation).into_owned()),
+        payer: None,
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod advice;
 mod forwarders;
+mod gate;
 mod order;
 mod planner;
 mod replay;
@@ -19,6 +20,7 @@ pub use standing::Missed;
 pub(crate) use standing::stands_in;
 
 use crate::quality::Quality;
+use crate::view::Sale;
 use clock::Wall;
 use model::digits::{E164, Prefix};
 use model::{Destination, Name, Number, Numbering, Trunk, User};
@@ -45,6 +47,15 @@ impl<'a> Origin<'a> {
         match self {
             Self::Trunk(trunk) => trunk.account.as_ref(),
             Self::User(user) => user.account.as_ref(),
+        }
+    }
+
+    /// The trunk, if it is one.
+    #[must_use]
+    pub const fn trunk(self) -> Option<&'a Trunk> {
+        match self {
+            Self::Trunk(trunk) => Some(trunk),
+            Self::User(_) => None,
         }
     }
 
@@ -175,8 +186,33 @@ pub struct Attempt {
     pub prefix: Prefix,
     /// How long it may ring, before the next attempt.
     pub ring_seconds: Option<u32>,
-    /// The number of ours that leads the call here, so that its account pays for a call that leaves again.
+    /// The DID that leads the call here.
     pub forwarded_by: Option<Arc<Number>>,
+    /// Who pays, after a forward or a redirect. Absent if the party that placed the call pays for `called`.
+    pub bill_to: Option<Arc<BillTo>>,
+}
+
+/// The account that pays for a leg, and the number that it asked for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BillTo {
+    /// Empty if no account pays.
+    pub account: Name,
+    /// Determines the sell price.
+    pub number: Arc<str>,
+}
+
+impl Attempt {
+    /// The parties and numbers that price this leg. `originator` is the account that placed the call, or empty.
+    #[must_use]
+    pub fn sale<'a>(&'a self, originator: &'a str, at: Wall) -> Sale<'a> {
+        let (payer, sold_as) = match self.bill_to.as_deref() {
+            Some(BillTo { account, number }) => (&**account, &**number),
+            None => (originator, &*self.called),
+        };
+        let callee = self.target.as_origin();
+        let taker = callee.account().map_or("", |account| account);
+        Sale { payer, taker, trunk: callee.trunk(), called: &self.called, sold_as, at, is_ours: self.plan.is_none() }
+    }
 }
 
 /// A trunk or line that was looked at.
@@ -208,6 +244,12 @@ pub enum Refusal {
     /// The called part is neither a number nor a user's name.
     #[error("unknown number or user")]
     UnknownNumber,
+    /// The called digits are longer than a short number and are not an E.164 number.
+    #[error("invalid number")]
+    InvalidNumber,
+    /// The payer has a spending limit, and its sell deck has no price for the called number.
+    #[error("no price for the called number")]
+    Unpriced,
     /// `allow`, `deny`, a screen or the price list of whoever pays forbids the called number.
     #[error("destination not allowed ({0})")]
     DeniedCalled(&'static str),
@@ -220,12 +262,19 @@ pub enum Refusal {
 }
 
 impl Refusal {
+    /// Whether the tables forbid the call, as opposed to not knowing where to send it.
+    #[must_use]
+    pub const fn is_forbidden(&self) -> bool {
+        matches!(self, Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced)
+    }
+
     /// The final response (RFC 3261 §21).
     #[must_use]
     pub const fn sip_code(&self) -> u16 {
         match self {
             Self::NoRoute | Self::NoPlan | Self::UnknownNumber => 404,
-            Self::DeniedCalled(_) | Self::DeniedCaller => 403,
+            Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced => 403,
+            Self::InvalidNumber => 484,
             Self::Loop => 482,
         }
     }
@@ -236,7 +285,8 @@ impl Refusal {
         match self {
             Self::NoRoute | Self::NoPlan => 3,
             Self::UnknownNumber => 1,
-            Self::DeniedCalled(_) | Self::DeniedCaller => 21,
+            Self::DeniedCalled(_) | Self::DeniedCaller | Self::Unpriced => 21,
+            Self::InvalidNumber => 28,
             Self::Loop => 25,
         }
     }

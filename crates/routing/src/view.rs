@@ -297,12 +297,26 @@ impl View {
     /// # Errors
     /// Why there is nothing to try.
     pub fn plan(&self, query: &Query<'_>) -> Result<Plan, Refusal> {
-        crate::plan::plan(self, query).0
+        crate::plan::plan(self, query, None).0
+    }
+
+    /// Plans the leg that a customer, `query.origin`, asks for by answering `redirected` with a 3xx. The customer pays
+    /// for it unless it stays within its own account. `originator` is the account that placed the call, or empty.
+    ///
+    /// # Errors
+    /// As [`View::plan`].
+    pub fn customer_redirect(
+        &self,
+        query: &Query<'_>,
+        redirected: &Attempt,
+        originator: &str,
+    ) -> Result<Plan, Refusal> {
+        crate::plan::plan(self, query, Some((redirected, originator))).0
     }
 
     /// Plans a call and says of every trunk looked at what became of it, also when nothing is left to try.
     pub fn explain(&self, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
-        let (result, candidates) = crate::plan::plan(self, &Query { explain: true, ..*query });
+        let (result, candidates) = crate::plan::plan(self, &Query { explain: true, ..*query }, None);
         match result {
             Ok(plan) => {
                 let candidates = plan.candidates.clone();

@@ -25,8 +25,8 @@ pub fn has_tech_prefix(dialled: &str, tech_prefix: &str) -> bool {
 }
 
 /// The number that somebody dialled as the switch writes it, and how it was read: the tech prefix taken off if it is there,
-/// separators removed, and with a `+` if it is an international number. `dialled` is the user part of the Request-URI, a `tel:` URI
-/// too.
+/// separators and a final `#` removed, and with a `+` if it is an international number. A number inside a service code is
+/// normalised in place (`*67+12025550199`). `dialled` is the user part of the Request-URI, a `tel:` URI too.
 ///
 /// # Errors
 /// [`Unread`]: nobody who dials as this one can mean a number by it.
@@ -41,10 +41,18 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Un
     let plain = plain(dialled);
     // A call without its prefix has been let in by its digest. Nobody has to know one for an emergency call.
     let number = without_prefix(&plain, prefix).unwrap_or(&plain);
-    if let Some(known) = view.short_number(origin, number) {
+    let number = dialled::without_terminator(number);
+    // A habit of dialling *67 first must not block an emergency call.
+    let emergency = dialled::behind_code(number).filter(|rest| view.is_emergency(rest));
+    if let Some(known) = view.short_number(origin, emergency.unwrap_or(number)) {
         return Ok(Read::as_it_is(&known));
     }
-    dialled::read(number, &view.notation(origin))
+    let notation = view.notation(origin);
+    if dialled::is_service_code(number) {
+        dialled::service_code(number, &notation)
+    } else {
+        dialled::read(number, &notation)
+    }
 }
 
 /// The number to call at a partner, where a tech prefix stands in place of the `+`.
@@ -52,6 +60,11 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Un
 pub fn egress(number: &str, tech_prefix: &str, notation: &Notation, is_emergency: bool) -> String {
     let text = if number.starts_with('+') {
         written::number(number, notation.called, notation)
+    } else if let Some(plus) = number.find('+') {
+        // The number inside a service code.
+        let (code, rest) = number.split_at(plus);
+        let (inner, suffix) = rest.split_at(rest.find(['*', '#']).unwrap_or(rest.len()));
+        Cow::Owned([code, &written::number(inner, notation.called, notation), suffix].concat())
     } else {
         let how = if is_emergency { notation.emergency } else { notation.short };
         written::short(number, how, notation)

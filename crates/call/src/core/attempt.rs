@@ -4,6 +4,7 @@ use crate::context::Env;
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::{Unfit, is_read};
 use crate::effect::Urge;
+use crate::identity::source::Source;
 use crate::input::{Hop, Refused};
 use crate::media::Way;
 use crate::record::NO_CREDIT;
@@ -41,6 +42,8 @@ pub(crate) struct Route {
     pub(crate) refusal: Option<(Failure, Box<Message>)>,
     /// Since when the caller waits.
     pub(crate) since: Instant,
+    /// The party that asked for these attempts by REFER; absent if they are the caller's.
+    pub(crate) transferor: Option<Source>,
 }
 
 /// An Identity (RFC 8224) that a signing service has made for a call to a number.
@@ -64,6 +67,7 @@ impl Route {
             signatures: Vec::new(),
             refusal: None,
             since,
+            transferor: None,
         }
     }
 

@@ -1,6 +1,7 @@
 //! The transactions of a call: which message belongs to which, and what each still has to do. It decides nothing about
 //! the call: it answers what the state machine has to hear.
 
+use crate::core::attempt::Try;
 use crate::core::credentials::Credentials;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
@@ -241,6 +242,8 @@ pub(crate) struct Client {
     pub(crate) credentials: Option<Box<Credentials>>,
     /// Other flows to its party, until the first response.
     pub(crate) recovery: Option<Box<Recovery>>,
+    /// The attempt of an abandoned INVITE to a paid carrier, kept until its final response for the CDR of a late answer.
+    pub(crate) abandoned: Option<Box<Try>>,
     machine: ClientMachine,
     answered: bool,
 }
@@ -310,6 +313,7 @@ impl Client {
             roams: false,
             credentials: None,
             recovery: None,
+            abandoned: None,
             machine,
             answered: false,
         }

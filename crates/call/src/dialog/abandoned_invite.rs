@@ -43,13 +43,17 @@ pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: O
 }
 
 pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: About, message: &Message) {
-    match message.code().unwrap_or(0) {
-        100..200 => send_cancel(core, env, about.client, None),
-        200..300 => {
-            core.resources.surrender(&mut core.out, about.attempt);
-            end_fork(core, env, about.client, message);
+    let code = message.code().unwrap_or(0);
+    if code < 200 {
+        return send_cancel(core, env, about.client, None);
+    }
+    core.resources.surrender(&mut core.out, about.attempt);
+    let attempt = core.tx.client(about.client).and_then(|client| client.abandoned.take());
+    if code < 300 {
+        end_fork(core, env, about.client, message);
+        if let Some(attempt) = attempt {
+            core.record_late_answer(env, &attempt);
         }
-        _ => core.resources.surrender(&mut core.out, about.attempt),
     }
 }
 

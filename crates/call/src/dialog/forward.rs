@@ -30,6 +30,19 @@ pub(crate) fn request(
     path: usize,
     message: &Arc<Message>,
 ) {
+    request_with(core, env, server, side, path, message, None);
+}
+
+/// As [`request`]; `refer_to` replaces the target of a REFER.
+pub(crate) fn request_with(
+    core: &mut Core,
+    env: &Env<'_>,
+    server: u32,
+    side: MediaSide,
+    path: usize,
+    message: &Arc<Message>,
+    refer_to: Option<String>,
+) {
     let method = message.method();
     if let Some(unknown) = capabilities::unsupported(message) {
         return local::refuse_extension(core, env, server, unknown);
@@ -76,7 +89,7 @@ pub(crate) fn request(
     };
     let session = refreshes.then(|| core.paths[path].leg(side.other()).timer).flatten();
     let min_se = env.settings.min_se;
-    let hiding = TopologyHiding::new(core, env, message, side.other());
+    let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
     core.request(env, side.other(), request, |builder| {
         hiding.copy_all(builder, message);
         for option in local::required(message) {

@@ -39,6 +39,8 @@ pub(crate) struct TopologyHiding<'a> {
     is_signed: bool,
     /// Whoever helps may fetch what is known of the caller (RFC 7852), also of one that hides.
     is_emergency: bool,
+    /// Replaces the message's Refer-To.
+    refer_to: Option<String>,
 }
 
 impl<'a> TopologyHiding<'a> {
@@ -70,6 +72,7 @@ impl<'a> TopologyHiding<'a> {
             secrets: secrets.filter_map(|number| telling(&number)).collect(),
             is_signed: is_signed && (trusted || !hidden),
             is_emergency: caller.emergency,
+            refer_to: None,
         }
     }
 
@@ -106,13 +109,23 @@ impl<'a> TopologyHiding<'a> {
             secrets: secret.into_iter().collect(),
             is_signed: trusted || !hidden,
             is_emergency: caller.is_some_and(|caller| caller.emergency),
+            refer_to: None,
         }
+    }
+
+    /// Writes `refer_to`, if given, in place of the message's Refer-To.
+    pub(crate) fn with_refer_to(self, refer_to: Option<String>) -> Self {
+        Self { refer_to, ..self }
     }
 
     /// Writes what of a message passes, but not who speaks.
     pub(crate) fn copy(&self, builder: &mut Builder, message: &Message) {
         for field in message.fields() {
             let (name, value) = (message.field_name(field), message.field_value(field));
+            if let Some(target) = self.refer_to.as_ref().filter(|_| field.name == Name::ReferTo) {
+                builder.add(Name::ReferTo, target);
+                continue;
+            }
             let passes = match treatment(field.name, name) {
                 // One carrier is overloaded, not we: whoever heard that from us would send us no call at all
                 // (RFC 3261 §16.7, step 6).

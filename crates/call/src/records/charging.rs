@@ -4,13 +4,13 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Try, account_of, trunk_of};
 use crate::core::caller::Caller;
-use crate::effect::{Direction, Effect, Event as Count};
+use crate::effect::{Direction, Effect, Event as Count, Point};
 use crate::input::MediaStats;
 use crate::record::{EndedBy, Record, Row};
 use crate::records::meter::Meter;
 use clock::{Instant, Wall};
 use rating::Deal;
-use routing::{Attempt, Sale};
+use routing::Sale;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,7 +133,7 @@ impl Callee {
             None if caller.emergency => return None,
             None => (caller.source.account(), caller.started),
         };
-        deal_of(env, (&payer, at), &attempt.plan).map(Arc::new)
+        env.view.deal(&attempt.plan.sale(&payer, at)).map(Arc::new)
     }
 
     /// The same for a call that a node of an older release had, as far as the tables still say it. `called` is the number that was called.
@@ -144,27 +144,15 @@ impl Callee {
         let trunk = env.view.trunk(&self.trunk).map(|trunk| &**trunk);
         let (payer, at) = (caller.source.account(), caller.started);
         let is_ours = trunk.is_none();
-        env.view.deal(&Sale { payer: &payer, taker: &self.account, trunk, called, at, is_ours }).map(Arc::new)
+        env.view
+            .deal(&Sale { payer: &payer, taker: &self.account, trunk, called, sold_as: called, at, is_ours })
+            .map(Arc::new)
     }
 
     /// From answer to `now`.
     pub(crate) fn duration(&self, now: Instant) -> Option<Duration> {
         self.answered_mono.map(|answered| now.since(answered))
     }
-}
-
-/// Who pays for a call that goes out as planned: the account of its caller, unless a number sends it out again. That does so at the cost of its own.
-pub(crate) fn payer_of<'a>(caller: &'a Arc<str>, plan: &'a Attempt) -> &'a Arc<str> {
-    let forwarder = plan.forwarded_by.as_ref().filter(|_| plan.plan.is_some());
-    forwarder.and_then(|number| number.account.as_ref()).unwrap_or(caller)
-}
-
-/// The prices of that call, as they were in force `at` that moment.
-pub(crate) fn deal_of(env: &Env<'_>, (caller, at): (&Arc<str>, Wall), plan: &Attempt) -> Option<Deal> {
-    let payer = payer_of(caller, plan);
-    let trunk = trunk_of(&plan.target).map(|trunk| &**trunk);
-    let (taker, is_ours) = (account_of(&plan.target), plan.plan.is_none());
-    env.view.deal(&Sale { payer, taker: &taker, trunk, called: &plan.called, at, is_ours })
 }
 
 /// Writes a row.
@@ -241,6 +229,25 @@ impl Core {
     /// The row of an attempt that is followed by another one.
     pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
         self.close_row(env, &Callee::of(attempt), ending);
+    }
+
+    /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once and no
+    /// account pays for it, but the carrier may bill its first increment, so it gets a row of its own with that cost.
+    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try) {
+        let Some(deal) = env.view.deal(&attempt.plan.sale("", attempt.started.wall)) else { return };
+        self.attempts += 1;
+        let callee = Callee {
+            attempt: self.attempts,
+            answered: Some(env.now.wall),
+            answered_mono: Some(env.now.mono),
+            deal: Some(Arc::new(Deal { payer: Arc::default(), sold: None, exchange: None, ..deal })),
+            ..Callee::of(attempt)
+        };
+        // A leg without any duration would cost nothing.
+        let released = Env { now: env.now.after(Duration::from_millis(1)), ..*env };
+        // A node that takes the call over must not reuse the row's number.
+        self.out.push_back(Effect::Checkpoint(Point::C4));
+        self.close_row(&released, &callee, &Ending::new(200, 16, EndedBy::Switch, "answered too late"));
     }
 
     /// A row that is not the call's last one.

@@ -8,7 +8,7 @@ use crate::core::Core;
 use crate::core::caller::Caller;
 use crate::effect::{Effect, Reservation};
 use crate::records::answered::Connected;
-use crate::records::charging::{Callee, deal_of, payer_of};
+use crate::records::charging::Callee;
 use crate::records::meter::{Meter, Price};
 use clock::{Instant, Now, Wall};
 use credit::{Money, Terms};
@@ -102,8 +102,9 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
         return None;
     }
     let account = caller.source.account();
+    let sale = plan.sale(&account, at);
     // Most accounts have no limit, and their prices are not looked up before somebody answers.
-    env.view.account(payer_of(&account, plan)).filter(|payer| Terms::may_hold(payer))?;
-    let deal = deal_of(env, (&account, at), plan)?;
+    env.view.account(sale.payer).filter(|payer| Terms::may_hold(payer))?;
+    let deal = env.view.deal(&sale)?;
     Some(Price::of(env, &deal, at)?.wants(&deal.payer, 0))
 }

@@ -47,8 +47,10 @@ impl Core {
     /// The carrier of an attempt takes no call now, as far as is known: nothing was tried, and the others come first.
     pub(crate) fn put_off(&mut self, attempt: &Try) {
         self.note(Note::PutOff { attempt: attempt.number });
-        // The next one has this number: no record speaks of what was not tried.
-        self.attempts -= 1;
+        // The next one has this number: no record speaks of what was not tried. A late answer may have taken a number since.
+        if self.attempts == attempt.number {
+            self.attempts -= 1;
+        }
         if let Some(route) = &mut self.route {
             route.made -= 1;
             route.put_off(attempt.plan.clone());

@@ -335,6 +335,12 @@ impl OutgoingInvite {
                 Step::Redirected
             }
             Followed::No => self.on_refusal(core, env, Refusal::of(message)),
+            // The 3xx is not passed on: the caller would follow it to the number that was just refused.
+            Followed::Refused(failure) => {
+                let step = self.on_refusal(core, env, Refusal { failure, message: None });
+                let is_over = matches!(step, Step::Failed(last, _) if last == failure);
+                if is_over { Step::Failed(failure, "redirect target not allowed") } else { step }
+            }
             Followed::InCircles => {
                 // Exchange routing error: such a carrier cannot complete the call, and another may.
                 let failure = Failure::Response { code: message.code().unwrap_or(302), q850: Some(25) };
@@ -429,7 +435,7 @@ impl OutgoingInvite {
             report(core, self.attempt(), Outcome::Timeout);
             // It lives on as an abandoned INVITE, so that a late answer is met. The channel stays with the attempt where another place is left.
             let goes_on = self.branches.len() > 1 || !self.rest.is_empty();
-            leave(core, env, self.attempt().client, goes_on, None);
+            leave(core, env, self.attempt(), goes_on, None);
             return self.on_silence(core, env, Failure::Timeout);
         }
         if now >= self.ring_until {
@@ -448,8 +454,8 @@ impl OutgoingInvite {
     /// Nobody wants it any more.
     pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
         let current = self.attempt().client;
-        for client in self.branches.iter().map(|branch| branch.attempt.client) {
-            leave(core, env, client, client != current, reason);
+        for attempt in self.branches.iter().map(|branch| &branch.attempt) {
+            leave(core, env, attempt, attempt.client != current, reason);
         }
     }
 
@@ -459,7 +465,7 @@ impl OutgoingInvite {
         self.branches.swap(0, current);
         for branch in self.branches.drain(1..) {
             core.forget_fork(env, branch.attempt.client);
-            leave(core, env, branch.attempt.client, true, reason);
+            leave(core, env, &branch.attempt, true, reason);
         }
     }
 }
@@ -486,11 +492,16 @@ impl Refusal {
 }
 
 /// Gives one INVITE up, with or without the channel of its attempt.
-fn leave(core: &mut Core, env: &Env<'_>, client: u32, keeps_channel: bool, reason: Option<&str>) {
-    if let Some(client) = core.tx.client(client).filter(|_| keeps_channel) {
-        client.attempt = 0;
+fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, reason: Option<&str>) {
+    if let Some(client) = core.tx.client(attempt.client) {
+        if keeps_channel {
+            client.attempt = 0;
+        }
+        if attempt.egress().is_some_and(|egress| egress.buy_deck.is_some()) {
+            client.abandoned = Some(Box::new(attempt.clone()));
+        }
     }
-    abandoned_invite::give_up(core, env, client, reason);
+    abandoned_invite::give_up(core, env, attempt.client, reason);
 }
 
 /// Tells the gateway's health what became of a request.

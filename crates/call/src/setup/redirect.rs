@@ -1,8 +1,8 @@
 //! Redirections (RFC 3261 §8.1.3.4): what a 3xx makes of the plan, where the trunk's policy is to follow it.
 //!
 //! A carrier's 3xx names a number: the new attempt calls the number of the Contact through the same trunk, whatever host
-//! the Contact names, since the trunk is the agreement that the call is paid by. The Contact of a line or of a registered
-//! PBX is planned as a call of its own. Names, and Contacts without a number, are not followed.
+//! the Contact names, and the payer still pays for the number that it asked for. The Contact of a customer (a user or a
+//! PBX) is planned as that customer's own call. Both pass the outbound gate. Contacts without a number are not followed.
 //!
 //! No place is called twice for the same (RFC 3261 §8.1.3.4). A number with its routing number (RFC 4694) is not the same as
 //! without: servers for ported numbers answer so, and the carrier sends the call on by it. Nor is a number with a signature:
@@ -12,15 +12,24 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::{Route, Signature, Try, trunk_of};
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::setup::gate;
 use model::Redirect;
-use routing::{Attempt, Origin, Query, Target};
+use routing::{Attempt, Origin, Refusal, Target};
 use sip::addr::NameAddr;
 use sip::param::Params;
 use sip::uri::{Uri, unescape};
 use sip::{Message, Name};
+use trunk::Failure;
 
 /// Contacts of one response that are followed.
 const MOST: usize = 4;
+
+/// The outcome of a customer's redirect to a number that it may not call: call rejected.
+const FORBIDDEN: Failure = Failure::Response { code: 403, q850: Some(21) };
+/// The outcome of a carrier's: no route to destination, so that the next carrier is tried with the original number.
+const UNAVAILABLE: Failure = Failure::Response { code: 503, q850: Some(3) };
 
 /// What becomes of a 3xx.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,6 +38,8 @@ pub(crate) enum Followed {
     Yes,
     /// It is for the caller.
     No,
+    /// The outbound gate refused its targets; the attempt fails with this.
+    Refused(Failure),
     /// It leads back to where the call has been.
     InCircles,
 }
@@ -37,30 +48,46 @@ pub(crate) enum Followed {
 pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
     let policy = trunk_of(&attempt.plan.target).map_or(Redirect::Follow, |trunk| trunk.redirect);
     let seed = core.chance.next();
-    let Some(route) = core.route.as_mut() else { return Followed::No };
+    let (Some(route), Some(caller)) = (core.route.as_mut(), core.caller.as_ref()) else { return Followed::No };
     if policy != Redirect::Follow || route.redirects >= env.settings.max_redirects {
         return Followed::No;
     }
-    let (mut found, mut signed) = (Vec::new(), Vec::new());
-    let notation = env.view.notation(attempt.plan.target.as_origin());
+    let originator = route.transferor.as_ref().unwrap_or(&caller.source).clone();
+    let (redirected, is_emergency) = (&attempt.plan, attempt.urge.is_emergency);
+    let is_customer = is_customer(env, redirected, is_emergency);
+    let (mut found, mut signed, mut refused) = (Vec::new(), Vec::new(), None);
+    let notation = env.view.notation(redirected.target.as_origin());
     for contact in preferred(message) {
         let Some(uri) = contact.parsed_uri() else { continue };
-        let Some(number) = uri.number() else { continue };
-        match &attempt.plan.target {
-            // A carrier redirects to numbers only: names mean something within one account.
-            Target::Trunk(_) => {
-                let Some(number) = trunk::translate::shown(&number, &notation) else { continue };
-                if route.sign(&number, identities(message, &uri)) {
-                    signed.push(number.clone());
-                }
-                found.push(Attempt { called: ported(number, &uri).into(), ..attempt.plan.clone() });
+        let Some(dialled) = uri.number() else { continue };
+        // A carrier redirects to numbers only: names mean something within one account.
+        let number = trunk::translate::shown(&dialled, &notation);
+        let is_gateway = matches!(redirected.target, Target::Trunk(_));
+        let is_same_number = is_gateway && number.as_deref() == Some(number_of(&redirected.called));
+        if is_customer && !is_same_number {
+            match plan(env, &originator, &dialled, seed, redirected) {
+                Ok(attempts) => found.extend(attempts),
+                Err(refusal) if refusal.is_forbidden() => refused = Some(FORBIDDEN),
+                Err(_) => {}
             }
-            Target::Registered(trunk) => found.extend(plan(env, Origin::Trunk(trunk), &number, seed, &attempt.plan)),
-            Target::User(user) => found.extend(plan(env, Origin::User(user), &number, seed, &attempt.plan)),
+            continue;
         }
+        let Some(number) = number else { continue };
+        let next = match is_same_number || is_emergency {
+            true => Ok(redirected.clone()),
+            false => env.view.carrier_redirect(numbers::origin(&originator), redirected, &number, env.now.wall),
+        };
+        let Ok(next) = next else {
+            refused = Some(UNAVAILABLE);
+            continue;
+        };
+        if route.sign(&number, identities(message, &uri)) {
+            signed.push(number.clone());
+        }
+        found.push(Attempt { called: ported(number, &uri).into(), ..next });
     }
     if found.is_empty() {
-        return Followed::No;
+        return refused.map_or(Followed::No, Followed::Refused);
     }
     route.redirected.push(attempt.plan.clone());
     let is_news = |next: &Attempt| signed.iter().any(|number| **number == *number_of(&next.called));
@@ -111,14 +138,25 @@ fn is_same(former: &Attempt, next: &Attempt) -> bool {
     former.called == next.called && name(&former.target) == name(&next.target)
 }
 
+/// Whether the callee of an attempt is a customer, which places calls by a plan of its own, and not a carrier.
+fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
+    let Target::Trunk(trunk) = &attempt.target else { return true };
+    let has_plan = trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some());
+    // A route may lead to a customer's PBX too; its decks tell it from a carrier that also sends us calls.
+    let only_buys = || {
+        let account = trunk.account.as_ref().and_then(|account| env.view.account(account));
+        account.is_some_and(|account| account.sell_deck.is_some())
+            && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
+    };
+    has_plan && !is_emergency && (attempt.plan.is_none() || only_buys())
+}
+
 /// A line or PBX that redirects places the call on its own account. Carriers want to hear which number of ours has forwarded it
 /// (RFC 5806): the caller's own is none that we may show otherwise.
-fn plan(env: &Env<'_>, origin: Origin<'_>, dialled: &str, seed: u64, by: &Attempt) -> Vec<Attempt> {
-    let Ok(called) = trunk::translate::called(env.view, origin, dialled) else { return Vec::new() };
-    let called = called.number;
-    let (at, quality) = (env.now.wall, Some(&*env.settings.quality));
-    let query = Query { origin, called: &called, caller: "", at, seed, explain: false, quality };
-    let Ok(plan) = env.view.plan(&query) else { return Vec::new() };
+fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attempt) -> Result<Vec<Attempt>, Refusal> {
+    let origin = by.target.as_origin();
+    let called = trunk::translate::called(env.view, origin, dialled).map_err(|_| Refusal::InvalidNumber)?.number;
+    let plan = env.view.customer_redirect(&gate::query(env, origin, &called, seed), by, &originator.account())?;
     let own = match origin {
         Origin::User(user) => user.caller.and_then(|number| env.view.number(number).cloned()),
         Origin::Trunk(_) => None,
@@ -129,7 +167,7 @@ fn plan(env: &Env<'_>, origin: Origin<'_>, dialled: &str, seed: u64, by: &Attemp
         ring_seconds: next.ring_seconds.or(by.ring_seconds),
         ..next
     };
-    plan.attempts.into_iter().map(led).collect()
+    Ok(plan.attempts.into_iter().map(led).collect())
 }
 
 /// The signatures that a 3xx brings for one of its Contacts: those in the Contact, or else its own.

@@ -13,7 +13,7 @@ use crate::records::answered::Connected;
 use crate::records::charging::Ending;
 use crate::state::{Clearing, State, Transferring};
 use crate::transfer::attended::{self, Joined};
-use crate::transfer::{refer, reinvite, transferor};
+use crate::transfer::{passing, refer, reinvite, transferor};
 use clock::Instant;
 use model::Referral;
 use sip::{Message, Method};
@@ -139,8 +139,11 @@ impl Connected {
             _ if let Some(code) = self.unheard(side, method) => core.refuse(env, server, code),
             Method::Refer if refer::policy(core, side) == Referral::Refuse => core.refuse(env, server, 603),
             Method::Refer if replaces::names_dialog(message) => attended::begin(core, env, server, side, message),
-            Method::Refer if refer::policy(core, side) == Referral::Follow => {
-                return Transferring::begin(self, core, env, server, side, message);
+            Method::Refer => {
+                let follows = refer::policy(core, side) == Referral::Follow;
+                if follows || !passing::pass(core, env, server, side, path, message) {
+                    return Transferring::begin(self, core, env, server, side, message);
+                }
             }
             Method::Invite
             | Method::Ack
@@ -151,7 +154,6 @@ impl Connected {
             | Method::Update
             | Method::Info
             | Method::Message
-            | Method::Refer
             | Method::Subscribe
             | Method::Notify
             | Method::Publish

@@ -14,10 +14,11 @@ use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::message::topology_hiding::{TopologyHiding, home};
+use crate::setup::gate;
 use crate::setup::write_invite::{flow_to, request_uri, write_from, write_numbers, write_to};
 use crate::state::{Clearing, State};
 use clock::Instant;
-use routing::{Query, Target};
+use routing::Target;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::sync::Arc;
 
@@ -143,17 +144,7 @@ impl Paging {
 
 /// The line, or the PBX that has registered, which the message is for. Carriers take none.
 fn plan(core: &mut Core, env: &Env<'_>, sender: &Caller) -> Result<Route, u16> {
-    let shown = sender.identity.asserted.as_deref().or(sender.identity.from.as_deref()).unwrap_or("");
-    let query = Query {
-        origin: numbers::origin(&sender.source),
-        called: &sender.called,
-        caller: shown,
-        at: env.now.wall,
-        seed: core.chance.next(),
-        explain: false,
-        quality: Some(&*env.settings.quality),
-    };
-    let plan = env.view.plan(&query).map_err(|refusal| refusal.sip_code())?;
+    let plan = gate::plan(env, sender, core.chance.next()).map_err(|refusal| refusal.sip_code())?;
     let is_there = |target: &Target| !matches!(target, Target::Trunk(_));
     let attempts = plan.attempts.into_iter().filter(|attempt| is_there(&attempt.target));
     Ok(Route::new(attempts, env.now.mono))

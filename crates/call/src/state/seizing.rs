@@ -5,15 +5,15 @@ use crate::core::Core;
 use crate::core::attempt::{Route, Try, failure_of, reason_of};
 use crate::core::event::Event;
 use crate::effect::{Effect, MediaSide, Point};
-use crate::identity::numbers;
 use crate::input::Refused;
 use crate::note::Note;
 use crate::record::EndedBy;
 use crate::records::charging::Ending;
 use crate::records::paying;
+use crate::setup::gate;
 use crate::state::{Anchoring, Clearing, State};
 use clock::Instant;
-use routing::{Query, Target};
+use routing::Target;
 use std::sync::Arc;
 use trunk::Failure;
 
@@ -30,17 +30,7 @@ impl Seizing {
     pub(crate) fn plan(core: &mut Core, env: &Env<'_>, admitted: Result<(), Refused>, since: Instant) -> State {
         let seed = core.chance.next();
         let Some(caller) = &mut core.caller else { return State::Over };
-        let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
-        let query = Query {
-            origin: numbers::origin(&caller.source),
-            called: &caller.called,
-            caller: shown,
-            at: env.now.wall,
-            seed,
-            explain: false,
-            quality: Some(&*env.settings.quality),
-        };
-        let planned = env.view.plan(&query);
+        let planned = gate::plan(env, caller, seed);
         if let Err(refused) = admitted
             && !planned.as_ref().is_ok_and(|plan| plan.emergency)
         {

@@ -7,17 +7,16 @@ use crate::core::attempt::{Route, Try, failure_of, reason_of};
 use crate::core::event::Event;
 use crate::dialog::bye::Why;
 use crate::effect::MediaSide;
-use crate::identity::numbers;
 use crate::input::Hop;
 use crate::record::EndedBy;
 use crate::records::answered::Connected;
 use crate::records::charging::Ending;
+use crate::setup::gate;
 use crate::setup::outgoing_invite::{OutgoingInvite, Step};
 use crate::state::State;
 use crate::transfer::blind::Transfer;
 use crate::transfer::refer::{self, Refused};
 use clock::Instant;
-use routing::Query;
 use sip::{Message, Method};
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -366,19 +365,10 @@ fn accept(
 fn plan(core: &mut Core, env: &Env<'_>, transfer: &mut Transfer) -> Result<(), Refused> {
     let seed = core.chance.next();
     let payer = transfer.payer();
-    let shown = payer.identity.asserted.as_deref().or(payer.identity.from.as_deref()).unwrap_or("");
-    let query = Query {
-        origin: numbers::origin(&payer.source),
-        called: &payer.called,
-        caller: shown,
-        at: env.now.wall,
-        seed,
-        explain: false,
-        quality: Some(&*env.settings.quality),
-    };
-    let plan = env.view.plan(&query).map_err(|refusal| Refused::Code(refusal.sip_code()))?;
+    let plan = gate::plan(env, payer, seed).map_err(|refusal| Refused::Code(refusal.sip_code()))?;
     payer.lrn = plan.lrn.map_or_else(Arc::default, |lrn| lrn.to_string().into());
     payer.emergency = plan.emergency;
-    core.route = Some(Box::new(Route::new(plan.attempts, env.now.mono)));
+    let transferor = Some(payer.source.clone());
+    core.route = Some(Box::new(Route { transferor, ..Route::new(plan.attempts, env.now.mono) }));
     Ok(())
 }

@@ -14,7 +14,7 @@ use crate::setup::outgoing_invite::{OutgoingInvite, Step};
 use crate::setup::still_waits::Vigil;
 use crate::setup::{fork, provisional, write_invite};
 use crate::state::{Answering, Clearing, Seizing, State};
-use crate::transfer::refer;
+use crate::transfer::{passing, refer};
 use clock::Instant;
 use sip::{Message, Method};
 use std::collections::VecDeque;
@@ -212,10 +212,13 @@ impl Trying {
         path: usize,
         message: &Arc<Message>,
     ) -> State {
-        if message.method() == Method::Refer
-            && let Some(code) = refer::early_refusal(core, side)
-        {
-            core.refuse(env, server, code);
+        if message.method() == Method::Refer {
+            match refer::early_refusal(core, side) {
+                Some(code) => core.refuse(env, server, code),
+                None if passing::pass(core, env, server, side, path, message) => {}
+                // It would have to be followed, which needs an answered call.
+                None => core.refuse(env, server, 491),
+            }
             return State::Trying(self);
         }
         if message.method() != Method::Bye {

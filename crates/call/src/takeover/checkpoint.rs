@@ -136,6 +136,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     };
     let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Held(_)));
     let (deals, reserved) = (deals(&progress), reserved(&progress));
+    let attempt_payers = if let Progress::Setup(setup) = &progress { setup.payers() } else { Vec::new() };
     Some(Snapshot {
         version: VERSION,
         id: core.id,
@@ -151,7 +152,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         deals,
         security,
         reserved,
-        extension: Extension::default(),
+        extension: Extension { attempt_payers },
     })
 }
 
@@ -307,5 +308,6 @@ fn attempt_part(attempt: &Attempt) -> AttemptPart {
         prefix: attempt.prefix,
         ring_seconds: attempt.ring_seconds,
         forwarded_by: attempt.forwarded_by.as_ref().map(|number| number.number),
+        bill_to: attempt.bill_to.clone(),
     }
 }

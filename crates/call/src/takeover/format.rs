@@ -12,12 +12,13 @@ use crate::input::Hop;
 use crate::media::{Media, Security};
 use crate::records::charging::Callee;
 use crate::tail::{Tail, write_block};
-use crate::takeover::extension::Extension;
+use crate::takeover::extension::{AttemptPayer, Extension};
 use bytes::Bytes;
 use clock::Wall;
 use credit::Money;
 use model::{E164, Prefix};
 use rating::Deal;
+use routing::BillTo;
 use serde::{Deserialize, Serialize};
 use sip::Flow;
 use sip::dialog::Dialog;
@@ -210,6 +211,26 @@ impl Setup {
         }
     }
 
+    /// The payers of the attempts that have one of their own, for the extension block.
+    pub(crate) fn payers(&self) -> Vec<AttemptPayer> {
+        let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
+        let payer = |(index, attempt): (u32, &AttemptPart)| {
+            let BillTo { account, number } = attempt.bill_to.as_deref()?;
+            Some(AttemptPayer { index, account: account.to_string(), number: number.to_string() })
+        };
+        (0..).zip(attempts).filter_map(payer).collect()
+    }
+
+    /// The reverse of [`Self::payers`].
+    pub(crate) fn set_payers(&mut self, payers: &[AttemptPayer]) {
+        let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
+        for (index, attempt) in (0..).zip(attempts) {
+            attempt.bill_to = payers.iter().find(|payer| payer.index == index).map(|payer| {
+                Arc::new(BillTo { account: payer.account.as_str().into(), number: payer.number.as_str().into() })
+            });
+        }
+    }
+
     /// The number of the attempt under way.
     pub(crate) fn attempt(&self) -> Option<u32> {
         self.attempt.as_ref().map(|attempt| attempt.number)
@@ -244,4 +265,7 @@ pub(crate) struct AttemptPart {
     pub(crate) prefix: Prefix,
     pub(crate) ring_seconds: Option<u32>,
     pub(crate) forwarded_by: Option<E164>,
+    /// Stored in the extension block.
+    #[serde(skip)]
+    pub(crate) bill_to: Option<Arc<BillTo>>,
 }

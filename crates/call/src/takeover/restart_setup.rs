@@ -14,9 +14,10 @@ use crate::takeover::past;
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, surrender_spare};
 use clock::{Instant, Now, Wall};
-use routing::Attempt;
+use routing::{Attempt, BillTo};
 use sip::{Flow, Message, Method, Name, Transport};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Goes on with it.
@@ -148,12 +149,19 @@ fn restore_try(env: &Env<'_>, part: TryPart, since: Instant) -> Try {
 }
 
 fn restore_attempt(env: &Env<'_>, part: &AttemptPart) -> Attempt {
+    let forwarded_by = part.forwarded_by.and_then(|number| env.view.number(number).cloned());
+    // An older release does not store the payer. Its rule was that the account of a forwarding DID pays.
+    let by_forwarder = || {
+        let account = forwarded_by.as_ref().filter(|_| part.plan.is_some())?.account.clone()?;
+        Some(Arc::new(BillTo { account, number: part.called.clone() }))
+    };
     Attempt {
         target: restore_target(&part.target, env),
         called: part.called.clone(),
         plan: part.plan.clone(),
         prefix: part.prefix,
         ring_seconds: part.ring_seconds,
-        forwarded_by: part.forwarded_by.and_then(|number| env.view.number(number).cloned()),
+        bill_to: part.bill_to.clone().or_else(by_forwarder),
+        forwarded_by,
     }
 }

@@ -59,6 +59,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
                 core.invite = Some(invite);
             }
             setup.signatures = snapshot.signatures;
+            setup.set_payers(&snapshot.extension.attempt_payers);
             undone.setup = Some(setup);
             // Which is told by the clock that nodes share.
             let waited = Duration::from_millis(env.now.wall.0.saturating_sub(caller.started.0));

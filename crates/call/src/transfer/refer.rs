@@ -1,6 +1,6 @@
 //! REFER within a call (RFC 3515): whose policy counts, what it asks for, and what is wrong with it.
 //!
-//! `pass` hands the request to the other leg, which transfers itself; `refuse` is 603; `follow` is a transfer that the
+//! `pass` hands the request to the other leg, which transfers itself (`passing.rs`); `refuse` is 603; `follow` is a transfer that the
 //! switch carries out by itself (`state/transferring.rs`). One that names another call of ours (`attended.rs`) is never passed: nobody
 //! else knows that call.
 

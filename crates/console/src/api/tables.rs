@@ -168,6 +168,9 @@ pub struct Attempt {
     /// The caller's, if one is shown.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller_out: Option<String>,
+    /// The account that would pay for this attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payer: Option<String>,
 }
 
 /// A trunk or line that was looked at.

@@ -96,7 +96,8 @@ const SCHEMAS: &[(&str, &str)] = &[
     ),
     (
         "Attempt",
-        "target: string, called: string, plan?: string, prefix: string, called_out?: string, caller_out?: string",
+        "target: string, called: string, plan?: string, prefix: string, called_out?: string, caller_out?: string, \
+         payer?: string",
     ),
     ("Candidate", "what: string, by: string, kept: boolean, why: string, cost?: string, profit?: string"),
     (
@@ -257,7 +258,13 @@ mod tests {
         let route = api::Route { lrn: text(), refused: text(), sip_code: Some(404), ..api::Route::default() };
         let route = api::Route { called: text(), ..route };
         compare("Route", &route);
-        let attempt = api::Attempt { plan: text(), called_out: text(), caller_out: text(), ..api::Attempt::default() };
+        let attempt = api::Attempt {
+            plan: text(),
+            called_out: text(),
+            caller_out: text(),
+            payer: text(),
+            ..api::Attempt::default()
+        };
         compare("Attempt", &attempt);
         compare("Candidate", &api::Candidate { cost: text(), profit: text(), ..api::Candidate::default() });
         assert_eq!(SCHEMAS.len(), 43, "a schema that no line of these tests compares");

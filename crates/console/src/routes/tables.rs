@@ -289,7 +289,7 @@ fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
 async fn route(State(desk): State<Desk>, Parameters(query): Parameters<RouteQuery>) -> Answered<api::Route> {
     let view = desk.tables.view();
     let route = explain::route(&view, &desk.board.quality(), &query)?;
-    let route = explain::with_credit(route, &view, &query.trunk, &desk.tables.ledger());
+    let route = explain::with_credit(route, &view, &desk.tables.ledger());
     // Only an explanation: nobody waits for other nodes to give it.
     let standing = desk.board.own_trunks().await.unwrap_or_default();
     Ok(Json(explain::with_health(route, &standing)))

@@ -270,6 +270,13 @@ impl Doubts<'_> {
     }
 
     fn number(&mut self, row: &Number) {
+        if let (None, crate::Destination::Number(to)) = (&row.account, &row.to)
+            && self.after.numbers().get(to).is_none()
+        {
+            self.doubt("unpaid forward", &RowKey::Number(row.number), "to", || {
+                format!("no account pays for its calls to {to}; set `account`")
+            });
+        }
         if !has_usual_length(row.number) {
             let key = RowKey::Number(row.number);
             self.doubt("length", &key, "number", || {
@@ -381,6 +388,13 @@ mod tests {
             (!(said.len() == 1 && said[0].starts_with(begin))).then_some(said)
         });
         assert_eq!(told, [const { None }; 9]);
+    }
+
+    #[test]
+    fn a_did_that_forwards_off_net_without_an_account_is_warned_of() {
+        let did = "[[number]]\nnumber = \"+441134960000\"\nto = \"number:+447700900123\"\n";
+        assert!(said(did).concat().contains("no account pays for its calls to +447700900123"));
+        assert_eq!(said(&format!("{did}account = \"a\"\n[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n")), [""; 0]);
     }
 
     #[test]

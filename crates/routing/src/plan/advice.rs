@@ -134,6 +134,10 @@ impl Buyers {
         if plan.margin.is_some() || deck.is_empty() {
             return None;
         }
+        // Accounts with a spending limit are refused such calls.
+        if self.accounts.iter().all(|name| view.account(name).is_some_and(|account| account.is_limited())) {
+            return None;
+        }
         let mut countries =
             country::codes().iter().filter(|code| leads_to(view, plan, **code) && !sells(deck, **code, now));
         let first = countries.next()?;
@@ -165,7 +169,7 @@ impl Buyers {
     /// What calls to a code are sold for, and what they cost by the cheapest trunk, if that is more. Counts the price lists that are asked.
     pub(super) fn loss(&self, view: &View, code: Prefix, now: Wall, asked: &mut usize) -> Option<Loss> {
         let (_, openings) = view.plan_index(&self.plan)?.matches(code).next()?;
-        let buyer = Buyer { account: self.accounts.first(), number: code, is_short: false, at: now };
+        let buyer = Buyer { account: self.accounts.first(), number: code, is_short: false, sold_as: None, at: now };
         *asked += 1;
         let mut trade = Trade::study(view, buyer).ok()?;
         let (sold, currency) = trade.sold()?;

@@ -1,9 +1,11 @@
 //! The steps of planning: emergency, screens, our own numbers, ported numbers, and the routes of a plan.
 
+use super::gate;
 use super::order::order;
 use super::standing::{Branch, branches};
 use super::trade::{Buyer, NotSold, Trade};
-use super::{Attempt, Candidate, MAX_NUMBERS, Missed, Origin, Plan, Query, Refusal, Target};
+use super::{Attempt, BillTo, Candidate, MAX_NUMBERS, Missed, Origin, Plan, Query, Refusal, Target};
+use crate::called::{Called, Kind};
 use crate::quality::{Standing, destination, explores};
 use crate::view::{Colleague, PlanIndex, View};
 use model::country::Country;
@@ -21,39 +23,35 @@ const RING_SECONDS: u32 = 30;
 /// The fewest digits of a route that a short number goes by, unless it is the default: fewer are a country.
 const SHORTEST: usize = 3;
 
-/// Plans a call; beside it the candidates, for when there is no plan to hold them.
-pub(crate) fn plan(view: &View, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<Candidate>) {
+/// Plans a call; beside it the candidates, for when there is no plan to hold them. `redirected` is the attempt that
+/// `query.origin` answered with a 3xx, with the account that placed that call.
+pub(crate) fn plan(
+    view: &View,
+    query: &Query<'_>,
+    redirected: Option<(&Attempt, &str)>,
+) -> (Result<Plan, Refusal>, Vec<Candidate>) {
     let country = view.notation(query.origin).country;
-    let (plan, chain, rows) = Default::default();
-    let mut planner = Planner { view, query, country, plan, chain, numbers: 0, rows };
-    match planner.run() {
+    let (plan, chain, rows, requests) = Default::default();
+    let is_redirect = redirected.is_some();
+    let mut planner = Planner { view, query, country, plan, chain, numbers: 0, rows, requests, is_redirect };
+    let dialled: Arc<str> = query.called.into();
+    match redirected {
+        None => planner.request(query.origin.account().cloned().unwrap_or_default(), dialled.clone()),
+        Some((attempt, originator)) => {
+            let sale = attempt.sale(originator, query.at);
+            planner.request(sale.payer.into(), sale.sold_as.into());
+            let of_number = || gate::owner(view, attempt.forwarded_by.as_ref()?);
+            if let Some(account) = query.origin.account().or_else(of_number) {
+                planner.request(account.clone(), dialled.clone());
+            }
+        }
+    }
+    match planner.run(&dialled) {
         Err(refusal) => (Err(refusal), planner.plan.candidates),
         Ok(()) if planner.plan.attempts.is_empty() => (Err(Refusal::NoRoute), planner.plan.candidates),
         Ok(()) => (Ok(planner.plan), Vec::new()),
     }
 }
-
-/// A number on its way through numbers and plans.
-#[derive(Clone)]
-struct Called {
-    text: Arc<str>,
-    digits: Prefix,
-    number: Option<E164>,
-}
-
-impl Called {
-    /// Whether it is known all over the world, and not only to whoever dialled it.
-    fn is_international(&self) -> bool {
-        self.text.starts_with('+') || self.digits.len() >= SHORTEST_INTERNATIONAL && self.number.is_some()
-    }
-
-    fn of_number(number: E164) -> Self {
-        Self { text: number.to_string().into(), digits: number.digits(), number: Some(number) }
-    }
-}
-
-/// Fewest digits of an international number without its `+`.
-const SHORTEST_INTERNATIONAL: usize = 7;
 
 /// What the number that leads here adds to an attempt.
 #[derive(Clone, Copy, Default)]
@@ -75,11 +73,15 @@ struct Planner<'a> {
     numbers: u32,
     /// Where the row of each attempt's target is in memory.
     rows: SmallVec<[usize; MAX_ATTEMPTS]>,
+    /// Who asked for which number on the way here: the caller, then each account that forwarded. Never empty.
+    requests: SmallVec<[BillTo; 2]>,
+    /// The origin is redirecting another party's call.
+    is_redirect: bool,
 }
 
 impl<'a> Planner<'a> {
-    fn run(&mut self) -> Result<(), Refusal> {
-        let (view, dialled) = (self.view, self.query.called);
+    fn run(&mut self, dialled: &Arc<str>) -> Result<(), Refusal> {
+        let view = self.view;
         if let Some(emergency) = view.screening().emergency(dialled, self.country) {
             return self.call_emergency(emergency);
         }
@@ -87,24 +89,25 @@ impl<'a> Planner<'a> {
             return Err(Refusal::DeniedCaller);
         }
         if let Some(user) = view.user(dialled).filter(|user| self.same_account(user.account.as_ref())) {
-            self.push_user(&user.name, &dialled.into(), Led::default());
+            self.push_user(&user.name, dialled, Led::default());
             return Ok(());
         }
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
-            return self.call_colleague(colleague, &dialled.into());
+            return self.call_colleague(colleague, dialled);
         }
         // A route would lead to the services of another country.
         if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
             return self.call_emergency(emergency);
         }
-        let called = read_called(dialled).ok_or(Refusal::UnknownNumber)?;
-        self.check_called(called.digits)?;
-        match called.number.and_then(|number| view.number(number)) {
+        let called = Called::parse(dialled)?;
+        // This also holds for a call to one of our DIDs.
+        gate::screen(view, self.query.origin.trunk(), &called)?;
+        match called.routed_number().and_then(|number| view.number(number)) {
             Some(row) => {
                 self.plan.number = Some(row.clone());
                 self.through_number(row, None)
             }
-            None => self.by_plan(self.plan_of_origin().ok_or(Refusal::NoPlan)?, &called, Led::default()),
+            None => self.by_plan(self.plan_of_origin().ok_or(Refusal::NoPlan)?, dialled, &called, Led::default()),
         }
     }
 
@@ -138,19 +141,34 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// What a trunk may not call stays so when it dials a number of ours.
-    fn check_called(&self, digits: Prefix) -> Result<(), Refusal> {
-        if self.view.screening().blocks_called(digits) {
-            return Err(Refusal::DeniedCalled("screen"));
+    fn request(&mut self, account: Name, number: Arc<str>) {
+        self.requests.push(BillTo { account, number });
+    }
+
+    /// The latest request: the caller's, or that of the last account that forwarded the call.
+    fn requester(&self) -> &BillTo {
+        &self.requests[self.requests.len() - 1]
+    }
+
+    /// The last account that sent the call outside itself pays, for the number that it asked for. So an account that
+    /// forwards or redirects a call never changes the price of the caller.
+    fn bill_to(&self, target: &Target, called: &str) -> Option<Arc<BillTo>> {
+        let pays = |request: &BillTo| !gate::is_internal(&request.account, target.as_origin());
+        let index = self.requests.iter().rposition(pays).unwrap_or(0);
+        let is_as_dialled = index == 0 && !self.is_redirect && *self.requests[0].number == *called;
+        (!is_as_dialled).then(|| Arc::new(self.requests[index].clone()))
+    }
+
+    /// A call to a DID of another account is sold like any other call.
+    fn authorize_on_net(&mut self, row: &Number) -> Result<(), Refusal> {
+        let BillTo { account, number } = self.requester();
+        if account.is_empty() || gate::owner(self.view, row) == Some(account) {
+            return Ok(());
         }
-        let Origin::Trunk(Trunk { ingress: Some(ingress), .. }) = self.query.origin else { return Ok(()) };
-        if ingress.deny.iter().any(|prefix| prefix.begins(digits)) {
-            return Err(Refusal::DeniedCalled("deny"));
-        }
-        if !ingress.allow.is_empty() && !ingress.allow.iter().any(|prefix| prefix.begins(digits)) {
-            return Err(Refusal::DeniedCalled("allow"));
-        }
-        Ok(())
+        let verdict = gate::authorize(self.view, account, &Called::parse(number)?, self.query.at);
+        verdict.inspect_err(|refusal| {
+            self.note(false, || (format!("number {}", row.number), String::new(), refusal.to_string()));
+        })
     }
 
     fn plan_of_origin(&self) -> Option<&'a str> {
@@ -190,6 +208,7 @@ impl<'a> Planner<'a> {
             self.note(false, || (format!("number {}", row.number), String::new(), Refusal::Loop.to_string()));
             return Err(Refusal::Loop);
         }
+        self.authorize_on_net(row)?;
         self.chain.push(row.number);
         let leads_on = row.by_reason.as_ref().is_some_and(|by| by.no_answer.is_some());
         let rings = row.ring_seconds.or(ring_seconds).or_else(|| leads_on.then_some(RING_SECONDS));
@@ -214,30 +233,52 @@ impl<'a> Planner<'a> {
     }
 
     fn lead_to(&mut self, row: &'a Arc<Number>, destination: &'a Destination, led: Led<'a>) -> Result<(), Refusal> {
+        let text = |number: E164| -> Arc<str> { number.to_string().into() };
         match destination {
             Destination::Trunk(trunk) => {
-                let called = Called::of_number(row.number);
-                self.push_trunk(trunk, &called.text, None, Prefix::EMPTY, led);
+                self.push_trunk(trunk, &text(row.number), None, Prefix::EMPTY, led);
                 Ok(())
             }
             Destination::User(user) => {
-                self.push_user(user, &Called::of_number(row.number).text, led);
+                self.push_user(user, &text(row.number), led);
                 Ok(())
             }
-            Destination::Plan(plan) => self.by_plan(plan, &Called::of_number(row.number), led),
-            Destination::Number(number) => match self.view.number(*number) {
-                Some(next) => self.through_number(next, led.ring_seconds),
-                None => {
-                    let plan = self.plan_of_number(row).ok_or(Refusal::NoPlan)?;
-                    self.by_plan(plan, &Called::of_number(*number), led)
-                }
-            },
+            Destination::Plan(plan) => self.forward(row, text(row.number), |planner, text| {
+                planner.by_plan(plan, text, &Called::of_number(row.number), led)
+            }),
+            Destination::Number(number) => {
+                let called = Called::of_number(*number);
+                gate::screen(self.view, gate::home_trunk(self.view, row), &called).inspect_err(|refusal| {
+                    let by = || by_words(None, Prefix::EMPTY, led);
+                    self.note(false, || (format!("number {number}"), by(), refusal.to_string()));
+                })?;
+                self.forward(row, text(*number), |planner, text| match planner.view.number(*number) {
+                    Some(next) => planner.through_number(next, led.ring_seconds),
+                    None => planner.by_plan(planner.plan_of_number(row).ok_or(Refusal::NoPlan)?, text, &called, led),
+                })
+            }
         }
     }
 
+    /// Plans `onward` as a request of the DID's owner for `number`. Without an owner the previous payer stays.
+    fn forward(
+        &mut self,
+        row: &Number,
+        number: Arc<str>,
+        onward: impl FnOnce(&mut Self, &Arc<str>) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let depth = self.requests.len();
+        if let Some(owner) = gate::owner(self.view, row) {
+            self.request(owner.clone(), number.clone());
+        }
+        let planned = onward(self, &number);
+        self.requests.truncate(depth);
+        planned
+    }
+
     /// The longest prefix that is open wins, even if none of its trunks can be tried.
-    fn by_plan(&mut self, plan: &str, called: &Called, led: Led<'_>) -> Result<(), Refusal> {
-        let lrn = called.number.and_then(|number| self.view.lrn(number));
+    fn by_plan(&mut self, plan: &str, text: &Arc<str>, called: &Called, led: Led<'_>) -> Result<(), Refusal> {
+        let lrn = called.routed_number().and_then(|number| self.view.lrn(number));
         if self.plan.lrn.is_none() {
             self.plan.lrn = lrn;
         }
@@ -245,25 +286,36 @@ impl<'a> Planner<'a> {
         let digits = lrn.map_or(called.digits, E164::digits);
         for (prefix, openings) in index.matches(digits) {
             if !self.is_meant(prefix, called) {
-                let why = || "it is for other numbers than this one".to_owned();
+                let why = || match called.kind {
+                    Kind::ServiceCode => {
+                        "a number with * or # needs a route whose prefix contains that sign".to_owned()
+                    }
+                    Kind::International | Kind::Short | Kind::Unqualified => {
+                        "it is for other numbers than this one".to_owned()
+                    }
+                };
                 self.note(false, || (format!("route {prefix:?}"), format!("plan {plan}"), why()));
                 continue;
             }
             match openings.iter().find(|opening| is_open(opening, self.query)) {
-                Some(opening) => return self.by_route(index, prefix, &opening.trunks, called, digits, led),
+                Some(opening) => return self.by_route(index, prefix, &opening.trunks, text, called, led),
                 None => self.note(false, || (format!("route {prefix:?}"), format!("plan {plan}"), closed(openings))),
             }
         }
-        Err(Refusal::NoRoute)
+        Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
     }
 
     /// Whether a route is for this number: one for an emergency number is for no longer one, and a country's for no short one. Who
     /// does not say where it stands may have any digits in its plan.
+    ///
+    /// Block lists cannot tell where a service code or an unqualified number leads, so these need an explicit route.
     fn is_meant(&self, prefix: Prefix, called: &Called) -> bool {
-        if called.is_international() {
-            return !self.view.screening().is_emergency(prefix);
+        match called.kind {
+            Kind::International => !self.view.screening().is_emergency(prefix),
+            Kind::Short => self.country.is_none() || prefix.is_empty() || prefix.len() >= SHORTEST,
+            Kind::Unqualified => !prefix.is_empty(),
+            Kind::ServiceCode => prefix.symbols().any(|symbol| !symbol.is_ascii_digit()),
         }
-        self.country.is_none() || prefix.is_empty() || prefix.len() >= SHORTEST
     }
 
     fn by_route(
@@ -271,11 +323,19 @@ impl<'a> Planner<'a> {
         index: &PlanIndex,
         prefix: Prefix,
         trunks: &[RouteTrunk],
+        text: &Arc<str>,
         called: &Called,
-        digits: Prefix,
         led: Led<'_>,
     ) -> Result<(), Refusal> {
         let before = self.plan.attempts.len();
+        // The requester asked for another number if a DID without an owner forwards the call: that leg is at our cost.
+        let BillTo { account, number } = self.requester();
+        let payer = (!account.is_empty() && Called::parse(number).as_ref() == Ok(called)).then(|| account.clone());
+        // Closed prefixes are left to `by_money`, which names them.
+        let unpriced = payer.as_deref().filter(|payer| {
+            self.view.account(payer).is_some_and(|account| account.is_limited())
+                && gate::authorize(self.view, payer, called, self.query.at) == Err(Refusal::Unpriced)
+        });
         let mut open: SmallVec<[&'a Arc<Trunk>; 8]> = SmallVec::with_capacity(trunks.len());
         for item in order(trunks, index.order, self.query.seed) {
             let Some(trunk) = self.view.trunk(&item.trunk) else { continue };
@@ -285,17 +345,25 @@ impl<'a> Planner<'a> {
                 self.note(false, || (format!("trunk {}", item.trunk), by(), why()));
                 continue;
             }
+            if let Some(payer) = unpriced.filter(|payer| !gate::is_internal(payer, Origin::Trunk(trunk))) {
+                let why = || format!("{payer} has a spending limit, and its sell deck has no price for this number");
+                self.note(false, || (format!("trunk {}", item.trunk), by_words(Some(&index.name), prefix, led), why()));
+                continue;
+            }
             open.push(trunk);
         }
+        if open.is_empty() && unpriced.is_some() {
+            return Err(Refusal::Unpriced);
+        }
         if index.order == Order::Quality {
-            self.by_quality(index, destination(prefix, &called.text), &mut open);
+            self.by_quality(index, destination(prefix, text), &mut open);
         }
         if index.order == Order::Cost || index.margin.is_some() || self.view.has_closed_codes() {
-            let account = led.by.and_then(|row| row.account.as_ref()).or_else(|| self.query.origin.account());
-            let buyer = Buyer { account, number: digits, is_short: !called.is_international(), at: self.query.at };
-            self.by_money(index, prefix, &open, &called.text, buyer, led)?;
+            let (number, is_short) = self.view.rated_digits(called);
+            let buyer = Buyer { account: payer.as_ref(), number, is_short, sold_as: None, at: self.query.at };
+            self.by_money(index, prefix, &open, text, buyer, led)?;
         } else {
-            open.into_iter().for_each(|trunk| self.push_known(trunk, &called.text, Some(&index.name), prefix, led));
+            open.into_iter().for_each(|trunk| self.push_known(trunk, text, Some(&index.name), prefix, led));
         }
         if self.plan.attempts.len() > before { Ok(()) } else { Err(Refusal::NoRoute) }
     }
@@ -455,6 +523,7 @@ impl<'a> Planner<'a> {
         }
         if why_not.is_none() {
             self.rows.push(row);
+            let bill_to = self.bill_to(&target, called);
             self.plan.attempts.push(Attempt {
                 target,
                 called: called.clone(),
@@ -462,6 +531,7 @@ impl<'a> Planner<'a> {
                 prefix,
                 ring_seconds: led.ring_seconds,
                 forwarded_by: led.by.cloned(),
+                bill_to,
             });
         }
     }
@@ -519,15 +589,4 @@ fn closed(openings: &[Opening]) -> String {
 
 fn is_open(opening: &Opening, query: &Query<'_>) -> bool {
     opening.hours.as_ref().is_none_or(|hours| hours.open_at(query.at))
-}
-
-/// Reads what was dialled: an international number, or digits that only a plan understands.
-fn read_called(dialled: &str) -> Option<Called> {
-    let digits = Prefix::leading(dialled);
-    let plain = dialled.strip_prefix('+').unwrap_or(dialled);
-    let known = |byte: u8| byte.is_ascii_digit() || matches!(byte, b'*' | b'#');
-    if digits.is_empty() || !plain.bytes().all(known) {
-        return None;
-    }
-    Some(Called { text: dialled.into(), digits, number: E164::dialled(dialled) })
 }

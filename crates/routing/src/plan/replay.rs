@@ -1,8 +1,8 @@
 //! What a change of the tables would have done to calls that were made already: each is planned by the tables as they are and as they would be.
 
-use super::{Attempt, Origin, Query, Refusal};
+use super::{Origin, Query, Refusal};
 use crate::quality::Quality;
-use crate::view::{Sale, View};
+use crate::view::View;
 use clock::Wall;
 use model::{Currency, Name};
 use rating::Bill;
@@ -75,15 +75,9 @@ fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result
     let query = Query { origin, called: &call.called, caller: "", at, seed, explain: false, quality: Some(quality) };
     let plan = view.plan(&query)?;
     let first = plan.attempts.first().ok_or(Refusal::NoRoute)?;
-    let payer = origin.account().cloned().unwrap_or_else(|| "".into());
-    Ok(Way { target: first.target.to_string(), bill: bill(view, &payer, first, call.talked_ms, at), payer })
-}
-
-fn bill(view: &View, payer: &str, attempt: &Attempt, talked_ms: u64, at: Wall) -> Bill {
-    let taker = attempt.target.as_origin().account().map_or("", |account| account);
-    let trunk = attempt.target.trunk().map(|trunk| &**trunk);
-    let deal = view.deal(&Sale { payer, taker, trunk, called: &attempt.called, at, is_ours: attempt.plan.is_none() });
-    Bill::of(deal.as_ref(), talked_ms)
+    let sale = first.sale(origin.account().map_or("", |account| account), at);
+    let bill = Bill::of(view.deal(&sale).as_ref(), call.talked_ms);
+    Ok(Way { target: first.target.to_string(), bill, payer: sale.payer.into() })
 }
 
 /// Adds to one side of what is summed by currency.

@@ -21,6 +21,8 @@ pub(super) struct Buyer<'v> {
     pub(super) number: Prefix,
     /// Only its country knows it.
     pub(super) is_short: bool,
+    /// The digits that the buyer pays for and whether they are a short number, if they differ from `number`.
+    pub(super) sold_as: Option<(Prefix, bool)>,
     pub(super) at: Wall,
 }
 
@@ -106,10 +108,11 @@ impl<'v> Trade<'v> {
             rates: SmallVec::new(),
         };
         let Some(deck) = deck.filter(|deck| trade.has_say(deck)) else { return Ok(trade) };
-        trade.sold = match Quote::of(deck, buyer.number, buyer.is_short, buyer.at) {
+        let (number, is_short) = buyer.sold_as.unwrap_or((buyer.number, buyer.is_short));
+        trade.sold = match Quote::of(deck, number, is_short, buyer.at) {
             Quote::Closed(prefix) => return Err(NotSold(prefix)),
             // Price lists have no emergency numbers.
-            Quote::Unknown if buyer.is_short => Sold::Freely,
+            Quote::Unknown if is_short => Sold::Freely,
             Quote::Unknown => Sold::Unpriced,
             Quote::Price(tariff) => Sold::At(tariff.charge(USUAL_MS), tariff.currency),
         };

@@ -1,13 +1,11 @@
 //! What a call that was answered is sold and bought for.
 
 use super::View;
+use crate::called::{Called, Kind};
 use clock::Wall;
-use model::digits::{E164, Prefix};
+use model::digits::Prefix;
 use model::{Name, Trunk};
 use rating::{Deal, Quote, exchange};
-
-/// Fewest digits of an international number without its `+`.
-const SHORTEST_INTERNATIONAL: usize = 7;
 
 /// A call, as far as its prices go.
 #[derive(Clone, Copy, Debug)]
@@ -20,6 +18,9 @@ pub struct Sale<'a> {
     pub trunk: Option<&'a Trunk>,
     /// The number that is called there, without a tech prefix.
     pub called: &'a str,
+    /// The number that the payer asked for, which determines the sell price. It differs from `called` if another party
+    /// forwarded or redirected the call.
+    pub sold_as: &'a str,
     /// When the call began.
     pub at: Wall,
     /// Whether it goes to a number or a line of ours, by no plan: no carrier is paid for it.
@@ -27,22 +28,31 @@ pub struct Sale<'a> {
 }
 
 impl View {
+    /// The digits that decks are searched for, and whether they are priced as a short number. A ported number is priced
+    /// by its LRN, and a service code by the number inside it.
+    pub(crate) fn rated_digits(&self, called: &Called) -> (Prefix, bool) {
+        match called.number {
+            Some(number) => (self.lrn(number).unwrap_or(number).digits(), called.kind == Kind::Short),
+            None => (called.digits, true),
+        }
+    }
+
     /// The prices of a call. Nothing where neither side has one, and for calls within a company.
     #[must_use]
     pub fn deal(&self, sale: &Sale<'_>) -> Option<Deal> {
-        let Sale { payer, taker, trunk, called, at, is_ours } = *sale;
-        let number = E164::dialled(called);
-        let digits =
-            number.map_or_else(|| Prefix::leading(called), |number| self.lrn(number).unwrap_or(number).digits());
-        let is_international = called.starts_with('+') || number.is_some() && digits.len() >= SHORTEST_INTERNATIONAL;
-        let quote = |deck: Option<&Name>| Quote::of(self.deck(deck?)?, digits, !is_international, at).tariff();
+        let Sale { payer, taker, trunk, called, sold_as, at, is_ours } = *sale;
+        let quote = |deck: Option<&Name>, number: &str| {
+            let deck = self.deck(deck?)?;
+            let (digits, is_short) = self.rated_digits(&Called::parse(number).ok()?);
+            Quote::of(deck, digits, is_short, at).tariff()
+        };
         let buy_deck = trunk.and_then(|trunk| trunk.egress.as_ref()?.buy_deck.as_ref());
         if payer == taker && buy_deck.is_none() {
             return None;
         }
         let account = self.account(payer);
-        let sold = quote(account.and_then(|account| account.sell_deck.as_ref()));
-        let bought = quote(buy_deck);
+        let sold = quote(account.and_then(|account| account.sell_deck.as_ref()), sold_as);
+        let bought = quote(buy_deck, called);
         if sold.is_none() && bought.is_none() {
             return None;
         }

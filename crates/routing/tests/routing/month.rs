@@ -204,7 +204,15 @@ fn a_month_of_calls_comes_to_what_whole_numbers_say() {
         let (at, talked_ms) = (BEGIN + chance.below(31 * DAY), 1 + chance.below(3_600_000));
         let (payer, called) = (format!("customer{customer}"), format!("+{number}"));
         let trunk = view.trunk(&format!("carrier{carrier}")).expect("a carrier");
-        let sale = Sale { payer: &payer, taker: "", trunk: Some(trunk), called: &called, at: Wall(at), is_ours: false };
+        let sale = Sale {
+            payer: &payer,
+            taker: "",
+            trunk: Some(trunk),
+            called: &called,
+            sold_as: &called,
+            at: Wall(at),
+            is_ours: false,
+        };
         let deal = view.deal(&sale);
         let bill = Bill::of(deal.as_ref(), talked_ms);
 

@@ -32,6 +32,9 @@ pub enum Unread {
     /// Nobody says where the partner stands, and only in North America these digits are a number.
     #[error("ten digits are a number in North America alone, and no `country` says that the caller stands there")]
     American,
+    /// A service code contains a long run of digits that is not a valid number, or more than one number.
+    #[error("the service code does not contain exactly one valid number")]
+    ServiceCode,
 }
 
 /// What somebody may dial.
@@ -78,6 +81,51 @@ pub(super) fn read(text: &str, notation: &Notation) -> Result<Read, Unread> {
         None if text.len() < MIN_INTERNATIONAL => Ok(Read::as_it_is(text)),
         None => Err(Unread::Rule(Rules(*notation))),
     }
+}
+
+/// The keypad signs that are not digits.
+const SIGNS: [char; 2] = ['*', '#'];
+/// Digits of a vertical service code that is directly followed by a number, as in `*67`.
+const CODE_DIGITS: usize = 2;
+
+/// Removes the `#` with which callers end a number. In a service code such as `*21#` it is part of the code.
+pub(super) fn without_terminator(text: &str) -> &str {
+    let number = text.trim_end_matches('#');
+    if number.is_empty() || number.contains(SIGNS) { text } else { number }
+}
+
+/// Whether a dial string consists of keypad symbols and has a `*` or `#`. One that begins with `+` claims to be a number.
+pub(super) fn is_service_code(text: &str) -> bool {
+    text.contains(SIGNS)
+        && !text.starts_with('+')
+        && text.bytes().all(|byte| byte.is_ascii_digit() || b"+*#".contains(&byte))
+}
+
+/// What follows a leading code such as `*67` or `#31#`, without signs around it.
+pub(super) fn behind_code(text: &str) -> Option<&str> {
+    let code = text.strip_prefix(SIGNS)?.trim_start_matches(SIGNS);
+    Some(code.get(CODE_DIGITS..)?.trim_matches(SIGNS))
+}
+
+/// Normalises the number inside a service code, if there is one, so that it is screened and priced like any other.
+pub(super) fn service_code(text: &str, notation: &Notation) -> Result<Read, Unread> {
+    let signs = text.len() - text.trim_start_matches(SIGNS).len();
+    let code_digits = text[signs..].bytes().take(CODE_DIGITS).take_while(u8::is_ascii_digit).count();
+    let (code, rest) = text.split_at(if signs > 0 { signs + code_digits } else { 0 });
+    let (mut normalised, mut has_number) = (code.to_owned(), false);
+    for field in rest.split_inclusive(SIGNS) {
+        let digits = field.trim_end_matches(SIGNS);
+        if digits.len() < MIN_INTERNATIONAL && !digits.contains('+') {
+            normalised.push_str(field);
+            continue;
+        }
+        let number = read(digits, notation)?.number;
+        if std::mem::replace(&mut has_number, true) || number.strip_prefix('+').and_then(marked).is_none() {
+            return Err(Unread::ServiceCode);
+        }
+        normalised.extend([&number, &field[digits.len()..]]);
+    }
+    Ok(Read { number: normalised, way: None })
 }
 
 /// Where nobody says in which country a partner stands, digits have their country code.

@@ -1,0 +1,85 @@
+//! The outbound gate for a REFER under the policy `pass`.
+//!
+//! A phone or PBX that receives the REFER places the new call through this switch, where it is gated like any other. A
+//! carrier places it in its own network, without a CDR of ours, so the sender must be allowed to dial the target itself.
+
+use crate::context::Env;
+use crate::core::Core;
+use crate::dialog::{forward, replaces};
+use crate::effect::MediaSide;
+use crate::identity::numbers;
+use crate::identity::source::Source;
+use crate::setup::gate;
+use crate::transfer::refer::{self, Refused};
+use routing::{Plan, Refusal};
+use sip::Message;
+use std::sync::Arc;
+
+/// What becomes of the REFER.
+enum Verdict {
+    /// It is passed on, with this Refer-To if one is given.
+    Pass(Option<String>),
+    /// The switch has to place the call itself.
+    Follow,
+}
+
+/// Passes the REFER to the other leg or refuses it. Returns `false`, with nothing done, if it has to be followed.
+#[must_use]
+pub(crate) fn pass(
+    core: &mut Core,
+    env: &Env<'_>,
+    server: u32,
+    side: MediaSide,
+    path: usize,
+    message: &Arc<Message>,
+) -> bool {
+    match judge(core, env, side, path, message) {
+        Ok(Verdict::Follow) => return false,
+        Ok(Verdict::Pass(refer_to)) => forward::request_with(core, env, server, side, path, message, refer_to),
+        Err(refused) => refer::refuse(core, env, server, refused),
+    }
+    true
+}
+
+fn judge(core: &Core, env: &Env<'_>, side: MediaSide, path: usize, message: &Message) -> Result<Verdict, Refused> {
+    // Without a party the REFER comes from a joined call, which has gated it. One with Replaces is never passed on.
+    let Some(sender) = core.party(side).filter(|_| !replaces::names_dialog(message)) else {
+        return Ok(Verdict::Pass(None));
+    };
+    let refused = |refusal: Refusal| Refused::Code(refusal.sip_code());
+    let receiver = core.party(side.other());
+    if receiver.as_ref().is_some_and(dials_through_us) {
+        // The target may be a name or an extension that only the receiver knows.
+        let planned = refer::read(message).ok().map(|asked| plan(env, &sender, &asked.number));
+        let forbidden = planned.and_then(Result::err).filter(Refusal::is_forbidden);
+        return forbidden.map_or(Ok(Verdict::Pass(None)), |refusal| Err(refused(refusal)));
+    }
+    let (called, plan) = plan(env, &sender, &refer::read(message)?.number).map_err(refused)?;
+    let payer = env.view.account(&sender.account());
+    let is_metered = payer.is_some_and(|account| account.sell_deck.is_some() && account.is_limited());
+    // To a carrier an extension or a user name would mean something else.
+    let is_internal = !called.starts_with('+') && plan.attempts.iter().any(|attempt| attempt.plan.is_none());
+    if is_metered || is_internal {
+        return Ok(Verdict::Follow);
+    }
+    // Written in the carrier's format, so that it calls the number that was screened.
+    let notation = receiver.as_ref().map(|receiver| numbers::notation(env, receiver)).unwrap_or_default();
+    let number = trunk::translate::egress(&called, "", &notation, false).replace('#', "%23");
+    let host = core.paths[path].leg(side.other()).flow.remote;
+    Ok(Verdict::Pass(Some(format!("<sip:{number}@{host}>"))))
+}
+
+/// The normalised target, and the plan that the sender would get by dialling it.
+fn plan(env: &Env<'_>, sender: &Source, number: &str) -> Result<(String, Plan), Refusal> {
+    let called = refer::called(env, sender, number).ok_or(Refusal::UnknownNumber)?;
+    let plan = env.view.plan(&gate::query(env, numbers::origin(sender), &called, 0))?;
+    Ok((called, plan))
+}
+
+/// Whether a party is a customer, whose outgoing calls come to this switch.
+fn dials_through_us(party: &Source) -> bool {
+    party.trunk().is_none_or(|trunk| {
+        trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())
+            && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
+    })
+}

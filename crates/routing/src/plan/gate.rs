@@ -1,0 +1,121 @@
+//! The checks that every outbound leg passes, whether its number was dialled, forwarded, redirected or transferred:
+//! screening, and authorisation by the payer's sell deck. The planner applies them to each number that it follows.
+
+use super::trade::{Buyer, Trade};
+use super::{Attempt, BillTo, Origin, Refusal};
+use crate::called::{Called, Kind, NotANumber};
+use crate::view::View;
+use clock::Wall;
+use model::{Destination, Name, Number, Trunk};
+use rating::Quote;
+use std::sync::Arc;
+
+/// Emergency numbers that need no price even if no screen lists them, so that a gap in the tables cannot block them.
+const WELL_KNOWN_EMERGENCY: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
+
+impl From<NotANumber> for Refusal {
+    fn from(why: NotANumber) -> Self {
+        match why {
+            NotANumber::Name => Self::UnknownNumber,
+            NotANumber::Malformed => Self::InvalidNumber,
+        }
+    }
+}
+
+/// Applies the screens, then `deny` and `allow` of the trunk that asks for the leg.
+pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &Called) -> Result<(), Refusal> {
+    for digits in called.screened() {
+        if view.screening().blocks_called(digits) {
+            return Err(Refusal::DeniedCalled("screen"));
+        }
+        let Some(ingress) = trunk.and_then(|trunk| trunk.ingress.as_ref()) else { continue };
+        if ingress.deny.iter().any(|prefix| prefix.begins(digits)) {
+            return Err(Refusal::DeniedCalled("deny"));
+        }
+        if !ingress.allow.is_empty() && !ingress.allow.iter().any(|prefix| prefix.begins(digits)) {
+            return Err(Refusal::DeniedCalled("allow"));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a destination that the payer's sell deck closes, and one without a price if the payer has a spending limit:
+/// a limit cannot stop calls that cost nothing.
+pub(super) fn authorize(view: &View, payer: &str, called: &Called, at: Wall) -> Result<(), Refusal> {
+    let Some(account) = view.account(payer) else { return Ok(()) };
+    let Some(deck) = account.sell_deck.as_deref().and_then(|deck| view.deck(deck)) else { return Ok(()) };
+    if !account.is_limited() && !deck.has_closed() {
+        return Ok(());
+    }
+    let (digits, is_short) = view.rated_digits(called);
+    match Quote::of(deck, digits, is_short, at) {
+        Quote::Closed(_) => Err(Refusal::DeniedCalled("price list")),
+        Quote::Unknown if account.is_limited() && !is_well_known_emergency(called) => Err(Refusal::Unpriced),
+        Quote::Unknown | Quote::Price(_) => Ok(()),
+    }
+}
+
+fn is_well_known_emergency(called: &Called) -> bool {
+    called.kind == Kind::Short && WELL_KNOWN_EMERGENCY.contains(&&*called.digits.to_string())
+}
+
+/// Whether a leg to `callee` stays within the payer's account and uses no paid carrier. Such a leg is free.
+pub(super) fn is_internal(payer: &str, callee: Origin<'_>) -> bool {
+    let is_paid = callee.trunk().and_then(|trunk| trunk.egress.as_ref()).is_some_and(|to| to.buy_deck.is_some());
+    !is_paid && callee.account().is_some_and(|account| **account == *payer)
+}
+
+/// The account that pays when a DID forwards: its own, else that of the user or trunk that it is delivered to.
+pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
+    row.account.as_ref().or_else(|| match &row.to {
+        Destination::Trunk(name) => view.trunk(name)?.account.as_ref(),
+        Destination::User(name) => view.user(name)?.account.as_ref(),
+        Destination::Number(_) | Destination::Plan(_) => None,
+    })
+}
+
+/// The trunk whose `deny` and `allow` apply when a DID forwards: the one that it is delivered to.
+pub(super) fn home_trunk<'v>(view: &'v View, row: &Number) -> Option<&'v Trunk> {
+    let Destination::Trunk(name) = &row.to else { return None };
+    view.trunk(name).map(|trunk| &**trunk)
+}
+
+impl View {
+    /// The attempt that follows a carrier's 3xx: `number`, over the same trunk. The payer and the sell price stay those
+    /// of `redirected`, and the new number is checked as if it had been dialled. `origin` placed the call.
+    ///
+    /// # Errors
+    /// The number is screened, closed or unpriced; [`Refusal::NoRoute`] if the carrier's buy deck closes it or its cost
+    /// breaks the plan's margin.
+    pub fn carrier_redirect(
+        &self,
+        origin: Origin<'_>,
+        redirected: &Attempt,
+        number: &str,
+        at: Wall,
+    ) -> Result<Attempt, Refusal> {
+        let called = Called::parse(number)?;
+        let originator = origin.account().map_or("", |account| account);
+        let sale = redirected.sale(originator, at);
+        let forwarder = redirected.forwarded_by.as_ref().filter(|_| sale.payer != originator);
+        screen(self, forwarder.map_or(origin.trunk(), |row| home_trunk(self, row)), &called)?;
+        let bill_to = BillTo { account: sale.payer.into(), number: sale.sold_as.into() };
+        if let Some(trunk) = redirected.target.trunk()
+            && !is_internal(sale.payer, Origin::Trunk(trunk))
+        {
+            authorize(self, sale.payer, &called, at)?;
+            let (digits, is_short) = self.rated_digits(&called);
+            let sold_as = Called::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as));
+            let buyer = Buyer { account: Some(&bill_to.account), number: digits, is_short, sold_as, at };
+            let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));
+            let trade = plan.map_or_else(|| Trade::study(self, buyer), |plan| Trade::of(self, plan, buyer));
+            let mut trade = trade.map_err(|_| Refusal::DeniedCalled("price list"))?;
+            let mut offers = trade.offers(&[trunk]);
+            trade.arrange(&mut offers);
+            if offers.iter().any(|(_, offer)| offer.why_not.is_some()) {
+                return Err(Refusal::NoRoute);
+            }
+        }
+        Ok(Attempt { called: number.into(), bill_to: Some(Arc::new(bill_to)), ..redirected.clone() })
+    }
+}
