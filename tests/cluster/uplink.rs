@@ -134,6 +134,8 @@ fn calls_avoid_the_site_that_their_carrier_does_not_admit() {
     assert_eq!(first.cli(&["cluster", "drain", "lon-1"]).0, Some(0));
     assert!(holds_within(WAIT, || calls_at(first) == calls.len()), "{}", cluster.logs());
     assert!(first.metric("tandem_calls_redirected_total", "stage=\"takeover\"") > 0.0);
+    calls.extend(answered(&cluster, &pbx, "lon-1"));
+    assert_eq!(calls_at(first), calls.len(), "the drained node passes new calls to the right site too");
     all_go_on(&cluster, &pbx, &calls, shut_out);
     assert_eq!(first.cli(&["cluster", "undrain", second.name()]).0, Some(0));
     cluster.wait_formed();

@@ -105,17 +105,21 @@ impl Elsewhere {
     }
 }
 
-/// The nodes that can take a call, those of this site if there are any.
+/// The nodes that can take a call, those of this site if there are any. The call's trunks are not known yet, so a node
+/// that misses any trunk that another one reaches comes last.
 fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
     let replicated = cluster.replicated();
     let site = replicated.member(cluster.me()).map(|member| &*member.site);
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     let carries = |node: NodeId| replicated.member(node).is_some_and(placement::Member::carries);
-    let (near, far): (Vec<_>, Vec<_>) = peers
+    let mut takers: Vec<_> = peers
         .iter()
         .filter(|peer| peer.is_up() && peer.linked && peer.protocol >= PROTOCOL && carries(peer.id))
         .filter(|peer| !tried.contains(&peer.id))
-        .partition(|peer| site == Some(&*peer.site));
-    let takers = if near.is_empty() { far } else { near };
+        .collect();
+    let (reports, all): (_, Vec<NodeId>) = (cluster.reach.reports(), takers.iter().map(|peer| peer.id).collect());
+    let rank = |peer: &mesh::Peer| (reports.is_shut_out(peer.id, &all), site != Some(&*peer.site));
+    let best = takers.iter().map(|peer| rank(peer)).min();
+    takers.retain(|peer| Some(rank(peer)) == best);
     takers.into_iter().map(|peer| peer.id).collect()
 }
