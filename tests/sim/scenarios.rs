@@ -32,6 +32,7 @@ impl Scenario {
         match (plan, seed % 16) {
             (Some(plan), _) => Self::ALL.into_iter().find(|(name, _)| *name == plan).map(|(_, scenario)| scenario),
             (None, 3 | 6 | 11 | 14) => Some(Self::Partitions),
+            (None, 4) => Some(Self::Drain),
             (None, 12) => Some(Self::Uplink),
             (None, _) => None,
         }

@@ -51,7 +51,7 @@ pub(crate) fn run() -> ExitCode {
             .map(|(plan, _)| Trial::test(format!("plan_{}", plan.replace('-', "_")), move || good(1, Some(plan)))),
     );
     trials.extend(DISKS.map(|seed| Trial::test(format!("disks_{seed}"), move || good(seed, Some(disks::PLAN)))));
-    for (plan, _) in Scenario::ALL.into_iter().filter(|(_, scenario)| *scenario != Scenario::Drain) {
+    for (plan, _) in Scenario::ALL {
         trials.push(Trial::test(format!("scenario_{plan}"), move || good(SCENARIO, Some(plan))));
     }
     trials.push(Trial::test("the_same_seed_goes_the_same_way", the_same));
