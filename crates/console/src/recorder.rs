@@ -270,6 +270,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "relay",
             "tables",
             "udp_send",
+            "workbook",
         ],
     ),
     ("tandem_actor_restarts_total", "actor", &["call", "link", "registration", "relay_worker", "trunk"]),

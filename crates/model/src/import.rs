@@ -25,6 +25,7 @@ mod record;
 mod sheet;
 mod steps;
 mod users;
+mod values;
 mod workbook;
 
 pub use dates::DateOrder;

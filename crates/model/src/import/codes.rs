@@ -1,6 +1,6 @@
 //! Codes of destinations as senders dress them: with signs, with the way to dial abroad, several in a cell.
 
-use super::cells::{Read, problem, whole};
+use super::values::{Read, problem, whole};
 use crate::country::code_of;
 use crate::digits::{BadDigits, Prefix};
 use smallvec::{SmallVec, smallvec};

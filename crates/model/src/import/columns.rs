@@ -1,10 +1,10 @@
 //! The header of a file: which column holds which field.
 
-use super::cells::{Read, problem};
 use super::currency;
 use super::mistakes::{Mistakes, begin};
 use super::profile::{Profile, normalized, quoted};
 use super::record::Record;
+use super::values::{Read, problem};
 
 /// Columns of a header, not counting empty ones at its end.
 const MAX_COLUMNS: usize = 1_024;

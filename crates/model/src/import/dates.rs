@@ -1,7 +1,7 @@
 //! Dates as people write them. Whether `03/02/2027` begins with its day or its month is settled by the other dates of the
 //! file: one like `18/02/2027` tells.
 
-use super::cells::{Read, problem};
+use super::values::{Read, problem};
 use clock::Wall;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};

@@ -1,8 +1,8 @@
 //! Prices as people write them: with signs of a currency, in cents, with a comma or a point.
 
-use super::cells::{Read, problem};
 use super::columns::words;
 use super::currency;
+use super::values::{Read, problem};
 use rust_decimal::Decimal;
 
 /// What a cell for a price holds.

@@ -1,6 +1,6 @@
 //! Served numbers: the keys of `[[number]]` as columns.
 
-use super::cells::{Cells, Read, Told, name, problem, seconds, words};
+use super::cells::{Cells, Told};
 use super::columns::{Column, Layout};
 use super::keyed::ByKey;
 use super::list::{List, Report, Sample, Seen, Summary, optional, spread};
@@ -8,6 +8,7 @@ use super::mistakes::Mistakes;
 use super::phones::{Phones, range};
 use super::ported::NUMBERS;
 use super::sheet::{Form, Sheet, reader, reject_switches};
+use super::values::{Read, name, problem, seconds, words};
 use crate::change::Change;
 use crate::country::Country;
 use crate::digits::E164;

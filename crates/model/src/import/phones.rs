@@ -1,9 +1,9 @@
 //! Whole numbers in whichever dress people write them. Without a country they are those of the one that the operator names; whether ten
 //! digits alone are a number of North America is else settled by the other numbers of the file: one with its 1 tells.
 
-use super::cells::{Read, problem, whole};
 use super::codes::is_shortened;
 use super::mistakes::Mistakes;
+use super::values::{Read, problem, whole};
 use crate::country::{Country, has_usual_length, may_be_block};
 use crate::digits::{BadDigits, E164};
 

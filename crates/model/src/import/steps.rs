@@ -1,6 +1,6 @@
 //! Billing steps as senders write them: `60/1`, `30+6`, `60:60`, `per second`.
 
-use super::cells::{DAY, Read, problem, seconds};
+use super::values::{DAY, Read, problem, seconds};
 
 /// Seconds billed at least, and seconds of each further step.
 pub(super) fn steps(text: &str) -> Read<(u32, u32)> {

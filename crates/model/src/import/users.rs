@@ -1,12 +1,13 @@
 //! Lines: the keys of `[[user]]` as columns, a phone on each.
 
-use super::cells::{Cells, Read, Told, name, problem, whole};
+use super::cells::{Cells, Told};
 use super::columns::{Column, Layout};
 use super::keyed::ByKey;
 use super::list::{List, Report, Sample, Summary, optional, spread};
 use super::mistakes::Mistakes;
 use super::phones::Phones;
 use super::sheet::{Form, Sheet, reader, reject_switches};
+use super::values::{Read, name, problem, whole};
 use crate::REALM;
 use crate::change::Change;
 use crate::country::Country;

@@ -12,7 +12,7 @@ use super::spellings::{
 use super::{Deleted, Denomination, RateList, RateOptions, Silent};
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
-use crate::import::cells::{Cells, DAY, Told, on_one_line, seconds};
+use crate::import::cells::{Cells, Told};
 use crate::import::columns::{Column, Layout};
 use crate::import::currency;
 use crate::import::dates::{DateOrder, Dates, Stamp};
@@ -22,6 +22,7 @@ use crate::import::money::{DecimalSign, Money, Unit, money};
 use crate::import::profile::{Profile, Status};
 use crate::import::sheet::{Form, Note};
 use crate::import::steps::steps;
+use crate::import::values::{DAY, on_one_line, seconds};
 use crate::rows::Price;
 use crate::time::show_short;
 use clock::Wall;

@@ -6,10 +6,11 @@ use super::vocabulary::{
     ALARMS, CATEGORIES, CHANGES, Concern, DATE_HEADERS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
     SENTENCE, SUPERSEDED,
 };
-use crate::import::cells::{Cells, is_nothing, is_struck, whole};
+use crate::import::cells::{Cells, is_nothing, is_struck};
 use crate::import::columns::{Layout, plain, words};
 use crate::import::currency;
 use crate::import::mistakes::{Mistakes, begin};
+use crate::import::values::whole;
 
 /// What a header says that its column holds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

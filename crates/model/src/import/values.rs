@@ -1,0 +1,81 @@
+//! Parses the text of one cell. An ambiguous value is an error.
+
+use crate::rows::{Name, check_words, is_name};
+use std::borrow::Cow;
+use std::fmt::Display;
+
+/// What is wrong with a cell, and how it is mended.
+#[derive(Debug)]
+pub(super) struct Problem {
+    pub(super) what: String,
+    pub(super) mend: String,
+}
+
+/// What a cell says, or what is wrong with it.
+pub(super) type Read<T> = Result<T, Problem>;
+
+/// A [`Problem`].
+pub(super) fn problem<T>(what: impl Display, mend: impl Display) -> Read<T> {
+    Err(Problem { what: what.to_string(), mend: mend.to_string() })
+}
+
+/// A whole number without the `.0` that programs write behind it, and with all its digits where a spreadsheet has lost none: `1.03E+02`.
+pub(super) fn whole(text: &str) -> Cow<'_, str> {
+    let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+    if let Some((number, "0" | "00")) = text.split_once('.')
+        && !number.is_empty()
+        && is_plain(number)
+    {
+        return Cow::Borrowed(number);
+    }
+    let exact = || {
+        let (number, power) = text.split_once(['E', 'e'])?;
+        let (first, rest) = number.split_once(['.', ','])?;
+        let has_all = rest.len() == power.trim_start_matches('+').parse::<usize>().ok()?;
+        (has_all && !first.is_empty() && is_plain(first) && is_plain(rest)).then(|| [first, rest].concat())
+    };
+    exact().map_or(Cow::Borrowed(text), Cow::Owned)
+}
+
+/// Whole seconds of a step.
+pub(super) fn seconds(text: &str, least: u32, most: u32) -> Read<u32> {
+    let unit = ["seconds", "secs", "sec", "s"].iter().find_map(|unit| text.strip_suffix(unit));
+    let text = whole(unit.map_or(text, str::trim_end));
+    let plain = text.bytes().all(|byte| byte.is_ascii_digit());
+    match text.parse() {
+        Ok(seconds) if plain && (least..=most).contains(&seconds) => Ok(seconds),
+        Ok(_) | Err(_) => problem(
+            format!("{text:?} is not a valid number of seconds"),
+            format!("write a number from {least} to {most}"),
+        ),
+    }
+}
+
+/// The longest step.
+pub(super) const DAY: u32 = 86_400;
+
+/// The name of a row.
+pub(super) fn name(text: &str) -> Read<Name> {
+    match is_name(text) {
+        true => Ok(text.into()),
+        false => problem(format!("{text:?} is not a valid name"), "use 1 to 64 letters, digits, `.`, `_`, `-` or `+`"),
+    }
+}
+
+/// Text on one line with plain blanks: an address may have line ends, and a web page hard blanks.
+pub(super) fn on_one_line(text: &str) -> Cow<'_, str> {
+    if text.chars().all(|sign| sign == ' ' || !sign.is_whitespace()) {
+        return Cow::Borrowed(text);
+    }
+    Cow::Owned(text.split_whitespace().collect::<Vec<_>>().join(" "))
+}
+
+/// Free text.
+pub(super) fn words(text: &str) -> Read<String> {
+    let text = &*on_one_line(text);
+    match check_words(text) {
+        Ok(()) if !text.contains('\u{fffd}') => Ok(text.into()),
+        Ok(()) => problem("the cell is not valid UTF-8", "save the file as UTF-8"),
+        Err((what, mend)) => problem(what, mend),
+    }
+}
