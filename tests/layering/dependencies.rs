@@ -52,6 +52,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("splitmix", 0),
     ("srtp", 0),
     ("placement", 0),
+    ("rocksdb-sys", 0),
     ("sheets", 0),
     ("sip", 0),
     ("model", 1),
