@@ -267,7 +267,7 @@ mod tests {
         };
         compare("Attempt", &attempt);
         compare("Candidate", &api::Candidate { cost: text(), profit: text(), ..api::Candidate::default() });
-        assert_eq!(SCHEMAS.len(), 43, "a schema that no line of these tests compares");
+        assert_eq!(SCHEMAS.len(), 44, "a schema that no line of these tests compares");
     }
 
     #[test]
