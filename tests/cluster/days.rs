@@ -95,7 +95,10 @@ fn look(cluster: &mut Cluster<'_>, lab: &Lab) {
 fn find(cluster: &mut Cluster<'_>, phone: &Agent) {
     let node = cluster.member(FIRST).sip();
     assert_ne!(phone.register(&node, "alice", "another-secret"), 200);
-    let said = types(cluster, FIRST, &Page::read("operate/phones.md").commands(""), &[("anna", "alice")]);
+    // The node that owns the line's shard checks the password.
+    let mut members = cluster.members().iter();
+    let owner = members.find(|member| member.log().contains("wrong passwords")).expect("logged").name().to_owned();
+    let said = types(cluster, &owner, &Page::read("operate/phones.md").commands(""), &[("anna", "alice")]);
     assert!(said.contains("wrong passwords come from here") && said.contains("line=\"alice\""), "{said}");
 }
 
