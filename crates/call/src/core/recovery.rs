@@ -102,7 +102,8 @@ impl Core {
         // The transaction retransmits over its current flow, but timer A soon grows too long to notice a reopened NAT.
         let is_covered = |flow: &Flow| *flow == current && !(is_invite && waited > 2 * INTERVALS[1]);
         let is_repeated = |flow: &Flow| match flow.transport.is_reliable() {
-            true => flow.connection == Flow::ANY_CONNECTION,
+            // The connection is reliable, but the hop to its edge node is not, for example just after a partition.
+            true => flow.connection == Flow::ANY_CONNECTION || flow.edge != 0,
             false => !is_covered(flow),
         };
         let mut flows: SmallVec<[Flow; 2]> = recovery.tried.iter().copied().filter(is_repeated).collect();

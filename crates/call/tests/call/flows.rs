@@ -77,6 +77,22 @@ fn a_drained_node_stays_the_edge_of_its_phones() {
 }
 
 #[test]
+fn a_request_that_is_lost_on_its_way_to_the_edge_of_a_connection_is_repeated() {
+    for transport in [Transport::Tcp, Transport::Tls] {
+        let mut world = talking(Some(transport));
+        reach_only_through(&mut world, CALLEE, OTHER);
+        world.node.policy.previous = Some((FIRST, true));
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 3);
+        assert_eq!(followed(&world), 1, "{transport:?}\n{}", world.trace());
+        reach_only_through(&mut world, CALLEE, FIRST);
+        world.run_for(SECOND * 3);
+        assert_eq!(followed(&world), 2, "{transport:?}\n{}", world.trace());
+        bye_reaches(world, CALLEE);
+    }
+}
+
+#[test]
 fn trunks_that_any_node_reaches_do_not_depend_on_a_drained_node() {
     let mut world = talking(None);
     world.node.policy.previous = Some((FIRST, true));
