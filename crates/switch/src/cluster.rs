@@ -370,7 +370,7 @@ impl Cluster {
 
     /// Has another node send a message by its socket; `false` if it cannot be told, or has no uplink.
     pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
-        !self.reach.says(flow.edge, |report| report.is_deaf)
+        !self.reach.is_deaf(flow.edge)
             && self.tell(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())
     }
 

@@ -176,13 +176,14 @@ async fn report(here: &Calls, observed: &Mutex<Observed>) {
     let (reach, trunks) = (&here.cluster.reach, &here.effects.trunks);
     loop {
         let (now, view) = (supervise::now().mono, trunks.view());
-        let (is_lost, is_deaf, recent) = {
+        let (is_lost, is_deaf, quiet, recent) = {
             let observed = observed.lock();
-            (observed.uplink.is_lost(), observed.uplink.is_deaf(), observed.recent.clone())
+            (observed.uplink.is_lost(), observed.uplink.is_deaf(), observed.uplink.quiet(now), observed.recent.clone())
         };
         let report = Report {
             is_lost,
             is_deaf,
+            quiet_ms: u32::try_from(quiet.as_millis()).unwrap_or(u32::MAX),
             has_calls: here.directory.some(1).len() == 1,
             has_guests: reach
                 .has_guests(|call| here.takeover.may_have(here, call) || here.directory.find(call).is_some()),

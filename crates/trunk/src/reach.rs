@@ -16,6 +16,8 @@ pub struct Report {
     pub is_lost: bool,
     /// See [`crate::uplink::Uplink::is_deaf`].
     pub is_deaf: bool,
+    /// Milliseconds since it last received SIP or media.
+    pub quiet_ms: u32,
     /// It has calls.
     pub has_calls: bool,
     /// It has taken over calls of shards that it does not own, so messages may have to look for their call there.

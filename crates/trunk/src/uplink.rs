@@ -100,6 +100,12 @@ impl Uplink {
         self.state == State::Lost
     }
 
+    /// The time since SIP or media last arrived.
+    #[must_use]
+    pub fn quiet(&self, now: Instant) -> Duration {
+        now.since(self.heard_at)
+    }
+
     /// SIP or media has arrived from a partner.
     pub fn handle_heard(&mut self, now: Instant) {
         self.heard_at = now;
@@ -113,7 +119,7 @@ impl Uplink {
     /// The check to run now, if any. Its result goes to [`Self::handle_finding`].
     #[must_use]
     pub fn poll_check(&self, now: Instant, stake: Stake) -> Option<Check> {
-        let quiet = now.since(self.heard_at);
+        let quiet = self.quiet(now);
         match (self.state, stake) {
             _ if now < self.next_check => None,
             (State::Suspect { .. }, _) => Some(Check::Compared),

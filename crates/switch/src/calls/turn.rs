@@ -361,14 +361,18 @@ impl Turn<'_> {
         match step {
             Move::Pack(reply) => {
                 let free = self.voice(now) == Voice::Free && self.slot.held_until().is_none();
-                let packed = (free && self.memory.stash.is_none() && self.call.is_quiet()).then(|| {
-                    // The new owner does this too, unless it runs a release before protocol 8.
-                    let mut leaving = self.call.clone();
-                    leaving.leave_node(self.here.cluster.me(), true);
-                    let state = Bytes::from(leaving.checkpoint(now));
-                    self.slot.set_stage(Stage::Leaving);
-                    state
-                });
+                // Without an uplink nothing that is under way can finish here, so the call moves as it would after a crash.
+                let is_stranded =
+                    || self.here.cluster.reach.is_deaf(self.here.cluster.me()) && self.call.snapshot(now).is_some();
+                let packed =
+                    (free && self.memory.stash.is_none() && (self.call.is_quiet() || is_stranded())).then(|| {
+                        // The new owner does this too, unless it runs a release before protocol 8.
+                        let mut leaving = self.call.clone();
+                        leaving.leave_node(self.here.cluster.me(), true);
+                        let state = Bytes::from(leaving.checkpoint(now));
+                        self.slot.set_stage(Stage::Leaving);
+                        state
+                    });
                 // Should nobody hear that it is packed, it was not.
                 let is_packed = packed.is_some();
                 if reply.send(packed).is_err() && is_packed {

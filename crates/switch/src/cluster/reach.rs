@@ -64,6 +64,18 @@ impl Reach {
         self.reports.load().0.get(&node).is_some_and(|report| what(report))
     }
 
+    /// Whether a node reports that no partner reaches its sockets.
+    pub(crate) fn is_deaf(&self, node: NodeId) -> bool {
+        self.says(node, |report| report.is_deaf)
+    }
+
+    /// When such a node last received SIP or media.
+    pub(crate) fn deaf_since(&self, node: NodeId) -> Option<Instant> {
+        let received = self.received.lock();
+        let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_deaf)?.quiet_ms;
+        Some(Instant::from_micros(received.get(&node)?.as_micros().saturating_sub(u64::from(quiet_ms) * 1000)))
+    }
+
     /// Stores the report of a node and drops the expired ones.
     pub(crate) fn store(&self, now: Instant, node: NodeId, report: Arc<Report>) {
         let mut received = self.received.lock();

@@ -113,6 +113,9 @@ fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
 
 /// A phone is reached through the node that it registered over: its NAT knows no other.
 fn way(cluster: &Cluster, flow: Flow) -> Option<Flow> {
+    if cluster.reach.is_deaf(flow.edge) {
+        return None;
+    }
     if flow.edge == cluster.me() {
         return Some(Flow { edge: 0, ..flow });
     }

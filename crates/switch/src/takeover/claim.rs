@@ -267,6 +267,8 @@ impl Claims {
         // The call has but this node now: its backup is told before its peers are.
         here.replication.renew(here, id, &slot, entry);
         let alive = entry.alive.max(here.takeover.last_heard(life.node)).min(now.mono);
+        // A node without an uplink is still heard by the cluster, but has carried no audio since it lost it.
+        let alive = here.cluster.reach.deaf_since(life.node).map_or(alive, |since| since.min(alive));
         slot.replica(|replica| replica.came(alive));
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
         let (peers, is_emergency) = (call.peers(), call.is_emergency());
