@@ -124,7 +124,7 @@ fn egress(gateway: Ipv4Addr) -> String {
 pub(crate) fn config(site: &str, address: Ipv4Addr) -> String {
     let join = if address == FRA { String::new() } else { format!("'{FRA}:7060'") };
     format!(
-        "[node]\nname = '{site}-1'\nsite = '{site}'\ndrain_seconds = 10\n\
+        "[node]\nname = '{site}-1'\nsite = '{site}'\n\
          [sip]\nudp = '{address}:5060'\ntcp = '{address}:5060'\nws = '{address}:8080'\ntls.listen = '{address}:5061'\n\
          [media]\naddress = '{address}'\nworkers = 1\n\
          [cluster]\nlisten = '{address}:7060'\njoin = [{join}]\n"
