@@ -130,6 +130,10 @@ fn between_two_sites_that_both_reach_the_third_nobody_dies() {
     }
     let lab = Lab::shared();
     let mut cluster = Cluster::three_sites(&lab);
+    // The leader may be at one end of the cut, and can only hand over to a voter.
+    wait_until("the third site votes", Duration::from_secs(20), || {
+        cluster.member("fra-1").sees("ams-1").is_some_and(|node| node["role"] != "learner")
+    });
     let epochs =
         |cluster: &Cluster<'_>| cluster.member("ams-1").sees("lon-1").expect("a member")["shards_owned"].clone();
     let before = epochs(&cluster);
