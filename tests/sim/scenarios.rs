@@ -84,6 +84,10 @@ fn partitions(chance: &mut StdRng, sites: &[&str], is_long: bool) -> Vec<(u64, D
             (inside, outside) = split(chance, sites);
         }
     }
+    if is_long {
+        // A BYE would not do: the media timeout on the isolated node must not end a call that has moved.
+        deeds.push((at + 4000, Deed::ExpectAudio(Kind::LongCaller)));
+    }
     deeds
 }
 
