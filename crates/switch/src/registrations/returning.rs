@@ -13,9 +13,11 @@ use std::time::Duration;
 /// How soon it is looked again. Whoever stays away for longer is looked for less often: a site leaves thousands of them behind.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
-/// A party may have registered anew before its node was known to be dead. Whoever has not registered since so long before was hardly away, and is
-/// taken only where nobody else has come for as long: a connection may have broken a while before somebody had something to say in the call.
+/// After this wait an older registration is tried too: a connection may have broken long before the call needed it.
 const RECENT: Duration = Duration::from_secs(10);
+/// How old a registration may be and still count as a return. Phones leave a node that has lost its uplink about 10 s
+/// before its calls do.
+const LOOK_BACK: Duration = Duration::from_secs(20);
 
 /// A flow to the party that was not tried yet; `None` if none appears in time.
 pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &Absent) -> Option<Flow> {
@@ -106,7 +108,7 @@ impl Search<'_> {
     /// A browser keeps its Contact. That of a phone often names the port of its connection, and changes with it. Where a registration is the only one,
     /// it has taken the place of the former. A phone that looks like it, and registered long before, comes last.
     fn looks_like(&self, binding: &Binding, lost: &Flow, is_only: bool) -> bool {
-        if !self.is_late && self.began.since(binding.refreshed_at) > RECENT {
+        if !self.is_late && self.began.since(binding.refreshed_at) > LOOK_BACK {
             return false;
         }
         // Over UDP a phone may call without registering, beside another phone of its line that does.
