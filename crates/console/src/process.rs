@@ -17,13 +17,13 @@ pub(crate) fn render(text: &mut String) {
     let cpu = field(14).zip(field(15)).map(|(user, system)| (user + system) / TICKS);
     let started = field(22).zip(boot_time()).map(|(ticks, boot)| boot + ticks / TICKS);
     let files = fs::read_dir("/proc/self/fd").ok().map(|entries| entries.count() as f64);
-    put(text, "process_cpu_seconds_total", "counter", "User and system time", cpu);
-    put(text, "process_resident_memory_bytes", "gauge", "Memory in use", kilobytes("VmRSS:"));
-    put(text, "process_virtual_memory_bytes", "gauge", "Memory asked for", kilobytes("VmSize:"));
+    put(text, "process_cpu_seconds_total", "counter", "User and system CPU time", cpu);
+    put(text, "process_resident_memory_bytes", "gauge", "Resident memory size", kilobytes("VmRSS:"));
+    put(text, "process_virtual_memory_bytes", "gauge", "Virtual memory size", kilobytes("VmSize:"));
     put(text, "process_threads", "gauge", "Threads", number_after(&status, "Threads:"));
     put(text, "process_open_fds", "gauge", "Open files and sockets", files);
     put(text, "process_max_fds", "gauge", "Limit of open files and sockets", max_files());
-    put(text, "process_start_time_seconds", "gauge", "Start of the process since 1970", started);
+    put(text, "process_start_time_seconds", "gauge", "Process start time in Unix time", started);
 }
 
 fn put(text: &mut String, name: &str, kind: &str, meaning: &str, value: Option<f64>) {

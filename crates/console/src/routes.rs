@@ -94,7 +94,7 @@ pub(crate) fn routes() -> Vec<Route> {
     routes.push(Route {
         scope: None,
         answer: Some("object"),
-        ..Route::get("/api/v1/openapi.json", "This description", || axum::routing::get(openapi))
+        ..Route::get("/api/v1/openapi.json", "The OpenAPI document", || axum::routing::get(openapi))
     });
     routes
 }

@@ -6,48 +6,48 @@ use std::fmt::Write;
 
 /// Name, type and meaning of each of them.
 pub(crate) const MEANINGS: &[(&str, &str, &str)] = &[
-    ("tandem_calls_active", "gauge", "Answered calls that are up"),
-    ("tandem_channels_limit", "gauge", "Concurrent calls that the trunk may have in the cluster; 0 is no limit"),
-    ("tandem_gateway_up", "gauge", "Whether the gateway answers; 1 where it is not pinged, absent until that is known"),
+    ("tandem_calls_active", "gauge", "Active answered calls"),
+    ("tandem_channels_limit", "gauge", "The trunk's cluster-wide limit of concurrent calls; 0 means unlimited"),
+    ("tandem_gateway_up", "gauge", "1 if the gateway responds or is not pinged; absent until its status is known"),
     (
         "tandem_trunk_registered",
         "gauge",
-        "Whether this node is registered with the carrier; one node registers for all, and trunks without `register` have none",
+        "1 if this node is registered with the carrier; one node registers per cluster, and only for trunks with `register`",
     ),
     (
         "tandem_account_balance",
         "gauge",
-        "What the account has, in its currency; told by the node that leads the tables",
+        "Account balance in the account's currency; exported by the Raft leader",
     ),
     (
         "tandem_account_left",
         "gauge",
-        "What its calls may still cost by balance and credit limit; absent where neither ends them",
+        "Remaining credit from the balance and credit limit; absent if the account has no such limit",
     ),
     (
         "tandem_account_left_today",
         "gauge",
-        "What its calls may still cost today by `daily_spend_limit`; absent without one",
+        "Remaining spend today under `daily_spend_limit`; absent if that is not set",
     ),
-    ("tandem_account_charged_total", "counter", "What its calls have cost"),
+    ("tandem_account_charged_total", "counter", "Total amount charged to the account for calls"),
     (
         "tandem_account_unbilled",
         "gauge",
-        "What its calls that are up on this node have cost so far; absent without any",
+        "Cost so far of the account's active calls on this node; absent if there are none",
     ),
-    ("tandem_node_up", "gauge", "Whether the peer node is alive, as seen from here"),
+    ("tandem_node_up", "gauge", "1 if this node can reach the peer node"),
     ("tandem_mesh_detour", "gauge", "Whether traffic to the peer node goes through a third node"),
-    ("tandem_mesh_round_trip_seconds", "gauge", "To the peer node and back"),
-    ("tandem_clock_ahead_seconds", "gauge", "By how much the clock of the peer node is ahead of this node's"),
-    ("tandem_relay_cpu_seconds_total", "counter", "CPU time of the packet threads"),
-    ("tandem_stalled_seconds_total", "counter", "Time in which this process stood still, in pauses of 0.1 s and more"),
-    ("tandem_stalls_total", "counter", "The number of these pauses"),
-    ("tandem_disk_free_bytes", "gauge", "Space for the node on the disk of the path"),
-    ("tandem_disk_size_bytes", "gauge", "Size of the disk of the path"),
+    ("tandem_mesh_round_trip_seconds", "gauge", "Round-trip time to the peer node"),
+    ("tandem_clock_ahead_seconds", "gauge", "How far the peer node's clock is ahead of this node's"),
+    ("tandem_relay_cpu_seconds_total", "counter", "CPU time of the media relay threads"),
+    ("tandem_stalled_seconds_total", "counter", "Total time in process stalls of 0.1 s or more"),
+    ("tandem_stalls_total", "counter", "Process stalls of 0.1 s or more"),
+    ("tandem_disk_free_bytes", "gauge", "Free space available to the node on the path's disk"),
+    ("tandem_disk_size_bytes", "gauge", "Size of the path's disk"),
     (
         "tandem_certificate_expiry_timestamp_seconds",
         "gauge",
-        "When the first certificate of the file ends, since 1970; of the file as the node last took it",
+        "Expiry of the first certificate in the file as last loaded, in Unix time",
     ),
 ];
 
@@ -100,10 +100,10 @@ mod tests {
         let up = |peer: &str, value| Sample::new("tandem_node_up", &[("peer", peer)], value);
         let free = Sample::new("tandem_disk_free_bytes", &[("path", "/odd \"one\"\\")], 5e12);
         render(&mut text, &[("node", "fra-1".to_owned())], vec![up("lon-1", 1.0), free, up("ams-1", 0.0)]);
-        let want = "# HELP tandem_disk_free_bytes Space for the node on the disk of the path\n\
+        let want = "# HELP tandem_disk_free_bytes Free space available to the node on the path's disk\n\
                     # TYPE tandem_disk_free_bytes gauge\n\
                     tandem_disk_free_bytes{node=\"fra-1\",path=\"/odd \\\"one\\\"\\\\\"} 5000000000000\n\n\
-                    # HELP tandem_node_up Whether the peer node is alive, as seen from here\n\
+                    # HELP tandem_node_up 1 if this node can reach the peer node\n\
                     # TYPE tandem_node_up gauge\n\
                     tandem_node_up{node=\"fra-1\",peer=\"lon-1\"} 1\n\
                     tandem_node_up{node=\"fra-1\",peer=\"ams-1\"} 0\n\n";

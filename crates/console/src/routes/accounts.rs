@@ -19,7 +19,7 @@ pub(super) fn routes() -> Vec<Route> {
         Route {
             scope: Some(Scope::Records),
             answer: Some("Accounts"),
-            ..Route::get("/api/v1/accounts", "Accounts with what they have and what they have spent today", || get(all))
+            ..Route::get("/api/v1/accounts", "Accounts with their balance and today's spend", || get(all))
         },
         Route {
             scope: Some(Scope::Records),
@@ -34,7 +34,7 @@ pub(super) fn routes() -> Vec<Route> {
             answer: Some("Paid"),
             ..Route::get(
                 "/api/v1/accounts/{name}/payments",
-                "Books a payment, once for each reference of an account",
+                "Posts a payment, at most once per account and reference",
                 || post(pay),
             )
         },

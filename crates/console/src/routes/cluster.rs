@@ -23,7 +23,7 @@ pub(super) fn routes() -> Vec<Route> {
             answer: Some("Drain"),
             ..Route::get(
                 "/api/v1/cluster/drain",
-                "Moves the calls and shards of a node to the others, or lets it take part again",
+                "Drains a node's calls and shards to other nodes, or returns it to service",
                 || post(drain),
             )
         },
@@ -32,7 +32,7 @@ pub(super) fn routes() -> Vec<Route> {
             scope: Some(Scope::Cluster),
             ..Route::get(
                 "/api/v1/cluster/nodes/{name}",
-                "Removes a node for good: it never comes back under its number, and another may replace its vote",
+                "Permanently removes a node; its ID is not reused, and another node may take over its vote",
                 || delete(remove),
             )
         },
@@ -43,7 +43,7 @@ pub(super) fn routes() -> Vec<Route> {
             answer: Some("Rescue"),
             ..Route::get(
                 "/api/v1/cluster/rescue",
-                "Makes this node a cluster of its own with all that it has, because all others are lost for good",
+                "Turns this node into a single-node cluster after all other nodes are permanently lost",
                 || post(rescue),
             )
         },

@@ -10,14 +10,14 @@ use axum::routing::get;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route { scope: None, ..Route::get("/healthz", "200 while the process lives", || get(healthz)) },
+        Route { scope: None, ..Route::get("/healthz", "Liveness check: 200 while the process is running", || get(healthz)) },
         Route {
             scope: None,
-            ..Route::get("/readyz", "200 while the node takes calls, else 503 and why", || get(readyz))
+            ..Route::get("/readyz", "Readiness check: 200 while the node accepts calls, otherwise 503 with the reason", || get(readyz))
         },
         Route {
             scope: Some(Scope::Metrics),
-            ..Route::get("/metrics", "Metrics in the text form of Prometheus", || get(metrics))
+            ..Route::get("/metrics", "Metrics in the Prometheus text format", || get(metrics))
         },
     ]
 }

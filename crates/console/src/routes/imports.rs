@@ -109,13 +109,13 @@ pub(super) fn routes() -> Vec<Route> {
     };
     vec![
         import("/api/v1/import/rates", "Imports rates of a deck as one revision", OF_RATES, || post(rates)),
-        import("/api/v1/import/numbers", "Imports numbers that we serve as one revision", OF_NUMBERS, || post(numbers)),
+        import("/api/v1/import/numbers", "Imports DIDs as one revision", OF_NUMBERS, || post(numbers)),
         import("/api/v1/import/ported", "Imports ported numbers as one revision", OF_PORTED, || post(ported)),
-        import("/api/v1/import/users", "Imports lines as one revision", OF_USERS, || post(users)),
+        import("/api/v1/import/users", "Imports SIP users as one revision", OF_USERS, || post(users)),
         Route {
             body: Some("backup"),
             parameters: OF_BACKUP,
-            ..import("/api/v1/restore", "Makes the tables as a backup has them, as one revision", OF_BACKUP, || {
+            ..import("/api/v1/restore", "Restores the tables from a backup as one revision", OF_BACKUP, || {
                 post(restore)
             })
         },
@@ -128,7 +128,7 @@ pub(super) fn routes() -> Vec<Route> {
         },
         Route {
             answer: Some("Imports"),
-            ..Route::get("/api/v1/imports", "The imports of this node under way, and the last ones", || get(list))
+            ..Route::get("/api/v1/imports", "Running and recent imports on this node", || get(list))
         },
     ]
 }

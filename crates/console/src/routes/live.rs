@@ -31,12 +31,12 @@ pub(super) fn routes() -> Vec<Route> {
         Route {
             parameters: &[TRUNK, AFTER, LIMIT],
             answer: Some("Calls"),
-            ..Route::get("/api/v1/calls", "Live calls", || get(calls))
+            ..Route::get("/api/v1/calls", "Active calls", || get(calls))
         },
         Route {
             parameters: &[MESSAGES],
             answer: Some("Call"),
-            ..Route::get("/api/v1/calls/{id}", "One call with its ladder, for a while also when it has ended", || {
+            ..Route::get("/api/v1/calls/{id}", "One active or recently ended call, with its SIP trace", || {
                 get(call)
             })
         },
@@ -45,17 +45,17 @@ pub(super) fn routes() -> Vec<Route> {
             scope: Some(Scope::Calls),
             ..Route::get("/api/v1/calls/{id}", "Ends a call", || delete(hangup))
         },
-        Route { answer: Some("Trunks"), ..Route::get("/api/v1/trunks", "Trunks as they stand", || get(trunks)) },
+        Route { answer: Some("Trunks"), ..Route::get("/api/v1/trunks", "Trunks with their channel usage and gateway status", || get(trunks)) },
         Route {
             parameters: &[LIMIT],
             answer: Some("Registrations"),
-            ..Route::get("/api/v1/registrations", "Who is registered", || get(registrations))
+            ..Route::get("/api/v1/registrations", "Registered phones and PBXs", || get(registrations))
         },
         Route { answer: Some("Nodes"), ..Route::get("/api/v1/nodes", "The nodes of the cluster", || get(nodes)) },
         Route {
             parameters: &[LIMIT],
             answer: Some("Numbers"),
-            ..Route::get("/api/v1/numbers", "The numbers that we serve", || get(numbers))
+            ..Route::get("/api/v1/numbers", "DIDs and the status of their destinations", || get(numbers))
         },
         Route {
             scope: Some(Scope::Records),
@@ -74,7 +74,7 @@ pub(super) fn routes() -> Vec<Route> {
             answer: Some("Cdrs"),
             ..Route::get(
                 "/api/v1/cdrs",
-                "Call records of closed files, in the order in which they were written",
+                "CDRs from completed files, in the order in which they were written",
                 || get(cdrs),
             )
         },

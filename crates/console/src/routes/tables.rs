@@ -39,7 +39,7 @@ const DIGEST_HEADER: &str = "x-tandem-digest";
 pub(super) fn routes() -> Vec<Route> {
     let tables = |route: Route| Route { scope: Some(Scope::Tables), patience: PATIENCE_TABLES, ..route };
     vec![
-        tables(Route::get("/api/v1/tables", "The tables as TOML, with the secrets that stand in them", || get(export))),
+        tables(Route::get("/api/v1/tables", "Exports the tables as TOML, including secrets", || get(export))),
         Route {
             method: "put",
             parameters: &[
@@ -63,11 +63,11 @@ pub(super) fn routes() -> Vec<Route> {
             scope: Some(Scope::Tables),
             // It may have as many rows as an import.
             patience: PATIENCE_IMPORT,
-            ..Route::get("/api/v1/tables", "Applies files of tables as one revision", || put(apply))
+            ..Route::get("/api/v1/tables", "Applies TOML files to the tables as one revision", || put(apply))
         },
         Route {
             answer: Some("History"),
-            ..Route::get("/api/v1/history", "The revisions of the tables", || get(history))
+            ..Route::get("/api/v1/history", "The configuration revisions", || get(history))
         },
         Route {
             answer: Some("RevisionDetail"),
@@ -83,7 +83,7 @@ pub(super) fn routes() -> Vec<Route> {
             body: Some("Rollback"),
             answer: Some("Applied"),
             body_max: BODY_MAX,
-            ..Route::get("/api/v1/rollback", "Makes the tables as they were, as a new revision", || post(rollback))
+            ..Route::get("/api/v1/rollback", "Restores the tables to an earlier state, as a new revision", || post(rollback))
         }),
         Route {
             parameters: &[
@@ -93,7 +93,7 @@ pub(super) fn routes() -> Vec<Route> {
                 ("at", "string", "When (RFC 3339); absent is now"),
             ],
             answer: Some("Route"),
-            ..Route::get("/api/v1/route", "Where a call would go, and why", || get(route))
+            ..Route::get("/api/v1/route", "Explains how a call would be routed", || get(route))
         },
     ]
 }
