@@ -22,7 +22,10 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_sip_messages_total", "SIP messages by method, status code (empty for requests) and direction"),
     ("tandem_sip_rejected_total", "SIP messages dropped or rejected before call processing, by reason"),
     ("tandem_takeover_calls_total", "Calls taken over from a failed node, by result"),
-    ("tandem_calls_abandoned_total", "Calls dropped locally without signalling because another node has or may have taken them over"),
+    (
+        "tandem_calls_abandoned_total",
+        "Calls dropped locally without signalling because another node has or may have taken them over",
+    ),
     (
         "tandem_calls_resumed_total",
         "Calls that went on here after this node was fenced, because no other node had taken them over",
@@ -51,16 +54,16 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_credit_refused_total", "Credit requests of calls that were denied, by reason"),
     ("tandem_credit_ended_total", "Answered calls that were ended because the paying account ran out of credit"),
     ("tandem_credit_unreachable_total", "Credit requests that failed because the ledger was unreachable"),
-    ("tandem_trunk_leader_lost_total", "Times that the coordinator of a trunk's channel and CPS limits was unreachable"),
+    (
+        "tandem_trunk_leader_lost_total",
+        "Times that the coordinator of a trunk's channel and CPS limits was unreachable",
+    ),
     ("tandem_mesh_refused_total", "Rejected connections and requests from other nodes, by reason"),
     ("tandem_uplink_checks_total", "Checks of the uplink after silence from all partners, by result"),
     ("tandem_mesh_forwarded_total", "Messages forwarded between two nodes whose direct link is down"),
     ("tandem_relay_refused_total", "Calls that could not be allocated media ports"),
     ("tandem_dns_timeouts_total", "Gateway DNS lookups that timed out"),
-    (
-        "tandem_dns_failures_total",
-        "DNS queries that no server answered; cached records are used meanwhile",
-    ),
+    ("tandem_dns_failures_total", "DNS queries that no server answered; cached records are used meanwhile"),
     ("tandem_http_evicted_total", "Idle API connections closed to make room for new ones"),
     ("tandem_queue_full_total", "Entries dropped because an internal queue or table was full"),
     ("tandem_ladders_evicted_total", "SIP traces of ended calls that were evicted, by reason"),
@@ -103,7 +106,10 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
     ("tandem_raft_leader", "1 if this node is the Raft leader"),
     ("tandem_raft_log_lag", "Committed Raft entries that this node has not applied yet"),
     ("tandem_raft_log_last", "Index of the last entry in this node's Raft log"),
-    ("tandem_raft_waiting_seconds", "Time for which pending Raft entries have not been committed; 0 while the log advances"),
+    (
+        "tandem_raft_waiting_seconds",
+        "Time for which pending Raft entries have not been committed; 0 while the log advances",
+    ),
     ("tandem_lease_remaining_seconds", "Time until the node's cluster lease expires"),
 ];
 

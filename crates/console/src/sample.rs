@@ -14,11 +14,7 @@ pub(crate) const MEANINGS: &[(&str, &str, &str)] = &[
         "gauge",
         "1 if this node is registered with the carrier; one node registers per cluster, and only for trunks with `register`",
     ),
-    (
-        "tandem_account_balance",
-        "gauge",
-        "Account balance in the account's currency; exported by the Raft leader",
-    ),
+    ("tandem_account_balance", "gauge", "Account balance in the account's currency; exported by the Raft leader"),
     (
         "tandem_account_left",
         "gauge",

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod documented;
+mod examples;
 mod manual;
 mod mistyped;
 
@@ -9,11 +10,11 @@ pub(crate) use mistyped::tell;
 
 use crate::client::{self, Client};
 use crate::{demo, generate, node_command, top};
-use clap::{Args, CommandFactory as _, Parser, Subcommand};
+use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-/// Tandem: a carrier-grade softswitch.
+/// Tandem, a clustered class-4 softswitch.
 #[derive(Parser)]
 #[command(name = "tandem", version, about, propagate_version = true)]
 pub(crate) struct Cli {
@@ -24,13 +25,13 @@ pub(crate) struct Cli {
 /// How a client finds a node.
 #[derive(Args, Clone)]
 pub(crate) struct Reach {
-    /// The node to ask.
-    #[arg(long, env = "TANDEM_NODE", default_value = "http://127.0.0.1:8060", global = true)]
+    /// URL of a node's HTTP API.
+    #[arg(long, env = "TANDEM_NODE", default_value = "http://127.0.0.1:8060", global = true, value_name = "URL")]
     node: String,
-    /// The token, if the node wants one.
+    /// API token, if the node requires one.
     #[arg(long, env = "TANDEM_TOKEN", hide_env_values = true, global = true)]
     token: Option<String>,
-    /// Who has signed the certificate of a node at https://, PEM; the system knows the usual authorities.
+    /// CA certificate (PEM) for an https:// node. By default the system's CAs are trusted.
     #[arg(long, env = "TANDEM_CA", value_name = "FILE", global = true, value_parser = client::Authorities::read)]
     ca: Option<client::Authorities>,
     /// Print JSON.
@@ -48,24 +49,24 @@ impl Reach {
 enum Command {
     /// Run one node.
     Node(node_command::Arguments),
-    /// Run three sites with built-in partners that call through them with real audio.
+    /// Run a three-site demo cluster with simulated carriers and real audio.
     Demo(demo::Arguments),
-    /// Change the tables: diff, one atomic revision.
+    /// Apply TOML files to the configuration tables as one atomic revision.
     Apply(ApplyArguments),
     /// Print the tables as TOML.
     Export(Reach),
-    /// List the revisions of the tables, or show what one has changed.
+    /// List table revisions, or show the changes of one.
     History {
         /// The revision to show.
         revision: Option<u64>,
         #[command(flatten)]
         reach: Reach,
     },
-    /// Put the tables back to a revision, or take one back.
+    /// Roll the tables back to a revision, or undo a single revision.
     Rollback(client::tables::Rollback),
-    /// Explain where a call would go.
+    /// Show how a call would be routed and priced.
     Route(client::route::Arguments),
-    /// Live calls.
+    /// List, inspect or hang up active calls.
     Calls {
         #[command(subcommand)]
         which: Option<Calls>,
@@ -74,65 +75,63 @@ enum Command {
         #[command(flatten)]
         reach: Reach,
     },
-    /// Trunks with their live state.
+    /// List trunks with their channels and gateway status.
     Trunks(Reach),
-    /// Accounts with what they have and what they have spent today.
+    /// List account balances and today's spend, or manage payments.
     Accounts {
         #[command(subcommand)]
         what: Option<client::accounts::What>,
         #[command(flatten)]
         reach: Reach,
     },
-    /// Numbers that we serve.
+    /// List DIDs and their destinations.
     Numbers {
         #[command(flatten)]
         most: client::lists::Most,
         #[command(flatten)]
         reach: Reach,
     },
-    /// Who is registered.
+    /// List registered phones and PBXs.
     Registrations {
         #[command(flatten)]
         most: client::lists::Most,
         #[command(flatten)]
         reach: Reach,
     },
-    /// The nodes of the cluster.
+    /// List the cluster's nodes.
     Nodes(Reach),
-    /// The cluster live: nodes, trunks and calls.
+    /// Show a live view of nodes, trunks and calls.
     Top(top::Arguments),
-    /// The cluster and who belongs to it.
+    /// Show cluster status and manage nodes.
     Cluster {
         #[command(subcommand)]
         what: Cluster,
         #[command(flatten)]
         reach: Reach,
     },
-    /// Write all tables of one revision, with their secrets, into a file.
+    /// Write a backup of all tables, including secrets.
     Backup {
-        /// The file, which must not be there yet.
+        /// The output file. It must not exist yet.
         file: PathBuf,
         #[command(flatten)]
         reach: Reach,
     },
-    /// Make the tables as a backup has them: checked first, then one atomic revision.
+    /// Validate a backup and restore it as one atomic revision.
     Restore(client::backup::Restore),
     /// Import a CSV file or workbook as one atomic revision.
     #[command(subcommand)]
     Import(client::imports::Import),
-    /// Call records.
+    /// Search and export call detail records (CDRs).
     Cdr(client::cdr::Arguments),
-    /// Generate calls and audio.
+    /// Generate SIP calls and RTP for load tests.
     Load(generate::Arguments),
     /// Print a completion script for a shell.
-    #[command(after_help = "Example:\n  tandem completions bash > ~/.local/share/bash-completion/completions/tandem")]
     Completions {
         /// bash, elvish, fish, powershell or zsh.
         #[arg(value_name = "SHELL", hide_possible_values = true)]
         shell: clap_complete::Shell,
     },
     /// Write a man page for each command into a directory.
-    #[command(after_help = "Example:\n  tandem man ~/.local/share/man/man1")]
     Man {
         /// The directory; it is created if needed.
         #[arg(value_name = "DIR")]
@@ -142,45 +141,45 @@ enum Command {
 
 #[derive(Subcommand)]
 enum Calls {
-    /// One call with its ladder, for a while also when it has ended.
+    /// Show the SIP trace of an active or recently ended call.
     Show(client::ladder::Show),
-    /// End a call, or all calls of a trunk.
+    /// Hang up one call, or all calls of a trunk.
     Hangup(client::lists::Ended),
 }
 
 #[derive(Subcommand)]
 enum Cluster {
-    /// Who leads, who is up, who owns what.
+    /// Show the Raft leader and each node's state and shards.
     Status,
-    /// Make an authority and a certificate for each node, as files.
+    /// Create a CA and a certificate for each node.
     Certs(client::cluster::Certs),
-    /// Move the calls and shards of a node to the others; returns when no call is left on it.
+    /// Move a node's calls and shards to other nodes, and wait until it can be stopped.
     Drain {
-        /// Its name.
+        /// The node's name.
         #[arg(value_name = "NODE")]
         name: String,
-        /// Give up after so many seconds; the node goes on to drain.
-        #[arg(long, default_value_t = 3_600)]
+        /// Stop waiting after this many seconds; the node keeps draining. Alias: `--timeout`.
+        #[arg(long, default_value_t = 3_600, value_name = "SECONDS", alias = "timeout")]
         patience_seconds: u64,
         /// Also wait until no call of another node signals through this one. Use it before a long or final stop.
         #[arg(long)]
         until_unused: bool,
     },
-    /// Let a node that drains, or has, take calls and shards again.
+    /// Return a draining or drained node to service.
     Undrain {
-        /// Its name.
+        /// The node's name.
         #[arg(value_name = "NODE")]
         name: String,
     },
-    /// Remove a node for good.
+    /// Remove a node from the cluster permanently.
     Remove {
-        /// Its name.
+        /// The node's name.
         #[arg(value_name = "NODE")]
         name: String,
     },
-    /// Go on with the node that is asked alone, because all others are lost for good and no quorum is left.
+    /// Continue with only the queried node after the quorum is permanently lost.
     Rescue {
-        /// The names of all others.
+        /// The names of all other nodes.
         #[arg(required = true, value_name = "NODE")]
         lost: Vec<String>,
     },
@@ -189,33 +188,46 @@ enum Cluster {
 /// `tandem apply`
 #[derive(Args)]
 pub(crate) struct ApplyArguments {
-    /// A file or a folder of TOML; may be given several times.
-    #[arg(short = 'f', long = "file", required = true, num_args = 1..)]
+    /// A TOML file or a directory of them. Repeatable.
+    #[arg(short = 'f', long = "file", required = true, num_args = 1.., value_name = "PATH")]
     pub paths: Vec<PathBuf>,
     /// Only show what would change.
     #[arg(long)]
     pub dry_run: bool,
-    /// With `--dry-run`: what it would have done to the calls of the last `30m`, `1h` or `1d`.
-    #[arg(long, requires = "dry_run")]
+    /// With `--dry-run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
+    #[arg(long, requires = "dry_run", value_name = "DURATION")]
     pub simulate: Option<String>,
-    /// Also delete rows that no file names.
+    /// Also delete rows that are not in the files.
     #[arg(long)]
     pub prune: bool,
-    /// Refuse unless the tables are at this revision.
-    #[arg(long)]
+    /// Fail unless the tables are at this revision.
+    #[arg(long, value_name = "REVISION")]
     pub expect: Option<u64>,
-    /// Also put back what has changed since the files were exported.
+    /// Also overwrite rows that have changed since the files were exported.
     #[arg(long)]
     pub overwrite: bool,
-    /// Do not ask before something is taken away.
+    /// Do not ask before deleting rows or removing limits.
     #[arg(short, long)]
     pub yes: bool,
-    /// Why; kept with the revision.
-    #[arg(short = 'm', long, default_value = "")]
+    /// Comment stored with the revision.
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
     pub comment: String,
     /// How to reach the node.
     #[command(flatten)]
     pub reach: Reach,
+}
+
+/// The command line definition, with an example in each command's help.
+fn command() -> clap::Command {
+    examples::add(Cli::command(), "tandem")
+}
+
+/// Parses the process's arguments.
+///
+/// # Errors
+/// A usage error, or a request for help or the version.
+pub(crate) fn parse() -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches(&command().try_get_matches()?)
 }
 
 /// Runs a command.
@@ -226,8 +238,8 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match cli.command {
         Command::Node(arguments) => node_command::run(arguments),
         Command::Demo(arguments) => demo::run(&arguments),
-        Command::Completions { shell } => manual::completions(shell, Cli::command()),
-        Command::Man { directory } => manual::pages(&directory, Cli::command()),
+        Command::Completions { shell } => manual::completions(shell, command()),
+        Command::Man { directory } => manual::pages(&directory, command()),
         Command::Load(arguments) => generate::run(&arguments),
         Command::Apply(arguments) => client::tables::apply(&arguments.reach.client(), &arguments),
         Command::Export(reach) => client::tables::export(&reach.client()),

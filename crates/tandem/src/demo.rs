@@ -21,10 +21,10 @@ use std::time::{Duration, Instant};
 /// `tandem demo`
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// How many calls the partners place.
-    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=5_000))]
+    /// Number of calls that the simulated carriers place.
+    #[arg(long, default_value_t = 200, value_parser = clap::value_parser!(u64).range(1..=5_000), value_name = "N")]
     calls: u64,
-    /// End with the report instead of staying up.
+    /// Exit after the report instead of staying up.
     #[arg(long)]
     exit: bool,
 }

@@ -13,55 +13,55 @@ use std::time::Duration;
 /// `tandem load`
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The switch under test; given several times, calls go to each in turn.
-    #[arg(long, required = true)]
+    /// SIP address of the switch under test. Repeat it to spread calls over several.
+    #[arg(long, required = true, value_name = "IP:PORT")]
     target: Vec<SocketAddr>,
-    /// Where the callers send from; their audio uses the same address.
-    #[arg(long, default_value = "127.0.9.1:5060")]
+    /// Source address of the callers' SIP and RTP.
+    #[arg(long, default_value = "127.0.9.1:5060", value_name = "IP:PORT")]
     caller: SocketAddr,
-    /// Where the callees listen; leave it out when they are elsewhere.
-    #[arg(long)]
+    /// Listen address of the callees. Omit it if they run elsewhere.
+    #[arg(long, value_name = "IP:PORT")]
     callee: Option<SocketAddr>,
-    /// Calls a second.
-    #[arg(long, default_value_t = 10.0)]
+    /// Calls per second (CPS).
+    #[arg(long, default_value_t = 10.0, value_name = "CPS")]
     rate: f64,
-    /// Seconds for which calls are started, or answered with `--serve`: then a day unless it is said.
+    /// How long to start calls. With `--serve`, how long to answer them (one day by default).
     #[arg(long, default_value_t = 10.0, default_value_if("serve", ArgPredicate::IsPresent, "86400"))]
     seconds: f64,
-    /// At most so many calls.
-    #[arg(long)]
+    /// Stop after this many calls.
+    #[arg(long, value_name = "N")]
     calls: Option<u64>,
     /// Seconds from answer to BYE.
-    #[arg(long, default_value_t = 1.0)]
+    #[arg(long, default_value_t = 1.0, value_name = "SECONDS")]
     hold: f64,
-    /// Seconds of ringing.
-    #[arg(long, default_value_t = 0.05)]
+    /// Seconds of ringing before the answer.
+    #[arg(long, default_value_t = 0.05, value_name = "SECONDS")]
     ring: f64,
-    /// Send audio both ways and compare every sample.
+    /// Send audio in both directions and verify every sample.
     #[arg(long)]
     audio: bool,
-    /// The codec of the audio.
+    /// Audio codec.
     #[arg(long, value_enum, default_value = "pcma")]
     codec: CodecName,
-    /// The first caller's number.
-    #[arg(long, default_value = "+442071000000")]
+    /// Caller ID of the first call.
+    #[arg(long, default_value = "+442071000000", value_name = "NUMBER")]
     from: String,
-    /// The first number called.
-    #[arg(long, default_value = "+447700000000")]
+    /// Called number of the first call.
+    #[arg(long, default_value = "+447700000000", value_name = "NUMBER")]
     to: String,
-    /// User name for digest.
-    #[arg(long, requires = "password")]
+    /// User name for digest authentication.
+    #[arg(long, requires = "password", value_name = "NAME")]
     username: Option<String>,
-    /// Password for digest.
+    /// Password for digest authentication.
     #[arg(long, requires = "username")]
     password: Option<String>,
-    /// Shares of answered, busy, cancelled and unanswered calls, such as 7,1,1,1.
-    #[arg(long, default_value = "1,0,0,0")]
+    /// Ratio of answered, busy, cancelled and unanswered calls, such as 7,1,1,1.
+    #[arg(long, default_value = "1,0,0,0", value_name = "RATIO")]
     mix: String,
-    /// Who ends answered calls.
-    #[arg(long, value_enum, default_value = "caller")]
+    /// The party that sends BYE.
+    #[arg(long, value_enum, default_value = "caller", value_name = "PARTY")]
     hangup: Side,
-    /// Only answer: no call is placed.
+    /// Only answer calls; place none.
     #[arg(long, requires = "callee")]
     serve: bool,
     /// Print JSON.

@@ -14,12 +14,12 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use tracing_subscriber::{Layer, Registry, fmt};
 pub(crate) use writer::{Log, flush, watch};
 
-/// How log lines look.
+/// Log format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, clap::ValueEnum)]
 pub(crate) enum Format {
-    /// For people.
+    /// Plain text.
     Text,
-    /// For collectors.
+    /// One JSON object per line.
     Json,
 }
 

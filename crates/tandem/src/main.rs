@@ -22,7 +22,6 @@ mod top;
 mod watchdog;
 mod workbook;
 
-use clap::Parser;
 use std::process::ExitCode;
 
 /// A call allocates from many threads and frees on others; glibc's arenas keep what it freed.
@@ -33,7 +32,7 @@ fn main() -> ExitCode {
     if let Some(code) = workbook::run_if_child() {
         return code;
     }
-    let cli = match cli::Cli::try_parse() {
+    let cli = match cli::parse() {
         Ok(cli) => cli,
         Err(error) => return ExitCode::from(cli::tell(&error)),
     };

@@ -25,14 +25,14 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 /// `tandem node`
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The node's file.
-    #[arg(short, long, default_value = "/etc/tandem/node.toml")]
+    /// The node's configuration file.
+    #[arg(short, long, default_value = "/etc/tandem/node.toml", value_name = "FILE")]
     config: PathBuf,
-    /// Only check the file.
+    /// Validate the configuration and exit.
     #[arg(long)]
     check: bool,
-    /// How log lines look.
-    #[arg(long, value_enum, default_value = "text")]
+    /// Log format.
+    #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
     log: logging::Format,
 }
 

@@ -27,11 +27,11 @@ use view::{Key, View};
 /// `tandem top`
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Print one frame as text, and end.
+    /// Print one screen as text and exit.
     #[arg(long)]
     once: bool,
-    /// Columns of that frame.
-    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(40..=400))]
+    /// Width of that screen in columns.
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(40..=400), value_name = "N")]
     columns: u16,
     #[command(flatten)]
     reach: Reach,

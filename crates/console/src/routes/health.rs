@@ -10,10 +10,17 @@ use axum::routing::get;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
-        Route { scope: None, ..Route::get("/healthz", "Liveness check: 200 while the process is running", || get(healthz)) },
         Route {
             scope: None,
-            ..Route::get("/readyz", "Readiness check: 200 while the node accepts calls, otherwise 503 with the reason", || get(readyz))
+            ..Route::get("/healthz", "Liveness check: 200 while the process is running", || get(healthz))
+        },
+        Route {
+            scope: None,
+            ..Route::get(
+                "/readyz",
+                "Readiness check: 200 while the node accepts calls, otherwise 503 with the reason",
+                || get(readyz),
+            )
         },
         Route {
             scope: Some(Scope::Metrics),

@@ -36,16 +36,17 @@ pub(super) fn routes() -> Vec<Route> {
         Route {
             parameters: &[MESSAGES],
             answer: Some("Call"),
-            ..Route::get("/api/v1/calls/{id}", "One active or recently ended call, with its SIP trace", || {
-                get(call)
-            })
+            ..Route::get("/api/v1/calls/{id}", "One active or recently ended call, with its SIP trace", || get(call))
         },
         Route {
             method: "delete",
             scope: Some(Scope::Calls),
             ..Route::get("/api/v1/calls/{id}", "Ends a call", || delete(hangup))
         },
-        Route { answer: Some("Trunks"), ..Route::get("/api/v1/trunks", "Trunks with their channel usage and gateway status", || get(trunks)) },
+        Route {
+            answer: Some("Trunks"),
+            ..Route::get("/api/v1/trunks", "Trunks with their channel usage and gateway status", || get(trunks))
+        },
         Route {
             parameters: &[LIMIT],
             answer: Some("Registrations"),
@@ -72,11 +73,9 @@ pub(super) fn routes() -> Vec<Route> {
                 LIMIT,
             ],
             answer: Some("Cdrs"),
-            ..Route::get(
-                "/api/v1/cdrs",
-                "CDRs from completed files, in the order in which they were written",
-                || get(cdrs),
-            )
+            ..Route::get("/api/v1/cdrs", "CDRs from completed files, in the order in which they were written", || {
+                get(cdrs)
+            })
         },
     ]
 }

@@ -83,7 +83,9 @@ pub(super) fn routes() -> Vec<Route> {
             body: Some("Rollback"),
             answer: Some("Applied"),
             body_max: BODY_MAX,
-            ..Route::get("/api/v1/rollback", "Restores the tables to an earlier state, as a new revision", || post(rollback))
+            ..Route::get("/api/v1/rollback", "Restores the tables to an earlier state, as a new revision", || {
+                post(rollback)
+            })
         }),
         Route {
             parameters: &[

@@ -12,9 +12,9 @@ use std::process::ExitCode;
 /// What is asked of accounts, if not all of them.
 #[derive(Subcommand)]
 pub(crate) enum What {
-    /// Book a payment, once for each reference of an account.
+    /// Post a payment. Repeating it with the same reference has no effect.
     Pay(Pay),
-    /// The payments of an account, the newest first.
+    /// List an account's payments, newest first.
     Payments {
         /// The account.
         #[arg(value_name = "NAME")]
@@ -30,13 +30,13 @@ pub(crate) struct Pay {
     /// The account.
     #[arg(value_name = "NAME")]
     name: String,
-    /// How much, in the currency of the account: 250.00
+    /// Amount in the account's currency, such as 250.00.
     #[arg(allow_negative_numbers = true)]
     amount: String,
-    /// Names the payment: the one of the bank, or the number of the invoice.
+    /// Unique reference, such as a bank transaction ID or an invoice number.
     #[arg(long = "ref", value_name = "TEXT")]
     reference: String,
-    /// Why the balance is corrected; needed for an amount below zero.
+    /// Reason for a correction. Required for a negative amount.
     #[arg(long, value_name = "WHY", default_value = "", hide_default_value = true)]
     correction: String,
 }

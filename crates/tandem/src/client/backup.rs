@@ -23,19 +23,19 @@ const PIECE: usize = 256 << 10;
 /// `tandem restore`
 #[derive(Args)]
 pub(crate) struct Restore {
-    /// What `tandem backup` wrote.
+    /// A file written by `tandem backup`.
     file: PathBuf,
     /// Only show what would change.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before rows are taken out.
+    /// Do not ask before deleting rows.
     #[arg(short, long)]
     yes: bool,
-    /// Refuse unless the tables are at this revision.
-    #[arg(long)]
+    /// Fail unless the tables are at this revision.
+    #[arg(long, value_name = "REVISION")]
     expect: Option<u64>,
-    /// Why; kept with the revision.
-    #[arg(short = 'm', long, default_value = "")]
+    /// Comment stored with the revision.
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
     comment: String,
     /// How to reach the node.
     #[command(flatten)]

@@ -19,17 +19,17 @@ use switch::cdr::{csv_cell, export};
 /// `tandem cdr`
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// Ended at or after this time, such as 2026-01-31T12:00:00Z, 2026-01, 14:03 or 30m; the oldest come first.
-    #[arg(long)]
+    /// Only calls that ended at or after this time, oldest first: 2026-01-31T12:00:00Z, 2026-01, 14:03 or 30m.
+    #[arg(long, value_name = "TIME")]
     since: Option<String>,
-    /// Ended before this time.
-    #[arg(long)]
+    /// Only calls that ended before this time.
+    #[arg(long, value_name = "TIME")]
     until: Option<String>,
-    /// Of this ingress or egress trunk.
-    #[arg(long)]
+    /// Only calls with this ingress or egress trunk.
+    #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
     /// Of this ingress, egress or paying account.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     account: Option<String>,
     /// Calls charged to this account, without costs and carriers: the export for a customer.
     #[arg(long, value_name = "ACCOUNT")]
@@ -37,23 +37,23 @@ pub(crate) struct Arguments {
     /// Calls sent to this trunk, without sell prices and customers: the export to check a carrier's invoice.
     #[arg(long, value_name = "TRUNK", conflicts_with = "payer")]
     carrier: Option<String>,
-    /// From or to this number, as received or as sent.
+    /// Only calls from or to this number, as received or as sent.
     #[arg(long)]
     number: Option<String>,
-    /// Only calls that nobody answered.
+    /// Only unanswered calls.
     #[arg(long)]
     failed: bool,
-    /// At most so many: the newest, or with `--since` the oldest from then on.
-    #[arg(long, default_value_t = 100)]
+    /// Maximum number of CDRs: the newest, or with `--since` the oldest.
+    #[arg(long, default_value_t = 100, value_name = "N")]
     limit: usize,
-    /// Every record that fits, however many; exit code 1 if a node does not answer.
+    /// Print all matching CDRs. The exit code is 1 if a node does not respond.
     #[arg(long, conflicts_with_all = ["limit", "follow"])]
     all: bool,
-    /// Go on with what comes.
+    /// Keep printing new CDRs.
     #[arg(long)]
     follow: bool,
-    /// Ask no node, and look through the files that were collected into this folder.
-    #[arg(long, value_name = "FOLDER", conflicts_with = "follow")]
+    /// Search the CDR files in this directory instead of querying a node.
+    #[arg(long, value_name = "DIR", conflicts_with = "follow")]
     files: Option<PathBuf>,
     /// Print CSV with all columns.
     #[arg(long, conflicts_with = "json")]

@@ -129,12 +129,11 @@ pub(crate) fn rescue(client: &Client, lost: &[String]) -> anyhow::Result<ExitCod
 /// `tandem cluster certs`
 #[derive(Args)]
 pub(crate) struct Certs {
-    /// The nodes: the name of each, and after `=` the host names and addresses that other programs shall find in its
-    /// certificate, such as `fra-1` or `fra-1=192.0.2.1,fra-1.example`.
+    /// Node names, each with optional extra host names and addresses: `fra-1` or `fra-1=192.0.2.1,fra-1.example`.
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
-    /// The folder. One that holds an authority already gets certificates by that.
-    #[arg(long, default_value = "certs")]
+    /// Output directory. If it already contains a CA, that CA signs the certificates.
+    #[arg(long, default_value = "certs", value_name = "DIR")]
     out: PathBuf,
 }
 

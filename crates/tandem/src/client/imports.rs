@@ -40,19 +40,19 @@ pub(crate) enum Import {
     /// Import a rate sheet into a deck.
     Rates {
         /// The deck. It must exist, because it sets the currency.
-        #[arg(long)]
+        #[arg(long, value_name = "NAME")]
         deck: String,
         /// Effective date for rows without one: 2026-01-31, or RFC 3339.
-        #[arg(long)]
+        #[arg(long, value_name = "DATE")]
         from: Option<String>,
         /// How to read 03/02/2027 if no other date in the file settles it.
-        #[arg(long, value_parser = ["day-first", "month-first"])]
+        #[arg(long, value_parser = ["day-first", "month-first"], value_name = "ORDER")]
         dates: Option<String>,
         /// The decimal sign, if prices such as 1,250 are ambiguous.
-        #[arg(long, value_parser = ["comma", "point"])]
+        #[arg(long, value_parser = ["comma", "point"], value_name = "SIGN")]
         decimal: Option<String>,
         /// Prefixes that the file marks as deleted: closed blocks them, removed lets a shorter prefix apply.
-        #[arg(long, value_parser = ["closed", "removed"], default_value = "closed")]
+        #[arg(long, value_parser = ["closed", "removed"], default_value = "closed", value_name = "ACTION")]
         deleted: String,
         /// The meaning of a remark: open, closed or deleted. Repeatable.
         #[arg(long, value_name = "TEXT=MEANING")]
@@ -61,13 +61,13 @@ pub(crate) enum Import {
         #[arg(long, value_name = "TEXT")]
         ignore_note: Vec<String>,
         /// Billing increment for rows without one, such as 60/1.
-        #[arg(long)]
+        #[arg(long, value_name = "INITIAL/NEXT")]
         increment: Option<String>,
         /// Time zone of dates without an offset, such as Europe/Berlin or +01:00.
         #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
         timezone: Option<String>,
         /// With `--dry-run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
-        #[arg(long, requires = "dry_run")]
+        #[arg(long, requires = "dry_run", value_name = "DURATION")]
         simulate: Option<String>,
         /// The file.
         #[command(flatten)]
@@ -76,13 +76,13 @@ pub(crate) enum Import {
     /// Import DIDs.
     Numbers {
         /// Account for rows without one.
-        #[arg(long)]
+        #[arg(long, value_name = "NAME")]
         account: Option<String>,
         /// Destination for rows without one: trunk:NAME, user:NAME, number:+… or plan:NAME.
-        #[arg(long)]
+        #[arg(long, value_name = "DESTINATION")]
         to: Option<String>,
         /// Country of numbers without a country code, such as GB.
-        #[arg(long)]
+        #[arg(long, value_name = "CODE")]
         country: Option<String>,
         /// The file.
         #[command(flatten)]
@@ -91,7 +91,7 @@ pub(crate) enum Import {
     /// Import ported numbers with their LRN.
     Ported {
         /// Country of numbers without a country code, such as GB.
-        #[arg(long)]
+        #[arg(long, value_name = "CODE")]
         country: Option<String>,
         /// The file.
         #[command(flatten)]
@@ -100,10 +100,10 @@ pub(crate) enum Import {
     /// Import SIP users.
     Users {
         /// Account for rows without one.
-        #[arg(long)]
+        #[arg(long, value_name = "NAME")]
         account: Option<String>,
         /// Country of caller IDs without a country code, such as GB.
-        #[arg(long)]
+        #[arg(long, value_name = "CODE")]
         country: Option<String>,
         /// The file.
         #[command(flatten)]
@@ -117,7 +117,7 @@ pub(crate) struct Source {
     /// A CSV file, or an Excel or LibreOffice workbook.
     file: PathBuf,
     /// The sheet to import, if a workbook has several.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     sheet: Option<String>,
     /// Read a column, given by header or number, as a field. Repeatable.
     #[arg(long, value_name = "HEADER=FIELD")]
@@ -135,10 +135,10 @@ pub(crate) struct Source {
     #[arg(short, long)]
     yes: bool,
     /// Fail unless the tables are at this revision.
-    #[arg(long)]
+    #[arg(long, value_name = "REVISION")]
     expect: Option<u64>,
     /// Comment stored with the revision.
-    #[arg(short = 'm', long, default_value = "")]
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
     comment: String,
     /// How to reach the node.
     #[command(flatten)]

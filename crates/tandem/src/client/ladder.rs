@@ -24,12 +24,12 @@ const USUAL: usize = 80;
 /// `tandem calls show ID`
 #[derive(Args)]
 pub(crate) struct Show {
-    /// Its id.
+    /// The call ID, as shown by `tandem calls`.
     id: String,
-    /// Also print each message in full; needs the scope `calls` or `records`.
+    /// Also print each SIP message in full. Requires the scope `calls` or `records`.
     #[arg(long)]
     messages: bool,
-    /// Write the messages to this file, as Wireshark and tshark read it; needs the scope `calls` or `records`.
+    /// Write the SIP messages to a pcap file. Requires the scope `calls` or `records`.
     #[arg(long, value_name = "FILE")]
     pcap: Option<PathBuf>,
 }

@@ -14,9 +14,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 #[derive(Args)]
 pub(crate) struct Which {
     /// Only calls from or to this trunk.
-    #[arg(long)]
+    #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
-    /// Only calls after this id: the last of the listing before.
+    /// Continue a listing after this call ID.
     #[arg(long, value_name = "ID")]
     after: Option<String>,
     #[command(flatten)]
@@ -27,17 +27,17 @@ pub(crate) struct Which {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Ended {
-    /// Its id.
+    /// The call ID, as shown by `tandem calls`.
     id: Option<String>,
-    /// Every call from or to this trunk.
-    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    /// Hang up every call from or to this trunk.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "NAME")]
     trunk: Option<String>,
 }
 
 /// How many rows.
 #[derive(Args)]
 pub(crate) struct Most {
-    /// At most so many, up to 10000.
+    /// Maximum number of rows, up to 10000.
     #[arg(long, default_value_t = api::LIMIT_DEFAULT, value_name = "N")]
     limit: usize,
 }

@@ -10,15 +10,15 @@ use std::process::ExitCode;
 /// `tandem route TRUNK CALLED`
 #[derive(Args)]
 pub(crate) struct Arguments {
-    /// The trunk that the call comes from.
+    /// The trunk or SIP user that places the call.
     trunk: String,
-    /// The number that it calls.
+    /// The dialled number.
     called: String,
-    /// The number that it shows.
-    #[arg(long, default_value = "")]
+    /// The caller ID.
+    #[arg(long, default_value = "", value_name = "NUMBER")]
     caller: String,
-    /// When, in RFC 3339; now if absent.
-    #[arg(long)]
+    /// Time of the call in RFC 3339; now by default.
+    #[arg(long, value_name = "TIME")]
     at: Option<String>,
     /// How to reach the node.
     #[command(flatten)]

@@ -186,19 +186,19 @@ pub(crate) fn export(client: &Client) -> anyhow::Result<ExitCode> {
 /// `tandem rollback`
 #[derive(Args)]
 pub(crate) struct Rollback {
-    /// The revision.
+    /// The revision number.
     revision: u64,
-    /// Take back what this revision has changed, and leave what came after it.
+    /// Undo only this revision and keep later changes.
     #[arg(long)]
     only: bool,
     /// Only show what would change.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before something is taken away.
+    /// Do not ask before deleting rows or removing limits.
     #[arg(short, long)]
     yes: bool,
-    /// Why; kept with the revision.
-    #[arg(short = 'm', long, default_value = "")]
+    /// Comment stored with the revision.
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
     comment: String,
     /// How to reach the node.
     #[command(flatten)]
