@@ -113,7 +113,7 @@ async fn strangers(raw: &Raw, lon: &Identity) {
     };
     for path in [CONTROL, PARCELS] {
         let older = Identity { incarnation: 0, ..lon.clone() };
-        is(&open(older, path).await.expect_err("an older life"), Code::FailedPrecondition, "newer life");
+        is(&open(older, path).await.expect_err("an older life"), Code::FailedPrecondition, "incarnation");
         let renamed = Identity { name: "ams-1".to_owned(), ..lon.clone() };
         is(&open(renamed, path).await.expect_err("another's number"), Code::PermissionDenied, "is lon-1, not ams-1");
         let unknown = Identity { node: 99, name: "x".to_owned(), ..lon.clone() };

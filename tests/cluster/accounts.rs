@@ -252,13 +252,13 @@ fn a_payment_is_booked_once_and_what_is_wrong_with_one_is_said() {
     let lab = Lab::shared();
     let node = node(&lab);
     let pay = |words: &[&'static str]| [&["accounts", "pay"][..], words].concat();
-    says(&node, &pay(&["acme", "100.00", "--ref", "SEPA 1"]), 0, &["100.00 booked as `SEPA 1`", "acme has 1100.00"]);
-    says(&node, &pay(&["acme", "100", "--ref", "SEPA 1"]), 0, &["already: nothing has changed", "1100.00"]);
-    says(&node, &pay(&["acme", "90", "--ref", "SEPA 1"]), 2, &["SEPA 1", "with 100.00, and not with 90.00"]);
-    says(&node, &pay(&["acme", "1.005", "--ref", "SEPA 2"]), 2, &["amount", "3 decimals, and EUR has 2"]);
-    says(&node, &pay(&["acme", "12,50", "--ref", "SEPA 2"]), 2, &["`12,50` is no amount"]);
+    says(&node, &pay(&["acme", "100.00", "--ref", "SEPA 1"]), 0, &["100.00 posted as `SEPA 1`", "acme has 1100.00"]);
+    says(&node, &pay(&["acme", "100", "--ref", "SEPA 1"]), 0, &[": nothing has changed", "1100.00"]);
+    says(&node, &pay(&["acme", "90", "--ref", "SEPA 1"]), 2, &["SEPA 1", "with the amount 100.00, not 90.00"]);
+    says(&node, &pay(&["acme", "1.005", "--ref", "SEPA 2"]), 2, &["amount", "3 decimals, but EUR has 2"]);
+    says(&node, &pay(&["acme", "12,50", "--ref", "SEPA 2"]), 2, &["`12,50` is not a valid amount"]);
     says(&node, &pay(&["acne", "5", "--ref", "SEPA 2"]), 2, &["no account `acne`", "did you mean `acme`?"]);
-    says(&node, &pay(&["acme", "-5", "--ref", "SEPA 2"]), 2, &["takes money away", "--correction"]);
+    says(&node, &pay(&["acme", "-5", "--ref", "SEPA 2"]), 2, &["reduces the balance", "--correction"]);
     let correction = pay(&["acme", "-0.000001", "--ref", "note 9", "--correction", "paid twice"]);
     says(&node, &correction, 0, &["acme has 1099.999999"]);
     says(&node, &["accounts", "payments", "acme"], 0, &["SEPA 1", "note 9", "paid twice"]);
@@ -284,7 +284,7 @@ fn no_file_of_tables_changes_what_an_account_has() {
     let exported = lab.write("exported.toml", &exported);
     says(&node, &["apply", "-f", &exported.to_string_lossy()], 0, &["nothing to change"]);
     let more = lab.write("more.toml", &PRICES.replace("1000.00", "3000.00"));
-    says(&node, &["apply", "-f", &more.to_string_lossy()], 0, &["its opening balance is booked"]);
+    says(&node, &["apply", "-f", &more.to_string_lossy()], 0, &["the opening balance is already posted"]);
     node.kill();
     node.restart();
     assert_eq!(has(&node), 1_000_000_000 - cost);
@@ -296,11 +296,16 @@ fn no_file_of_tables_changes_what_an_account_has() {
         let file = lab.write("renamed.toml", &text.replace("\"acme\"", &format!("\"{name}\"")));
         file.to_string_lossy().into_owned()
     };
-    says(&node, &["apply", "--prune", "-f", &called("acme-ltd")], 0, &["account acme goes with 999."]);
+    says(
+        &node,
+        &["apply", "--prune", "-f", &called("acme-ltd")],
+        0,
+        &["account acme is deleted with a balance of 999."],
+    );
     let listing = node.json(&["accounts"]);
     assert_eq!(account(&listing, "acme")["billing"], "removed");
     assert_eq!((balance(&listing, "acme"), balance(&listing, "acme-ltd")), (1_000_000_000 - cost, 0));
-    says(&node, &["accounts", "pay", "acme", "5", "--ref", "late"], 2, &["not in the tables any more"]);
+    says(&node, &["accounts", "pay", "acme", "5", "--ref", "late"], 2, &["no longer in the tables"]);
     says(&node, &["apply", "-f", &called("acme")], 0, &["+ account acme"]);
     assert_eq!(has(&node), 1_000_000_000 - cost);
 }
@@ -332,7 +337,7 @@ fn a_backup_brings_the_balances_to_another_cluster_once() {
         says(&fresh, &["restore", &file], 0, &["balances of"]);
         assert_eq!(has(&fresh), left);
     }
-    says(&fresh, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &["already: nothing has changed"]);
+    says(&fresh, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &[": nothing has changed"]);
 }
 
 /// Those who are asked say which they are.

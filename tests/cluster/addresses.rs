@@ -19,7 +19,7 @@ const OTHERS: [&str; 2] = ["lon-1", "ams-1"];
 /// The host number of the first one when they have moved one after the other, and when they have moved all at once.
 const NEW: [u8; 2] = [241, 245];
 /// What a node says of another that has moved while nobody could change the tables.
-const MOVED: &str = "is at another address than the tables say";
+const MOVED: &str = "found at a different address than the one recorded";
 
 /// Writes new addresses into the files of these nodes, from this host number on, and where the others are then.
 fn readdress(lab: &Lab, cluster: &mut Cluster<'_>, names: &[&str], host: u8) {

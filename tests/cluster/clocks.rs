@@ -63,7 +63,7 @@ impl WallClock {
 /// Seconds since 1970 of an RFC 3339 time in UTC.
 fn seconds(time: &str) -> i64 {
     let number = |from: usize, to: usize| time.get(from..to).and_then(|text| text.parse::<i64>().ok());
-    let part = |from, to| number(from, to).unwrap_or_else(|| panic!("`{time}` is no time"));
+    let part = |from, to| number(from, to).unwrap_or_else(|| panic!("`{time}` is not a valid time"));
     let (year, month, day) = (part(0, 4), part(5, 7), part(8, 10));
     // Days of the civil calendar, counted from a March, so that a leap day is the last of its year.
     let (y, m) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };

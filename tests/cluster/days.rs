@@ -99,7 +99,10 @@ fn find(cluster: &mut Cluster<'_>, phone: &Agent) {
     let mut members = cluster.members().iter();
     let owner = members.find(|member| member.log().contains("wrong passwords")).expect("logged").name().to_owned();
     let said = types(cluster, &owner, &Page::read("operate/phones.md").commands(""), &[("anna", "alice")]);
-    assert!(said.contains("wrong passwords come from here") && said.contains("line=\"alice\""), "{said}");
+    assert!(
+        said.contains("auth: repeated wrong passwords from this address") && said.contains("line=\"alice\""),
+        "{said}"
+    );
 }
 
 /// A node is emptied, and takes part again.

@@ -104,7 +104,7 @@ fn a_node_that_stops_waits_for_a_call_that_rings_over_its_connection() {
     let call = pbx.call(&cluster.member(OTHERS[0]).sip(), number);
     gets(&cluster, &phone, "INVITE", 1);
     cluster.member(EDGE).signal("TERM");
-    let has_ended = || cluster.member(EDGE).log().contains("clears the calls that are left");
+    let has_ended = || cluster.member(EDGE).log().contains("hanging up the remaining calls");
     assert!(!holds_within(Duration::from_secs(1), has_ended), "{}", cluster.logs());
     phone.answer();
     assert_eq!(pbx.settle(vec![call], WAIT).answered.len(), 1, "{}", cluster.logs());

@@ -86,7 +86,8 @@ fn a_call_that_was_moved_twice_is_told_in_parts_and_what_is_lost_is_named() {
     let (status, drawn) = cluster.member(asked).cli(&["calls", "show", &id]);
     assert_eq!(status, Some(0), "{drawn}");
     assert!(drawn.lines().all(|line| line.chars().count() <= TERMINAL), "{drawn}");
-    let words = [format!("⇄ taken over from {heir}, which is lost"), format!("{heir} had it too and is not heard")];
+    let words =
+        [format!("⇄ taken over from {heir}, which is lost"), format!("{heir} also carried it but does not respond")];
     assert!(words.iter().all(|word| drawn.contains(word)), "{drawn}");
     tests::process::report(&drawn);
 }

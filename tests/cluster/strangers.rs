@@ -93,7 +93,7 @@ fn the_data_folder_of_another_cluster() {
     founder.wait_ready();
     founder.stop();
     let id = cluster.members()[0].status().expect("it answers")["id"].as_str().expect("text").to_owned();
-    is_refused(&cluster, Member::named(&lab, node, "stranger"), &["is of cluster", &id]);
+    is_refused(&cluster, Member::named(&lab, node, "stranger"), &["belongs to cluster", &id]);
 }
 
 /// The certificates that `tandem cluster certs` has made for a node, in its file.
@@ -129,7 +129,7 @@ fn a_certificate_of_another_authority_and_one_for_another_name() {
         let node = stranger_node(&lab, &cluster, "lon-1", name);
         Member::named(&lab, certified(&lab, node, folder, certified_as), &format!("stranger-{folder}-{certified_as}"))
     };
-    is_refused(&cluster, node("lon-2", "foreign", "lon-2"), &["certificate", "of another authority"]);
+    is_refused(&cluster, node("lon-2", "foreign", "lon-2"), &["certificate", "from a different CA"]);
     is_refused(&cluster, node("lon-2", "certs", "ams-1"), &["ams-1", "lon-2"]);
     let mut right = node("lon-2", "certs", "lon-2");
     right.start();

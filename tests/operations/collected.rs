@@ -25,7 +25,7 @@ fn records_whose_files_were_taken_away_are_found_where_they_are() {
     };
     talk("441111");
     let all = shown(&[]);
-    assert!(all.contains("441111") && !all.contains("taken away"), "{all}");
+    assert!(all.contains("441111") && !all.contains("were removed"), "{all}");
 
     let (here, archive) = (lab.path("data/cdr"), lab.path("archive"));
     std::fs::create_dir(&archive).expect("the lab's folder is writable");

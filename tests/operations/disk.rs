@@ -54,12 +54,14 @@ fn what_was_confirmed_outlives_a_disk_that_has_forgotten_it() {
     hang_up(during);
     wait_until("it takes no calls", WAIT, || !node.is_ready());
     wait_until("it has seen that no registration can be written", WAIT, || {
-        node.log().contains("registrations cannot be written")
+        node.log().contains("failed to store registrations")
     });
 
     disk.accept();
     wait_until("it takes calls again", WAIT, || node.is_ready());
-    wait_until("registrations are written again", WAIT, || node.log().contains("registrations are written again"));
+    wait_until("registrations are written again", WAIT, || {
+        node.log().contains("registrar: storing registrations works again")
+    });
     wait_until("the tables can be changed again", WAIT, || change(&lab, &node, "after"));
     // Its lease ended with the tables, and what comes in that moment has to come again, as a phone's does.
     wait_until("a phone registers", WAIT, || phones.register(&sip, names[2], "secret") == 200);

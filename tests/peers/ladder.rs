@@ -289,10 +289,10 @@ fn with_no_message_kept_a_call_is_shown_without_a_ladder_and_mistakes_are_told()
     let id = only(&node);
     let call = node.json(&["calls", "show", &id]);
     assert!(call["state"] == "connected" && call["ladder"].is_null(), "{call}");
-    drawn(&node, &id, &["no ladder is kept of it"]);
+    drawn(&node, &id, &["no SIP trace is stored for it"]);
     let file = lab.path("none.pcap").to_string_lossy().into_owned();
     for (words, wrong) in [
-        (vec!["calls", "show", &id, "--pcap", &file], "no message of"),
+        (vec!["calls", "show", &id, "--pcap", &file], "no SIP messages of"),
         (vec!["calls", "show", "1.2.3"], "there is no call `1.2.3`"),
         (vec!["calls", "show", "x/../y"], "there is no call"),
     ] {

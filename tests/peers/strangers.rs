@@ -40,7 +40,7 @@ fn whoever_speaks_the_wrong_way_or_not_at_all_is_told_and_named() {
                  Call-ID: 1\r\nCSeq: 1 OPTIONS\r\nContent-Length: 0\r\n\r\n";
     let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
     for (address, said, answer, why, reason) in [
-        (tls(&lab), plain.as_bytes(), &b"SIP/2.0 400 TLS"[..], "without TLS on the port for TLS", "plain_on_tls"),
+        (tls(&lab), plain.as_bytes(), &b"SIP/2.0 400 TLS"[..], "plain text to a TLS port", "plain_on_tls"),
         (node.sip(), &hello[..], &ALERT[..], "speaks TLS on a port without it", "tls_on_plain"),
         (tls(&lab), &hello[..3], &b""[..], "it takes too long", "tls_handshake"),
     ] {

@@ -180,7 +180,7 @@ fn a_collector_that_is_away_costs_spans_and_no_call_and_a_silent_one_is_asked_ag
     call();
     wait_until("the spans of the first call are given up", GIVEN_UP, || failed() >= 5.0);
     assert_eq!(node.metric("tandem_otlp_spans_total", "result=\"sent\""), 0.0);
-    let lines = || node.log().lines().filter(|line| line.contains("the OTLP collector takes")).count();
+    let lines = || node.log().lines().filter(|line| line.contains("otlp: ")).count();
     assert_eq!(lines(), 1, "it is said once: {}", node.log());
 
     let tracer = Tracer::start_at(address);

@@ -33,7 +33,7 @@ fn survives(end: impl Fn(&mut Node<'_>)) {
     volume.fill();
     wait_until("it says that it takes no calls", WAIT, || !node.is_ready());
     for _ in 0..CALLS {
-        assert_eq!(pbx.dial(&sip, "441234", WAIT), Err(503), "its record might find no room");
+        assert_eq!(pbx.dial(&sip, "441234", WAIT), Err(503), "the disk is almost full");
     }
     let (over, up) = calls.split_at(CALLS / 2);
     for call in over {

@@ -52,10 +52,10 @@ impl Named<'_> {
         std::fs::read(self.path).map_err(|error| {
             let is = |kind| error.kind() == kind;
             self.unfit(match () {
-                () if is(ErrorKind::NotFound) => "is not there; correct the path".to_owned(),
-                () if is(ErrorKind::IsADirectory) => "is a folder; name the file".to_owned(),
+                () if is(ErrorKind::NotFound) => "does not exist; correct the path".to_owned(),
+                () if is(ErrorKind::IsADirectory) => "is a directory; name the file".to_owned(),
                 () if is(ErrorKind::PermissionDenied) => {
-                    "may not be read by this user; give it to the one that runs the node".to_owned()
+                    "is not readable by this user; grant read access to the user that runs the node".to_owned()
                 }
                 () => format!("cannot be read: {error}"),
             })
@@ -101,7 +101,7 @@ pub fn pair(certificate: Named<'_>, key: Named<'_>) -> Result<Arc<CertifiedKey>,
     let Ok(private) = PrivateKeyDer::from_pem_slice(&pem) else {
         return Err(key.unfit(match () {
             () if holds(&pem, "ENCRYPTED") => {
-                "is locked by a passphrase, and nobody types it at a start; unlock it: openssl pkey -in KEY -out NEW"
+                "is locked by a passphrase, which is not supported; remove it: openssl pkey -in KEY -out NEW"
             }
             () if holds(&pem, "BEGIN CERTIFICATE") => "holds a certificate; name its key here",
             () => "holds no private key; name one in PEM, which begins with -----BEGIN PRIVATE KEY-----",
@@ -112,8 +112,10 @@ pub fn pair(certificate: Named<'_>, key: Named<'_>) -> Result<Arc<CertifiedKey>,
         Err(Error::InconsistentKeys(_)) => {
             Err(key.unfit("is the key of another certificate; name the two that were made together"))
         }
-        Err(Error::InvalidCertificate(_)) => Err(certificate.unfit("is damaged; copy it again, or have it made anew")),
-        Err(_) => Err(key.unfit("is damaged or of a rare kind; copy it again, or make one of ECDSA, Ed25519 or RSA")),
+        Err(Error::InvalidCertificate(_)) => Err(certificate.unfit("is damaged; copy it again, or have it reissued")),
+        Err(_) => {
+            Err(key.unfit("is damaged or of an unsupported type; copy it again, or use an ECDSA, Ed25519 or RSA key"))
+        }
     }
 }
 
@@ -159,7 +161,7 @@ mod tests {
             (&certificate, &foreign, "key", "is the key of another certificate; name"),
             (&certificate, &locked, "key", "is locked by a passphrase"),
             (&certificate, &empty, "key", "holds no private key; name"),
-            (&certificate, &missing, "key", "is not there; correct"),
+            (&certificate, &missing, "key", "does not exist; correct"),
             (&empty, &key, "cert", "holds no certificate; name"),
             (&half, &key, "cert", "is damaged or cut off; copy"),
             (&broken, &key, "cert", "is damaged; copy"),
@@ -170,7 +172,7 @@ mod tests {
             assert!(said.starts_with(&begin), "{said}");
         }
         let unreadable = named("client_ca", folder.path()).authorities().expect_err("a folder").to_string();
-        assert!(unreadable.ends_with("is a folder; name the file"), "{unreadable}");
+        assert!(unreadable.ends_with("is a directory; name the file"), "{unreadable}");
         assert_eq!(named("client_ca", &certificate).authorities().expect("one").len(), 1);
     }
 }

@@ -123,7 +123,7 @@ impl Advice {
             let balance = amount(book.balance(), Some(was.currency));
             match after.accounts().get(name) {
                 None if book.balance() != Money::ZERO => advice.losses.push(format!(
-                    "account {name} goes with {balance} {}: it keeps them in the ledger, under this name",
+                    "account {name} is deleted with a balance of {balance} {}, which stays in the ledger under this name",
                     was.currency
                 )),
                 Some(row) if row.currency != was.currency && book.balance() != Money::ZERO => {
@@ -136,8 +136,7 @@ impl Advice {
                     ));
                 }
                 Some(row) if row.balance != was.balance && book.has_opening() => advice.warnings.push(format!(
-                    "account {name}: its opening balance is booked, and another one changes nothing; it has {balance} {}, which \
-                     `tandem accounts pay` changes",
+                    "account {name}: the opening balance is already posted, so a new one has no effect; the balance is {balance} {}, use `tandem accounts pay` to change it",
                     was.currency
                 )),
                 Some(_) | None => {}
@@ -148,7 +147,7 @@ impl Advice {
             let currency = after.decks().get(account.sell_deck.as_ref()?)?.head.currency;
             exchange::rate(after, currency, account.currency, now).is_none().then(|| {
                 format!(
-                    "account {}: its calls are sold in {currency}, and no `[[exchange]]` leads to {}: one counts for one",
+                    "account {}: its calls are sold in {currency}, but there is no `[[exchange]]` rate to {}, so amounts are charged 1:1",
                     account.name, account.currency
                 )
             })
@@ -182,15 +181,21 @@ mod tests {
         let on = |after: &str| Advice::on(&before, &tables(after), &ledger, Wall(0));
         assert_eq!(on(acme), Advice::default());
         let gone = on(&acme.replace("acme", "other")).losses;
-        assert!(gone.len() == 1 && gone[0].contains("account acme goes with 250.00 EUR"), "{gone:?}");
+        assert!(
+            gone.len() == 1 && gone[0].contains("account acme is deleted with a balance of 250.00 EUR"),
+            "{gone:?}"
+        );
         let relabelled = on(&acme.replace("EUR", "NOK")).losses;
         assert!(relabelled.concat().contains("250.00 EUR is not converted and becomes 250.00 NOK"), "{relabelled:?}");
         let refilled = on(&acme.replace("250", "300")).warnings;
-        assert!(refilled.len() == 1 && refilled[0].contains("changes nothing; it has 250.00 EUR"), "{refilled:?}");
+        assert!(
+            refilled.len() == 1 && refilled[0].contains("has no effect; the balance is 250.00 EUR"),
+            "{refilled:?}"
+        );
         let deck = "sell_deck = \"d\"\n[[deck]]\nname = \"d\"\ncurrency = \"USD\"\n";
         let foreign = on(&format!("{acme}{deck}")).warnings;
         assert!(
-            foreign.len() == 1 && foreign[0].contains("sold in USD, and no `[[exchange]]` leads to EUR"),
+            foreign.len() == 1 && foreign[0].contains("sold in USD, but there is no `[[exchange]]` rate to EUR"),
             "{foreign:?}"
         );
     }

@@ -133,7 +133,7 @@ impl Guard {
                 Err(Problem::new(403, format!("the token has no scope `{word}`"))
                     .mend(format!("add `{word}` to its scopes in [http] tokens")))
             }
-            None => Err(Problem::new(401, "unknown token").mend("use one that stands in [http] tokens of node.toml")),
+            None => Err(Problem::new(401, "unknown token").mend("use a token listed in [http] tokens of node.toml")),
         }
     }
 }

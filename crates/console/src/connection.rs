@@ -80,7 +80,7 @@ impl Door {
                     return Connection::new(stream, self.idle, guest);
                 }
                 Err(error) => {
-                    tracing::debug!(%error, "http: no connection");
+                    tracing::debug!(%error, "http: failed to accept a connection");
                     sleep(PAUSE).await;
                 }
             }

@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 pub enum Error {
     /// Anybody on the network could change the tables.
     #[error(
-        "[http] listen = \"{0}\" is no loopback address, and no token is set; add `tokens` to [http], or listen on 127.0.0.1"
+        "[http] listen = \"{0}\" is not a loopback address, and no token is set; add `tokens` to [http], or listen on 127.0.0.1"
     )]
     Open(SocketAddr),
     /// A token that is easily guessed.
@@ -37,6 +37,6 @@ pub enum Error {
     #[error(transparent)]
     Tls(#[from] certificates::Unfit),
     /// Another recorder of metrics is installed in this process, or a setting of ours is wrong.
-    #[error("metrics cannot be recorded: {0}")]
+    #[error("failed to start the metrics recorder: {0}")]
     Recorder(String),
 }

@@ -17,7 +17,7 @@ pub(crate) fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> 
     let at = match &query.at {
         None => now(),
         Some(text) => parse_time(text).ok_or_else(|| {
-            Problem::new(400, format!("`{text}` is no time")).at("at").mend("write it as 2026-01-31T12:00:00Z")
+            Problem::new(400, format!("`{text}` is not a valid time")).at("at").mend("write it as 2026-01-31T12:00:00Z")
         })?,
     };
     let origin = match (view.trunk(&query.trunk), view.user(&query.trunk)) {
@@ -67,13 +67,13 @@ pub(crate) fn with_credit(mut route: api::Route, view: &View, ledger: &Ledger) -
     {
         let step = match left > Money::ZERO {
             true => format!(
-                "{} pays, and has {} {} left",
+                "{} pays and has {} {} available",
                 account.name,
                 shown(left, Some(account.currency)),
                 account.currency
             ),
             false => {
-                format!("{} pays, and has nothing left: a call that costs anything is refused with 402", account.name)
+                format!("{} pays and has no credit left: chargeable calls are rejected with 402", account.name)
             }
         };
         route.steps.push(step);
@@ -93,7 +93,7 @@ fn steps(dialled: &str, read: &Read, country: Option<Country>, caller: &str) -> 
         Some(way) => format!("{dialled} {place} is {} ({way})", read.number),
         None => format!("{dialled} {place} is {}", read.number),
     };
-    let shown = if caller.is_empty() { "no caller is shown".to_owned() } else { format!("the caller is {caller}") };
+    let shown = if caller.is_empty() { "no caller ID is sent".to_owned() } else { format!("the caller is {caller}") };
     vec![how, shown]
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn document() -> Value {
         "info": {
             "title": "Tandem",
             "version": env!("CARGO_PKG_VERSION"),
-            "description": "Without a configured token a node answers on loopback only, and everybody there may do everything."
+            "description": "If no token is configured, the node listens on loopback only and every local client has full access."
         },
         "paths": paths,
         "components": {
@@ -34,7 +34,7 @@ fn operation(route: &Route) -> Value {
         "parameters": parameters(route),
         "responses": {
             answer_code(route): { "description": "Done", "content": content(route.answer) },
-            "default": { "description": "What is wrong, where, and how to mend it", "content": content(Some("Problem")) },
+            "default": { "description": "The error, its location and how to fix it", "content": content(Some("Problem")) },
         },
     });
     if let Some(scope) = route.scope {

@@ -53,7 +53,7 @@ impl Problem {
             }
             model::Error::Row { key, what, mend } => Self::new(422, what).at(key.to_string()).mend(mend),
         });
-        let Some(first) = problems.next() else { return Self::new(422, "the tables would not be valid") };
+        let Some(first) = problems.next() else { return Self::new(422, "the resulting tables would be invalid") };
         Self { more: problems.collect(), ..first }
     }
 }
@@ -64,11 +64,12 @@ impl From<tables::Error> for Problem {
         let status = match &error {
             E::Refused(errors) => return Self::of_tables(errors),
             E::Overtaken(_) => {
-                let mend = "export anew and change those rows there, or put them back with `--overwrite`";
+                let mend =
+                    "export again and make your change in the new export, or overwrite those rows with `--overwrite`";
                 return Self::new(409, error.to_string()).mend(mend);
             }
             E::Entangled { .. } => {
-                let mend = "put the whole tables back with `tandem rollback`, or apply those rows as they should be";
+                let mend = "roll back all tables with `tandem rollback`, or apply the correct values for those rows";
                 return Self::new(409, error.to_string()).mend(mend);
             }
             E::Moved { .. } | E::Membership(_) | E::Older(_) | E::Identity { .. } => 409,

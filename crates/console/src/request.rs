@@ -56,7 +56,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
             return Err(Problem::new(415, "the body is not JSON").mend("send `Content-Type: application/json`"));
         }
         let bytes = Bytes::from_request(request, state).await.map_err(|error| {
-            Problem::new(error.status().as_u16(), error.body_text()).at("the body").mend("send less at once")
+            Problem::new(error.status().as_u16(), error.body_text()).at("the body").mend("send a smaller request")
         })?;
         serde_json::from_slice(&bytes).map(Self).map_err(|error| {
             let place = format!("the body, line {} column {}", error.line(), error.column());

@@ -115,8 +115,10 @@ pub(crate) fn router(desk: Desk) -> Router {
         router = router.route(route.path, handler);
     }
     router
-        .fallback(|| async { Problem::new(404, "there is nothing here").mend("see /api/v1/openapi.json") })
-        .method_not_allowed_fallback(|| async { Problem::new(405, "not this method").mend("see /api/v1/openapi.json") })
+        .fallback(|| async { Problem::new(404, "no such route").mend("see /api/v1/openapi.json") })
+        .method_not_allowed_fallback(|| async {
+            Problem::new(405, "method not allowed").mend("see /api/v1/openapi.json")
+        })
         .with_state(desk)
 }
 
@@ -141,7 +143,7 @@ async fn pass(State(gate): State<Gate>, request: Request, next: Next) -> Respons
     match tokio::time::timeout(gate.patience, next.run(request)).await {
         Ok(response) => response,
         Err(_) => Problem::new(504, format!("no answer within {} s", gate.patience.as_secs()))
-            .mend("a change may still come to pass: see /api/v1/history")
+            .mend("the change may still be applied: check /api/v1/history")
             .into_response(),
     }
 }
@@ -152,6 +154,6 @@ pub(crate) async fn blocking<T: Send + 'static>(
 ) -> Result<T, Problem> {
     match tokio::task::spawn_blocking(job).await {
         Ok(result) => result,
-        Err(error) => Err(Problem::new(500, format!("a fault in the software: {error}"))),
+        Err(error) => Err(Problem::new(500, format!("internal error: {error}"))),
     }
 }

@@ -72,7 +72,7 @@ pub(crate) fn render(text: &mut String, common: &[(&'static str, String)], sampl
     }
     for (name, samples) in by_name {
         let known = MEANINGS.iter().find(|(known, ..)| *known == name);
-        let (_, kind, meaning) = known.unwrap_or(&("", "untyped", "What a later version counts"));
+        let (_, kind, meaning) = known.unwrap_or(&("", "untyped", "A metric of a later version"));
         let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}");
         for Sample { labels, value, .. } in samples {
             let labels = common.iter().chain(&labels).map(|(key, label)| format!("{key}=\"{}\"", escaped(label)));

@@ -134,7 +134,7 @@ impl Listener {
     pub fn early(self, recorder: Recorder) -> (Console, Opening) {
         let Self { listener, listen, access: Access { guard, https } } = self;
         if guard.is_open() {
-            tracing::warn!(%listen, "http: no token is set, so everybody on this machine may change everything");
+            tracing::warn!(%listen, "http: no token is set, so every local user has full access to the API");
         }
         let (opened, open) = watch::channel(None);
         let opening = Opening { opened, recorder: recorder.clone(), guard };
@@ -185,7 +185,7 @@ impl Console {
         }
         drop(door);
         if timeout(LAST_ANSWERS, ending.shutdown()).await.is_err() {
-            tracing::debug!("http: answers under way are cut off");
+            tracing::debug!("http: aborting responses in progress at shutdown");
         }
     }
 }
@@ -216,7 +216,7 @@ impl Front {
             match timeout(HEAD, connection.begins_tls()).await {
                 Ok(Ok(true)) => match timeout(HANDSHAKE, https.accept(connection)).await {
                     Ok(Ok(private)) => self.serve(private, &guest, true, ending).await,
-                    Ok(Err(error)) => tracing::debug!(%error, "http: a handshake failed"),
+                    Ok(Err(error)) => tracing::debug!(%error, "http: TLS handshake failed"),
                     Err(_) => {}
                 },
                 Ok(Ok(false)) => self.serve(connection, &guest, false, ending).await,
@@ -263,13 +263,13 @@ impl Front {
         let is_health = matches!(path, "/healthz" | "/readyz");
         if !is_private && !is_health {
             return (
-                Problem::new(400, "this port speaks HTTPS").mend("begin the address with https://").into_response(),
+                Problem::new(400, "this port requires HTTPS").mend("begin the address with https://").into_response(),
                 None,
             );
         }
         let place = Arc::clone(&self.requests).try_acquire_owned().ok().filter(|_| !is_health);
         if place.is_none() && !is_health {
-            let many = Problem::new(503, format!("{REQUESTS} requests are being answered")).mend("try again soon");
+            let many = Problem::new(503, format!("{REQUESTS} requests are already in progress")).mend("try again soon");
             return (many.into_response(), None);
         }
         let held = place.map(|place| Held { asking: guest.asks(), place });

@@ -54,10 +54,10 @@ impl Past {
         let Some(text) = span else { return Ok(None) };
         let wrong = |what: String, mend: &str| Problem::new(400, what).at("simulate").mend(mend);
         if !dry_run {
-            return Err(wrong("a change that is made needs no simulation".to_owned(), "add `dry_run`"));
+            return Err(wrong("a simulation requires a dry run".to_owned(), "add `dry_run`"));
         }
         let Some(span) = span_ms(text) else {
-            return Err(wrong(format!("`{text}` is no span of time"), "write it as 30m or 1h"));
+            return Err(wrong(format!("`{text}` is not a valid duration"), "write it as 30m or 1h"));
         };
         let since = Wall(now().0.saturating_sub(span));
         let mut filter = CdrFilter { since: Some(show_time(since)), limit: Some(PAGE), ..CdrFilter::default() };
@@ -90,7 +90,7 @@ impl Past {
             [Tried { view: before, at: now, quality: &self.quality }, Tried { view: after, at: then, quality: &later }];
         let mut lines = routing::plan::replay(tables, self.calls.iter().filter_map(|call| made(before, call)));
         if then > now {
-            lines.insert(0, format!("as calls would go on {}, when all of it has begun", show_time(then)));
+            lines.insert(0, format!("simulated for {}, when all changes are in effect", show_time(then)));
         }
         lines.extend(self.note.clone());
         lines
@@ -149,11 +149,11 @@ mod tests {
         assert_eq!(
             lines[..2],
             [
-                "as calls would go on 2026-03-04T10:00:00.000Z, when all of it has begun",
-                "of 1 calls 0 would go another way"
+                "simulated for 2026-03-04T10:00:00.000Z, when all changes are in effect",
+                "of 1 calls 0 would take another route"
             ]
         );
-        assert_eq!(past.compare((&view, wednesday), (&view, Wall(0)))[0], "of 1 calls 0 would go another way");
+        assert_eq!(past.compare((&view, wednesday), (&view, Wall(0)))[0], "of 1 calls 0 would take another route");
     }
 
     #[test]

@@ -248,7 +248,7 @@ impl Endpoint {
             }
         }));
         if taken.is_err() && is_dtls(datagram) {
-            self.lose(now, from, Failure::Refused("what the party has sent cannot be read".to_owned()));
+            self.lose(now, from, Failure::Refused("failed to parse the peer's DTLS data".to_owned()));
         }
     }
 

@@ -4,22 +4,22 @@
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Failure {
     /// Nothing of it has arrived here.
-    #[error("no ICE check has reached our media port: is it open, and the address the one that the party sees?")]
+    #[error("no ICE check reached our media port; check that it is open and that the peer can reach its address")]
     Unreachable,
     /// It checks, but does not know our user name and password.
-    #[error("the ICE checks have another user name or password than our SDP")]
+    #[error("the ICE checks use a different user name or password than our SDP")]
     WrongPassword,
     /// ICE has found a way, and no handshake follows.
-    #[error("no DTLS handshake was begun")]
+    #[error("the peer did not start a DTLS handshake")]
     NoHandshake,
     /// A handshake was begun and not ended.
-    #[error("the DTLS handshake did not come to its end")]
+    #[error("the DTLS handshake did not complete")]
     Stalled,
     /// Somebody else has answered, or the description was changed on its way.
-    #[error("the certificate of the DTLS handshake is not the one whose fingerprint is in the SDP")]
+    #[error("the DTLS certificate does not match the fingerprint in the SDP")]
     WrongCertificate,
     /// The party speaks DTLS without SRTP (RFC 5764 §4.1), or none of our suites.
-    #[error("the DTLS handshake has agreed on no SRTP")]
+    #[error("the DTLS handshake negotiated no SRTP profile")]
     NoSuite,
     /// One of both sides has refused what the other said in the handshake.
     #[error("the DTLS handshake failed: {0}")]
@@ -28,6 +28,6 @@ pub enum Failure {
     #[error("the ICE checks have ended")]
     Gone,
     /// The party has closed the connection and did not hang up.
-    #[error("the party has closed its DTLS connection")]
+    #[error("the peer closed the DTLS connection")]
     Closed,
 }

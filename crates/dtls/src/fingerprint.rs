@@ -74,10 +74,10 @@ impl Fingerprint {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidFingerprint {
     /// A hash that is too weak, or unknown.
-    #[error("the hash of this fingerprint is not known here: use sha-256")]
+    #[error("unsupported fingerprint hash: use sha-256")]
     Hash,
     /// Not as many bytes as the hash has, in hexadecimal with colons between them.
-    #[error("a fingerprint is the name of a hash, a space, and its bytes in hexadecimal with a colon between each two")]
+    #[error("a fingerprint must be a hash name, a space, and colon-separated hexadecimal bytes")]
     Digest,
 }
 

@@ -64,14 +64,14 @@ pub struct Payment {
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadPayment {
     /// Not an amount at all.
-    #[error("`{0}` is no amount; write it with a point and without spaces, as 250.00")]
+    #[error("`{0}` is not a valid amount; write it with a decimal point and without spaces, such as 250.00")]
     Amount(String),
     /// It changes nothing.
-    #[error("an amount of nothing; write what was paid")]
+    #[error("the amount is zero; enter the amount paid")]
     Nothing,
     /// Finer than the currency.
     #[error(
-        "{amount} has {places} decimals, and {currency} has {allowed}; if it is thousands, write it without the point, else round it"
+        "{amount} has {places} decimals, but {currency} has {allowed}; remove the point if it separates thousands, otherwise round the amount"
     )]
     Places {
         /// As it was written.
@@ -84,16 +84,16 @@ pub enum BadPayment {
         allowed: u32,
     },
     /// Finer than any amount of a call.
-    #[error("{0} is finer or larger than the ledger counts; it has six decimals at the most")]
+    #[error("{0} is too precise or too large for the ledger, which has at most six decimals")]
     Precision(Decimal),
     /// A payment that takes money away.
-    #[error("{0} takes money away; if that is meant, say why: `--correction \"…\"`")]
+    #[error("{0} reduces the balance; if that is intended, give a reason: `--correction \"…\"`")]
     Negative(Decimal),
     /// No reference, or one that nobody can read.
-    #[error("a reference has 1 to {REFERENCE} characters, none of them a control character; take the one of the bank")]
+    #[error("a reference must have 1 to {REFERENCE} characters and no control characters; use the bank's reference")]
     Reference,
     /// A text for a reason.
-    #[error("what is said of a correction has {REASON} characters at most, none of them a control character")]
+    #[error("the reason for a correction must have at most {REASON} characters and no control characters")]
     Reason,
 }
 
@@ -170,7 +170,7 @@ mod tests {
         assert_eq!(read("1.005", "KWD", false), Ok(Money(1_005_000)));
         for thousands in ["1.005", "1.000"] {
             let refused = read(thousands, "EUR", false).expect_err(thousands);
-            assert!(refused.contains("has 3 decimals, and EUR has 2"), "{refused}");
+            assert!(refused.contains("has 3 decimals, but EUR has 2"), "{refused}");
         }
         assert!(read("10.5", "JPY", false).expect_err("no coin").contains("JPY has 0"));
     }
@@ -192,7 +192,7 @@ mod tests {
     #[test]
     fn what_is_no_amount_is_said() {
         for text in ["", "x", "1,50", "1 000", "1_000", "1e3", "--5"] {
-            assert!(read(text, "EUR", true).expect_err(text).contains("is no amount"), "{text}");
+            assert!(read(text, "EUR", true).expect_err(text).contains("is not a valid amount"), "{text}");
         }
         assert!(read("0.00", "EUR", true).expect_err("nothing").contains("nothing"));
     }

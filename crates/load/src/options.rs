@@ -103,7 +103,7 @@ impl Options {
 
     pub(crate) fn validate(&self) -> Result<(), Error> {
         if !(self.rate > 0.0 && self.rate <= 1_000_000.0) {
-            return Err(Error::Options("rate must lie between 0 and 1,000,000 calls a second"));
+            return Err(Error::Options("rate must be between 0 and 1,000,000 CPS"));
         }
         if self.mix.total() == 0 {
             return Err(Error::Options("the mix needs a share above 0"));

@@ -180,20 +180,19 @@ impl fmt::Display for Report {
         reasons(f, "callees saw", &callee.failures)?;
         if self.held_back + self.still_open + self.stray > 0 {
             let (held, open, stray) = (self.held_back, self.still_open, self.stray);
-            writeln!(f, "beside      {held} held back, {open} still open, {stray} stray datagrams")?;
+            writeln!(f, "other       {held} held back, {open} still open, {stray} stray datagrams")?;
         }
         if self.failed_over + self.moved + callee.moved > 0 {
             let (over, callers, callees) = (self.failed_over, self.moved, callee.moved);
             let late = self.dismissed;
             writeln!(
                 f,
-                "moved       {callers} callers and {callees} callees; {over} calls went to another entrance, \
-                 {late} of them answered at both"
+                "moved       {callers} callers and {callees} callees; {over} calls were retried at another node, {late} of them answered at both"
             )?;
         }
         writeln!(
             f,
-            "again       {} sent, {} seen; at most {} calls at once",
+            "retransmits {} sent, {} seen; at most {} calls at once",
             self.retransmissions_sent, self.retransmissions_seen, self.max_in_flight
         )?;
         self.audio.as_ref().map_or(Ok(()), |audio| audio.fmt(f))

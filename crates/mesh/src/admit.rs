@@ -87,7 +87,7 @@ pub(crate) fn check_protocol(from: &Identity) -> Result<(), Status> {
 pub(crate) fn check_certificate(from: &Identity, certificate: Option<&str>) -> Result<(), Status> {
     match certificate {
         Some(certified) if certified != from.name => Err(Status::unauthenticated(format!(
-            "it says it is node {}, but its certificate is for {certified}",
+            "it claims to be node {}, but its certificate is for {certified}",
             from.name
         ))),
         Some(_) | None => Ok(()),
@@ -98,12 +98,12 @@ fn check_life(from: &Identity, cluster: &Cluster, carrying: bool) -> Result<(), 
     let Some(member) = cluster.member(from.node) else { return Ok(()) };
     if from.incarnation < member.incarnation {
         let text =
-            format!("node {} has begun a newer life, {}, than {}", from.name, member.incarnation, from.incarnation);
+            format!("node {} is now in incarnation {}, newer than {}", from.name, member.incarnation, from.incarnation);
         return Err(Status::failed_precondition(text));
     }
     if carrying && member.liveness == Liveness::Fenced && from.incarnation == member.incarnation {
         return Err(Status::failed_precondition(format!(
-            "node {} is fenced in this life, {}",
+            "node {} is fenced in incarnation {}",
             from.name, from.incarnation
         )));
     }

@@ -65,14 +65,14 @@ fn check_name(out: &Path, name: &str) -> Result<(), Error> {
     if label && letters && name != "ca" {
         return Ok(());
     }
-    let what = format!("`{name}` cannot stand in a certificate: letters, digits, - and _, at most 63, and not `ca`");
+    let what = format!("`{name}` is not valid in a certificate: use at most 63 letters, digits, - and _, and not `ca`");
     Err(Error::Certificate { path: out.to_owned(), what })
 }
 
 fn refuse_existing(out: &Path, name: &str) -> Result<(), Error> {
     for path in [out.join(format!("{name}.key")), out.join(format!("{name}.pem"))] {
         if path.exists() {
-            let what = "is there already; move it away first, nothing is overwritten".to_owned();
+            let what = "already exists; move it away first, nothing is overwritten".to_owned();
             return Err(Error::Certificate { path, what });
         }
     }
@@ -92,8 +92,7 @@ fn authority(out: &Path, written: &mut Vec<PathBuf>) -> Result<Issuer<'static, K
         }
         (found, _) => {
             let missing = if found { key } else { certificate };
-            let what =
-                "is missing beside the other half of the authority; put it back or name an empty folder".to_owned();
+            let what = "is missing, but the CA's other file exists; restore it or name an empty directory".to_owned();
             Err(Error::Certificate { path: missing, what })
         }
     }

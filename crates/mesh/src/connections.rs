@@ -175,7 +175,12 @@ impl Connections {
         }
         let place = (said.mesh.clone(), address.to_owned());
         if moved.insert(node, place.clone()).as_ref() != Some(&place) {
-            tracing::info!(node, name, address, "a member is at another address than the tables say");
+            tracing::info!(
+                node,
+                name,
+                address,
+                "cluster: a node was found at a different address than the one recorded for it"
+            );
         }
     }
 
@@ -214,11 +219,12 @@ impl Connections {
 
     /// A connection of its own to an address, to whichever node is there if none is expected. Fails if the address is none.
     pub(crate) fn dial(&self, address: &str, expected: Option<String>) -> Result<Connection, String> {
-        let uri = format!("http://{address}").parse::<Uri>().map_err(|_| format!("`{address}` is no host and port"))?;
+        let uri =
+            format!("http://{address}").parse::<Uri>().map_err(|_| format!("`{address}` is not a valid host:port"))?;
         let secured = match &self.tls {
             None => None,
             Some(tls) => {
-                let wanted = server_name(expected.as_deref()).ok_or("the node's name cannot stand in a certificate")?;
+                let wanted = server_name(expected.as_deref()).ok_or("the node's name is not valid in a certificate")?;
                 Some((tls.clone(), wanted))
             }
         };

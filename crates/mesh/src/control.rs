@@ -91,7 +91,7 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
     let entered = match entry::enter(&core).await {
         Ok(entered) => entered,
         Err(error) => {
-            tracing::error!(%error, "this node cannot take part");
+            tracing::error!(%error, "cluster: this node cannot become an active member");
             core.phase.send_replace(Phase::Out(error));
             // A restart would change nothing; whoever owns the node ends it.
             return std::future::pending().await;
@@ -143,15 +143,15 @@ impl Control {
                 biased;
                 changed = versions.changed() => match changed {
                     Ok(()) => self.on_cluster(),
-                    Err(_) => return "the tables have ended".to_owned(),
+                    Err(_) => return "the table store has stopped".to_owned(),
                 },
                 changed = leadership.changed() => match changed {
                     Ok(()) => self.on_leadership(&leadership),
-                    Err(_) => return "the tables have ended".to_owned(),
+                    Err(_) => return "the table store has stopped".to_owned(),
                 },
                 Some(done) = self.work.join_next() => match done {
                     Ok(done) => self.on_done(done),
-                    Err(failed) => return format!("work of the mesh has failed: {failed}"),
+                    Err(failed) => return format!("a cluster task failed: {failed}"),
                 },
                 Some(event) = events.recv() => {
                     self.ask_raft(&leadership).await;
@@ -271,7 +271,7 @@ impl Control {
             }
             Done::Start(Start::Failed(why)) => {
                 if self.told.as_ref().is_none_or(|(told, at)| *told != why || now.since(*at) > REMIND) {
-                    tracing::warn!(reason = %why, "cannot take part yet, trying on");
+                    tracing::warn!(reason = %why, "cluster: failed to become an active member; retrying");
                     self.told = Some((why, now));
                 }
                 self.holder.handle_input(now, LeaseInput::StartFailed);
@@ -347,7 +347,7 @@ impl Control {
                 // One whose queue is full is about to lose its stream, and its lease with it.
                 let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Grant(grant)) }, 0);
             }
-            Answer::Refused(denial) => tracing::debug!(node, ?denial, "a lease is not renewed"),
+            Answer::Refused(denial) => tracing::debug!(node, ?denial, "cluster: lease not renewed"),
         }
     }
 
@@ -363,7 +363,11 @@ impl Control {
             Verdict::Alike => true,
             Verdict::Open => false,
             Verdict::Astray => {
-                tracing::error!(node, name = self.core.name(node), "the tables of a node are not those of the cluster");
+                tracing::error!(
+                    node,
+                    name = self.core.name(node),
+                    "cluster: a node's tables have diverged from the cluster's"
+                );
                 self.duties.handle_input(now, LeaderInput::Astray { node, incarnation });
                 let astray = control_reply::Frame::Astray(Astray { incarnation });
                 // It asks again.
@@ -371,7 +375,7 @@ impl Control {
                 false
             }
             Verdict::LeaderAstray => {
-                tracing::error!("the tables of this node differ from those of most others; it gives the lead away");
+                tracing::error!("cluster: this node's tables differ from the majority's; transferring leadership");
                 self.agreement = Agreement::default();
                 tokio::spawn(async move { tables.hand_over().await });
                 false
@@ -406,7 +410,7 @@ impl Control {
             control_reply::Frame::Astray(Astray { incarnation }) => {
                 if incarnation == self.core.connections.incarnation() {
                     self.astray = true;
-                    self.core.tables.renew("the leader holds others after the same entry of the log");
+                    self.core.tables.renew("the leader has different tables at the same log entry");
                 }
             }
             control_reply::Frame::Probe(ProbeAnswer { node: about, round, heard }) => {
@@ -423,7 +427,7 @@ impl Control {
         }
         let now = self.core.now();
         if self.clocks.compare(now, wall_ms(), node, there) {
-            tracing::warn!("this machine stood still, and its clocks with it: what it may do is asked for anew");
+            tracing::warn!("cluster: this machine was paused along with its clocks; requesting a new lease");
             self.lead(None);
             self.holder.handle_input(now, LeaseInput::Waived);
         }
@@ -431,7 +435,7 @@ impl Control {
 
     /// This node is no member any more.
     fn on_expelled(&self) {
-        let why = "this node was removed from the cluster; give it an empty data folder to join anew".to_owned();
+        let why = "this node was removed from the cluster; empty its data_dir to join again".to_owned();
         self.core.phase.send_if_modified(|phase| {
             let first = !matches!(phase, Phase::Out(_));
             if first {

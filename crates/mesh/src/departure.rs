@@ -27,10 +27,16 @@ impl Handle {
         let me = self.me();
         if self.core().tables.voters().iter().eq([&me]) && self.peers().iter().any(crate::Peer::is_up) {
             match tokio::time::timeout(PATIENCE, self.give_vote_on(me)).await {
-                Ok(Ok(true)) => tracing::info!("another node votes from now on"),
-                Ok(Ok(false)) => tracing::warn!("no other node can vote: nobody leads until this one is back"),
-                Ok(Err(error)) => tracing::warn!(%error, "no other node votes: nobody leads until this one is back"),
-                Err(_) => tracing::warn!("no other node has taken the vote in time; it may yet"),
+                Ok(Ok(true)) => tracing::info!("cluster: handed this node's vote to another node"),
+                Ok(Ok(false)) => {
+                    tracing::warn!("cluster: no other node can vote; there is no leader until this node returns")
+                }
+                Ok(Err(error)) => {
+                    tracing::warn!(%error, "cluster: no other node is a voter; there is no leader until this node returns")
+                }
+                Err(_) => tracing::warn!(
+                    "cluster: timed out handing this node's vote to another node; the change may still complete"
+                ),
             }
         }
         self.core().tables.hand_over().await;
@@ -58,15 +64,13 @@ pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, t
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoRescue {
     /// It has its lease: who votes can decide.
-    #[error(
-        "this node has its lease: the cluster decides as it should, and `tandem cluster remove` takes out who is lost"
-    )]
+    #[error("this node has its lease, so the cluster has a quorum; use `tandem cluster remove` for lost nodes")]
     Needless,
     /// Others are up.
-    #[error("{0} can be heard from here, and would be cut off; mend what keeps the voters apart")]
+    #[error("{0} is still reachable and would be cut off; fix the connection between the voters instead")]
     Heard(String),
     /// Not all others were named.
-    #[error("name all others that are lost for good, to say that you mean it: {0}")]
+    #[error("to confirm, name all other nodes as permanently lost: {0}")]
     Unnamed(String),
     /// The tables say no.
     #[error("{0}")]
@@ -94,7 +98,7 @@ impl Handle {
             return Err(NoRescue::Unnamed(others.into_iter().collect::<Vec<_>>().join(" ")));
         }
         let rescued = core.tables.rescue().await.map_err(|error| NoRescue::Tables(error.to_string()))?;
-        tracing::warn!(cluster = rescued.cluster, ?lost, "this node is a cluster of its own from now on");
+        tracing::warn!(cluster = rescued.cluster, ?lost, "cluster: this node now forms a new cluster on its own");
         let me = core.connections.me();
         core.connections.become_node(crate::connections::Me { cluster: rescued.cluster, ..me });
         Ok(())

@@ -21,7 +21,7 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
     loop {
         tokio::time::sleep(EVERY).await;
         if let Some(error) = second(&core) {
-            tracing::error!(%error, "this node must not go on as a cluster of its own");
+            tracing::error!(%error, "cluster: this node must not continue as a separate cluster");
             core.phase.send_replace(Phase::Out(error));
             return std::future::pending().await;
         }

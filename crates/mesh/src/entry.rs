@@ -41,7 +41,7 @@ pub(crate) struct Entered {
 pub(crate) async fn enter(core: &Core) -> Result<Entered, Error> {
     match core.tables.identity() {
         Some(identity) if identity.name != core.options.name => Err(Error::NotTaken {
-            by: "the data folder".to_owned(),
+            by: "the data directory".to_owned(),
             why: format!("it belongs to node {}, not to {}", identity.name, core.options.name),
         }),
         Some(tables::Identity { cluster, node, .. }) => {
@@ -72,7 +72,7 @@ async fn foreign(core: &Core, own: &str) -> Option<Error> {
         let theirs = reply.into_inner().from.unwrap_or_default().cluster;
         if !theirs.is_empty() && theirs != own {
             let why = format!(
-                "it is of cluster {theirs}, and the data folder of cluster {own}; join with an empty data folder, or name nodes of that cluster"
+                "it belongs to cluster {theirs}, but the data directory belongs to cluster {own}; join with an empty data directory, or name nodes of that cluster"
             );
             return Some(Error::NotTaken { by: address.clone(), why });
         }
@@ -83,8 +83,7 @@ async fn foreign(core: &Core, own: &str) -> Option<Error> {
 /// Why a node that others call as a member of theirs founds nothing.
 pub(crate) fn claimed(by: &Identity) -> Error {
     let why = format!(
-        "this node has no tables and no `join`, and {} of cluster {} takes it for a member of that; if its disk is not \
-         mounted, mount it; else take away the files in `data_dir/cdr`, empty `data_dir` and name nodes of that cluster in `join`",
+        "this node has no tables and no `join`, but {} of cluster {} treats it as a member; if its disk is not mounted, mount it; otherwise save the files in `data_dir/cdr`, empty `data_dir` and name nodes of that cluster in `join`",
         by.name, by.cluster
     );
     Error::NotTaken { by: "another cluster".to_owned(), why }
@@ -140,7 +139,7 @@ async fn join(core: &Core) -> Result<Entered, Error> {
             Err(Attempt::Final(error)) => return Err(error),
             Err(Attempt::Again(why)) => {
                 if told.0 != why || told.1.elapsed() > REMIND {
-                    tracing::warn!(reason = %why, "cannot join the cluster yet, trying on");
+                    tracing::warn!(reason = %why, "cannot join the cluster yet; retrying");
                     told = (why, Instant::now());
                 }
                 tokio::time::sleep(backoff.next()).await;
@@ -242,7 +241,7 @@ async fn settle(core: &Core, joined: Joined) -> Result<Entered, Error> {
     while core.tables.cluster().member(node).is_none() {
         match tokio::time::timeout(REMIND, versions.changed()).await {
             Ok(changed) => changed.map_err(|_| Error::Stopped)?,
-            Err(_) => tracing::warn!("has joined, and waits for the leader to send the tables"),
+            Err(_) => tracing::warn!("cluster: joined; waiting for the leader to send the tables"),
         }
     }
     tracing::info!(%cluster, node, incarnation, "joined the cluster");

@@ -11,10 +11,10 @@ pub enum Error {
     #[error("node {0} cannot be reached")]
     Unreachable(NodeId),
     /// Too much waits for that node already; this message was dropped.
-    #[error("too much waits for node {0}")]
+    #[error("the send queue for node {0} is full")]
     Full(NodeId),
     /// The body is larger than a parcel may be.
-    #[error("a parcel of {found} bytes is larger than the {limit} that may be sent")]
+    #[error("an inter-node message of {found} bytes exceeds the limit of {limit}")]
     TooLarge {
         /// Its bytes.
         found: usize,

@@ -20,7 +20,7 @@ pub(crate) async fn answer(core: &Core, request: JoinRequest, certificate: Optio
     };
     if let Answer::Refused(refused) = &answer {
         count_refused("join");
-        tracing::info!(name = %from.name, reason = %refused.text, "a node cannot join");
+        tracing::info!(name = %from.name, reason = %refused.text, "cluster: rejected a node's request to join");
     }
     answer
 }
@@ -30,7 +30,7 @@ fn check(core: &Core, from: &Identity, certificate: Option<&str>) -> Result<(), 
     check_certificate(from, certificate).map_err(|status| because(Reason::Certificate, &status))?;
     let me = core.connections.me();
     if me.cluster.is_empty() || me.incarnation == 0 {
-        return Err(refuse(Reason::NotNow, "this node has not entered a cluster itself yet".to_owned()));
+        return Err(refuse(Reason::NotNow, "this node has not joined a cluster itself yet".to_owned()));
     }
     if !from.cluster.is_empty() && from.cluster != me.cluster {
         let text = format!("it belongs to cluster {}, this is {}", from.cluster, me.cluster);
@@ -87,21 +87,21 @@ async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
     let is_former = |member: &&Member| member.mesh == newcomer.mesh;
     let Some(former) = cluster.member_named(&newcomer.name).filter(is_former) else { return Ok(()) };
     let not_now =
-        |why: &str| refuse(Reason::NotNow, format!("{} has lost its disk, and is taken in when {why}", former.name));
+        |why: &str| refuse(Reason::NotNow, format!("{} has lost its disk and can rejoin when {why}", former.name));
     if former.liveness != Liveness::Fenced || cluster.shards().iter().any(|shard| shard.owner == Some(former.id)) {
-        return Err(not_now("others have taken over for it"));
+        return Err(not_now("other nodes have taken over its shards"));
     }
     match give_vote_on(core, former.id).await {
         Ok(true) => {}
-        Ok(false) => return Err(not_now("another node can vote for it")),
+        Ok(false) => return Err(not_now("another node can take its vote")),
         Err(error) => return Err(refuse(Reason::NotNow, error.to_string())),
     }
     match core.tables.change_cluster(ClusterChange::Remove(former.id)).await {
         Ok(Outcome::Done { .. }) => {
-            tracing::warn!(node = former.id, name = %former.name, "a node comes back without its disk, and becomes a new member");
+            tracing::warn!(node = former.id, name = %former.name, "cluster: a node returned without its disk and joins as a new member");
             // What Raft sends the former one would reach the newcomer, at the same address and between what is meant for it.
             if let Err(error) = core.tables.remove_learner(former.id).await {
-                tracing::warn!(node = former.id, %error, "a member that is gone is still sent the log; it will be dropped soon");
+                tracing::warn!(node = former.id, %error, "cluster: still replicating the log to a removed node; this stops shortly");
             }
             Ok(())
         }
@@ -124,7 +124,7 @@ async fn commit(core: &Core, member: Member) -> Answer {
     };
     // The leader's duties do it again for a member that has no log, so that a failure here is only told.
     if let Err(error) = core.tables.add_learner(node, mesh).await {
-        tracing::warn!(node, name = core.name(node), %error, "a node has joined and does not have the log yet");
+        tracing::warn!(node, name = core.name(node), %error, "cluster: a new node has not received the Raft log yet");
     }
     let cluster = core.tables.cluster();
     let members = cluster.members().values().map(|member| Neighbour {

@@ -43,7 +43,7 @@ pub(crate) async fn watch(core: Arc<Core>, links: ActorRef<Message>) -> String {
             changed = me.changed() => changed,
         };
         if changed.is_err() {
-            return "the tables have ended".to_owned();
+            return "the table store has stopped".to_owned();
         }
     }
 }
@@ -149,7 +149,7 @@ impl Running {
 }
 
 /// The reason with which links are stopped.
-const STOPPED: &str = "no member any more";
+const STOPPED: &str = "no longer a member";
 
 async fn stop(cell: &ActorCell) {
     // One that does not end in time has only its task left, which ends with the runtime.

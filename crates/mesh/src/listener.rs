@@ -82,7 +82,7 @@ async fn accept(
         let (stream, from) = match accepted {
             Ok(accepted) => accepted,
             Err(error) => {
-                tracing::warn!(%error, "cannot take a connection of another node");
+                tracing::warn!(%error, "cluster: failed to accept a connection from another node");
                 tokio::time::sleep(REST).await;
                 continue;
             }
@@ -114,7 +114,7 @@ async fn gone(mut over: tokio::sync::watch::Receiver<()>) {
 
 fn refused(from: SocketAddr, why: &str) {
     count_refused("handshake");
-    tracing::warn!(%from, reason = why, "refused a connection of another node");
+    tracing::warn!(%from, reason = why, "cluster: refused a connection from another node");
 }
 
 async fn handshake(core: &Core, stream: Box<dyn Stream>) -> Result<(Box<dyn Stream>, Option<Arc<str>>), String> {
@@ -124,7 +124,7 @@ async fn handshake(core: &Core, stream: Box<dyn Stream>) -> Result<(Box<dyn Stre
         inner.and_then(explain).unwrap_or_else(|| error.to_string())
     })?;
     let node = node_of(stream.get_ref().1.peer_certificates());
-    let node = node.ok_or("its certificate is for no node of Tandem")?;
+    let node = node.ok_or("its certificate is not for a Tandem node")?;
     Ok((Box::new(stream), Some(node.into())))
 }
 

@@ -68,7 +68,7 @@ impl Mesh for Service {
         self.admit(&from, certificate.as_deref(), Purpose::Raft)?;
         let Some(call) = u8::try_from(call).ok().and_then(RaftCall::of_code) else {
             count_refused("unknown_call");
-            return Err(Status::unimplemented(format!("call {call} of Raft is not known here")));
+            return Err(Status::unimplemented(format!("unknown Raft call {call}")));
         };
         let served = self.0.tables.serve(from.node, call, body).await;
         served.map(|body| Response::new(RaftReply { body })).map_err(|error| {
@@ -87,7 +87,7 @@ impl Mesh for Service {
         let life = self.0.connections.watch_me();
         let mut stream = request.into_inner();
         let Some(control_request::Frame::Opening(from)) = first(&mut stream).await?.frame else {
-            return Err(Status::invalid_argument("a stream begins with its opening"));
+            return Err(Status::invalid_argument("a stream must start with its opening message"));
         };
         let replaced = self.open(&from, certificate.as_deref(), Lane::Control)?;
         let (replies, outgoing) = queue::queue(CONTROL);
@@ -105,7 +105,7 @@ impl Mesh for Service {
         let life = self.0.connections.watch_me();
         let mut stream = request.into_inner();
         let Some(parcel_request::Frame::Opening(from)) = first(&mut stream).await?.frame else {
-            return Err(Status::invalid_argument("a stream begins with its opening"));
+            return Err(Status::invalid_argument("a stream must start with its opening message"));
         };
         let replaced = self.open(&from, certificate.as_deref(), Lane::Parcels)?;
         let (replies, outgoing) = queue::queue(PARCELS);
@@ -139,7 +139,7 @@ impl Service {
         };
         self.admit(from, certificate, purpose)?;
         self.0.inbound.open(from.node, from.incarnation, lane).map_err(|older| {
-            let text = format!("node {} has begun a newer life, {}, than {}", from.name, older.0, from.incarnation);
+            let text = format!("node {} is now in incarnation {}, newer than {}", from.name, older.0, from.incarnation);
             let status = Status::failed_precondition(text);
             refused(from, &status);
             status
@@ -158,8 +158,8 @@ fn certificate<T>(request: &Request<T>) -> Option<Arc<str>> {
 
 async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
     let opening = tokio::time::timeout(OPENING, stream.message()).await;
-    let opening = opening.map_err(|_| Status::deadline_exceeded("a stream begins with its opening"))??;
-    opening.ok_or_else(|| Status::invalid_argument("a stream begins with its opening"))
+    let opening = opening.map_err(|_| Status::deadline_exceeded("a stream must start with its opening message"))??;
+    opening.ok_or_else(|| Status::invalid_argument("a stream must start with its opening message"))
 }
 
 /// Serves a stream until it ends, another takes its place, or this node begins a new life or stops: the one who has opened
@@ -210,7 +210,7 @@ async fn parcels(
         // The tables may have learnt of a fence or of a newer life since the stream was opened.
         admit(&core.connections.borrow_me(), &core.tables.cluster(), &from, Some(&from.name), Purpose::Parcels)?;
         if !core.inbound.is_current(from.node, from.incarnation) {
-            return Err(Status::failed_precondition("a newer life of the node has begun"));
+            return Err(Status::failed_precondition("the node has started a newer incarnation"));
         }
         let envelope = Envelope { generation: request.route_generation, forwarding: request.forwarding };
         match request.frame {

@@ -84,8 +84,7 @@ impl Tls {
             .map(|(key, path)| Named { section: "cluster.tls", key, path });
         let roots = Arc::new(ca.authorities()?);
         let own = pair(cert, key)?;
-        let no_authority =
-            || ca.unfit("holds no authority that others can be checked by; name the ca.pem of the cluster");
+        let no_authority = || ca.unfit("holds no usable CA certificate; name the cluster's ca.pem");
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider))
             .build()
             .map_err(|_| no_authority())?;
@@ -131,7 +130,7 @@ pub(crate) fn explain(error: &rustls::Error) -> Option<String> {
         rustls::Error::NoCertificatesPresented => "the other node has no certificate".to_owned(),
         rustls::Error::AlertReceived(alert) => match alert {
             Alert::UnknownCA | Alert::DecryptError => {
-                "the other node refuses our certificate: it is of another authority".to_owned()
+                "the other node refuses our certificate: it is from a different CA".to_owned()
             }
             Alert::CertificateExpired => "the other node refuses our certificate: it is out of date".to_owned(),
             Alert::BadCertificate | Alert::CertificateUnknown | Alert::AccessDenied | Alert::CertificateRequired => {
@@ -150,8 +149,8 @@ fn reason(why: &CertificateError) -> String {
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "is not valid yet; are the clocks right?".to_owned()
         }
-        CertificateError::UnknownIssuer | CertificateError::BadSignature => "is of another authority".to_owned(),
-        CertificateError::NotValidForName => "is for no node of Tandem".to_owned(),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => "is from a different CA".to_owned(),
+        CertificateError::NotValidForName => "is not for a Tandem node".to_owned(),
         CertificateError::NotValidForNameContext { expected, presented } => {
             // Each is written as `DnsName("fra-1.tandem")`.
             let names: Vec<&str> = presented.iter().map(|name| name.split('"').nth(1).unwrap_or(name)).collect();
@@ -170,7 +169,7 @@ fn check_own(
 ) -> Result<(), Error> {
     let anew = format!("make one for this node: tandem cluster certs {name}");
     let wanted = server_name(Some(name)).ok_or_else(|| {
-        cert.unfit(format!("cannot be for {name}, which no certificate can say; give the node another name"))
+        cert.unfit(format!("cannot be for {name}, which is not valid in a certificate; rename the node"))
     })?;
     let (own, between) = chain.split_first().ok_or_else(|| cert.unfit(format!("holds no certificate; {anew}")))?;
     let Err(error) = verifier.verify_server_cert(own, between, &wanted, &[], UnixTime::now()) else { return Ok(()) };
@@ -271,7 +270,7 @@ mod tests {
         assert!(wrong.ends_with(said), "{wrong}");
         assert!(refused(&files(dir.path(), "old-1"), "old-1").contains("is out of date"));
         let foreign = Files { ca: other.path().join("ca.pem"), ..files(dir.path(), "fra-1") };
-        assert!(refused(&foreign, "fra-1").contains("is of another authority"));
+        assert!(refused(&foreign, "fra-1").contains("is from a different CA"));
         let mixed = Files { key: dir.path().join("lon-1.key"), ..files(dir.path(), "fra-1") };
         assert!(refused(&mixed, "fra-1").contains("lon-1.key is the key of another certificate"));
         let missing = refused(&files(dir.path(), "nobody"), "nobody");

@@ -219,9 +219,9 @@ impl Withheld {
         self.0.iter().filter(|(addition, _)| (addition.is_used)(row)).map(|(Addition { column, .. }, nodes)| Fault {
             key: row.key(),
             field: column,
-            what: format!("`{column}` is newer than the release of {nodes}, where it would be lost"),
+            what: format!("`{column}` is not supported by the older release on {nodes}, where it would be lost"),
             mend: format!(
-                "upgrade {nodes} first, or remove what is gone for good with `tandem cluster remove`, then write it again"
+                "upgrade {nodes} first, or remove permanently lost nodes with `tandem cluster remove`, then apply again"
             ),
             other: None,
             absent: None,

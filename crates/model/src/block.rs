@@ -191,7 +191,7 @@ fn take_rate(reader: &mut Reader<'_>, before: &Price, known: u8) -> Result<Price
     let mut rate = Price { prefix: reader.digits(before.prefix)?, ..*before };
     let bits = reader.byte()?;
     if bits & !known != 0 {
-        return Err(BadBlock::Damaged("a rate has fields that are not known"));
+        return Err(BadBlock::Damaged("a rate has unknown fields"));
     }
     for (bit, money) in [(differs::RATE, &mut rate.rate), (differs::CONNECT_FEE, &mut rate.connect_fee)] {
         if bits & bit != 0 {

@@ -45,7 +45,7 @@ const fn plan(
 
 /// Some text names no country.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("a country is its two capital letters in ISO 3166, for example GB")]
+#[error("a country must be a two-letter ISO 3166 code in capitals, for example GB")]
 pub struct BadCountry;
 
 impl Country {

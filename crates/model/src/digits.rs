@@ -18,7 +18,7 @@ pub struct Prefix(u64);
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadDigits {
     /// A sign that is no digit.
-    #[error("it holds `{0}`, which is no digit")]
+    #[error("it contains `{0}`, which is not a digit")]
     Sign(char),
     /// Over fifteen digits.
     #[error("it is longer than 15 digits")]

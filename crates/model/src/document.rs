@@ -109,8 +109,8 @@ impl Document {
         let line = pieces.left()?;
         let (mut document, mut found) = (Self::default(), Found::default());
         document.read_piece(&file, piece, &mut found);
-        let what = "what follows was not read".to_owned();
-        let left = Error::Written { place: Place { file, line }, what, mend: "mend those first".into() };
+        let what = "the rest of the file was not read".to_owned();
+        let left = Error::Written { place: Place { file, line }, what, mend: "fix those first".into() };
         (found.is_empty() && document.rows.settle().is_empty()).then_some((document, left))
     }
 
@@ -164,7 +164,7 @@ impl Document {
             let name: &str = key.get_ref();
             match name {
                 "node" | "shard" => {
-                    let what = format!("`{name}` is the cluster's own and cannot be applied");
+                    let what = format!("`{name}` is managed by the cluster and cannot be applied");
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
                 "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange" => {
@@ -172,8 +172,8 @@ impl Document {
                 }
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
                     Some((_, heading)) => {
-                        let what = format!("`{name}` stands by itself");
-                        source.report(key.span(), what, format!("write `{heading}`, below what it belongs to"));
+                        let what = format!("`{name}` is outside any table");
+                        source.report(key.span(), what, format!("write `{heading}` below the row that it belongs to"));
                     }
                     None => source.unknown(key, "a document", &DOCUMENT_KEYS),
                 },
@@ -189,7 +189,7 @@ impl Document {
             Above::Nothing => {
                 return fields.wrong(
                     "",
-                    "it stands below no other",
+                    "it has no parent row above it",
                     &format!("write `[[{name}]]` with its `name` above"),
                 );
             }

@@ -15,7 +15,7 @@ struct Dormant {
 const DORMANT: &[Dormant] = &[Dormant {
     column: "emergency_address",
     is_used: |row| matches!(row, Row::Number(number) if number.emergency_address.is_some()),
-    meanwhile: "it goes with no call",
+    meanwhile: "it is not sent with calls",
 }];
 
 impl Document {
@@ -33,7 +33,7 @@ impl Document {
             0 => String::new(),
             more => format!(" (and {more} more)"),
         };
-        Some(format!("{place}{more}: `{column}` is kept and not in force yet: {meanwhile}"))
+        Some(format!("{place}{more}: `{column}` is stored but has no effect yet: {meanwhile}"))
     }
 }
 

@@ -33,13 +33,13 @@ pub enum BadHours {
     #[error("hours are days, times and a time zone, for example `Mon-Fri 08:00-18:00 Europe/Berlin`")]
     Form,
     /// No such day.
-    #[error("`{0}` is no day; write Mon, Tue, Wed, Thu, Fri, Sat or Sun")]
+    #[error("`{0}` is not a day; write Mon, Tue, Wed, Thu, Fri, Sat or Sun")]
     Day(String),
     /// No such time of day.
-    #[error("`{0}` is no time of day; write 08:00 to 24:00")]
+    #[error("`{0}` is not a time of day; write 08:00 to 24:00")]
     Time(String),
     /// No such zone.
-    #[error("`{0}` is no time zone; write one of the IANA names, for example Europe/Berlin")]
+    #[error("`{0}` is not a known time zone; write one of the IANA names, for example Europe/Berlin")]
     Zone(String),
     /// Two ranges in two zones.
     #[error("the ranges name two time zones; give each its own route")]

@@ -173,7 +173,7 @@ impl Rules<'_> {
             let before = self.tables.screens().values().take_while(|screen| screen.name != row.name);
             let mut earlier = before.flat_map(|screen| &screen.emergency).chain(&row.emergency[..at]);
             if earlier.any(|earlier| earlier.number == entry.number && earlier.country == entry.country) {
-                let what = format!("emergency number {} stands twice among the screens", entry.number);
+                let what = format!("emergency number {} is defined twice in the screens", entry.number);
                 self.fault(key.clone(), "emergency", what, "keep one of them, with all its trunks");
             }
         }

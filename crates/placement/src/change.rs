@@ -83,7 +83,7 @@ pub enum Outcome {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Stale {
     /// There is a cluster already.
-    #[error("the cluster is founded already")]
+    #[error("the cluster already exists")]
     Founded,
     /// Another node has the name.
     #[error(
@@ -94,25 +94,25 @@ pub enum Stale {
     #[error("node {0} is not a member of this cluster; it may have been removed")]
     Unknown(NodeId),
     /// It has started anew meanwhile.
-    #[error("node {0} has started anew meanwhile")]
+    #[error("node {0} has restarted in the meantime")]
     Incarnation(NodeId),
     /// It still owns shards.
     #[error("node {0} still owns {1} shards")]
     Owns(NodeId, usize),
     /// It is fenced: only a start brings it back.
-    #[error("node {0} is fenced; it takes part again when it starts")]
+    #[error("node {0} is fenced; it rejoins when it restarts")]
     Fenced(NodeId),
     /// There is no cluster yet.
-    #[error("the cluster is not founded yet")]
+    #[error("the cluster has not been created yet")]
     Unfounded,
     /// As many nodes as may be are members.
-    #[error("the cluster has {0} nodes, more it may not have; remove one first")]
+    #[error("the cluster already has the maximum of {0} nodes; remove one first")]
     Full(usize),
     /// What it says of a node or of the cluster is out of bounds.
     #[error("{0}")]
     Malformed(String),
     /// More steps than one change may have.
-    #[error("{0} shards in one change; at most {RESCUE} may change hands at once")]
+    #[error("{0} shards in one change; at most {RESCUE} may move at once")]
     Steps(usize),
     /// Every step of it was decided on an epoch that has passed, or for a node that may not own.
     #[error("the shards or the nodes have changed meanwhile")]

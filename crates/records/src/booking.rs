@@ -86,7 +86,7 @@ impl Handle {
         match progress.book(&self.outbox, ledger).await {
             Ok(true) => self.outbox.state().note_heard(supervise::now().mono),
             Ok(false) => {}
-            Err(error) => tracing::debug!(%error, "what calls have cost could not be booked; it is tried again"),
+            Err(error) => tracing::debug!(%error, "ledger: failed to post call charges; retrying"),
         }
         (EVERY * (1 + progress.sums / SUMS)).min(SELDOM)
     }
@@ -167,7 +167,7 @@ impl Progress {
     async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: Booking) -> Result<bool, Error> {
         let (number, until) = (booking.outbox, booking.until);
         let answer = tokio::time::timeout(PATIENCE, ledger.book(booking)).await;
-        match answer.map_err(|_| failed("the ledger does not answer in time"))?.map_err(failed)? {
+        match answer.map_err(|_| failed("the ledger timed out"))?.map_err(failed)? {
             Outcome::Done => {
                 self.told = (number, Some(until));
                 outbox.state().note_booked(until)?;
@@ -177,8 +177,8 @@ impl Progress {
                 self.told = (number, place);
                 Ok(false)
             }
-            Outcome::Stranger => Err(failed("this node is not a member of its cluster any more")),
-            Outcome::Known(_) | Outcome::NoAccount => Err(failed("the ledger has answered something else")),
+            Outcome::Stranger => Err(failed("this node is no longer a member of its cluster")),
+            Outcome::Known(_) | Outcome::NoAccount => Err(failed("unexpected response from the ledger")),
         }
     }
 

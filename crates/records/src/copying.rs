@@ -145,7 +145,7 @@ impl State {
         }
         let settled = self.outbox().state().settle_in(&replicated.id, me, life);
         if let Err(error) = settled {
-            return tracing::error!(%error, "the outbox cannot note whose it is: nobody has a copy of it meanwhile");
+            return tracing::error!(%error, "cdr: failed to store the log's owner; CDRs are not replicated until this succeeds");
         }
         let booked = booked_of(&*self.cluster, me);
         recall::follow(self.outbox(), &*self.cluster, booked).await;
@@ -206,7 +206,7 @@ impl State {
             match self.part(&way, now).await {
                 Ok(part) => way.sent = part,
                 Err(error) => {
-                    tracing::error!(%error, "call records cannot be read for their copy");
+                    tracing::error!(%error, "cdr: failed to read CDRs for replication");
                     self.not_before = now + AGAIN;
                 }
             }

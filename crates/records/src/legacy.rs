@@ -76,7 +76,7 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
             let name = copy.origin.node.clone();
             let booked = booked_of(&*cluster, node);
             if let Err(error) = inherit(&records.outbox, &*cluster, (node, booked), copy).await {
-                tracing::error!(%error, node = &*name, "the records of a removed node could not be taken over yet");
+                tracing::error!(%error, node = &*name, "cdr: failed to take over the CDRs of a removed node; retrying");
             }
         }
         tokio::time::sleep(AGAIN).await;
@@ -103,7 +103,7 @@ async fn inherit(
     match has_the_last_copy(cluster, node, copy.mark).await {
         Some(true) if !waits => {}
         Some(false) => {
-            tracing::info!(node = &*copy.origin.node, "another node has a newer copy of the records of a removed node");
+            tracing::info!(node = &*copy.origin.node, "cdr: another node has a newer replica of a removed node's CDRs");
             return on_disk(outbox, move |outbox| outbox.let_go(node, copy.mark)).await.map(|_| ());
         }
         Some(true) | None => return Ok(()),
@@ -125,7 +125,7 @@ async fn inherit(
     }
     if rows > 0 {
         metrics::counter!("tandem_cdr_inherited_total").increment(rows);
-        tracing::warn!(node = &*copy.origin.node, rows, "took over the records of a removed node");
+        tracing::warn!(node = &*copy.origin.node, rows, "cdr: took over the CDRs of a removed node");
     }
     if is_left {
         return Ok(());
@@ -272,7 +272,7 @@ impl State {
             legacy.found.origin.get_or_insert_with(|| copy.origin.clone());
             ours.push(legacy.found);
         }
-        tracing::debug!(node = &*copy.origin.node, rows = ours.len(), "rows of a removed node");
+        tracing::debug!(node = &*copy.origin.node, rows = ours.len(), "cdr: rows of a removed node");
         self.append(batch, &ours)?;
         Ok(ours.len() as u64)
     }

@@ -109,7 +109,7 @@ impl Handle {
         if orphans > 0 {
             tracing::warn!(
                 orphans,
-                "calls were up when the process died: they are closed, unless another node has taken them"
+                "cdr: calls were active when the process died; closing their CDRs unless another node took them over"
             );
         }
         Ok(Self { outbox, file_every, door: Door::default(), is_inheriting: Arc::default(), booking: Arc::default() })
@@ -369,7 +369,7 @@ impl Actor for Cdrs {
             Tick::Sync => {
                 // A disk that refuses must not take the live calls with it: it is told, and tried again.
                 if let Err(error) = apart(outbox, |outbox| outbox.tick()).await? {
-                    tracing::error!(%error, "call records cannot be synced");
+                    tracing::error!(%error, "cdr: failed to sync CDRs to disk");
                     metrics::counter!("tandem_cdr_sync_failed_total").increment(1);
                 }
                 // In this order: whoever sees rows in the second has seen in the first whether they have a copy.
@@ -418,7 +418,7 @@ impl Actor for Cdrs {
                 match exported? {
                     Ok(rows) => metrics::counter!("tandem_cdr_written_total").increment(rows),
                     // The rows stay in the outbox; a full disk is told once a second and mended from outside.
-                    Err(error) => tracing::error!(%error, "call records cannot be exported"),
+                    Err(error) => tracing::error!(%error, "cdr: failed to export CDRs to CSV"),
                 }
                 myself.send_after(state.handle.file_every, || Tick::Export);
             }
@@ -435,7 +435,7 @@ impl Actor for Cdrs {
         state.handle.book_in_time(state.ledger.as_deref()).await;
         apart(outbox, |outbox| {
             outbox.sync().inspect_err(|error| {
-                tracing::error!(%error, "call records are in memory alone and end with it, unless another node has their copy");
+                tracing::error!(%error, "cdr: some CDRs are only in memory and are lost at exit unless another node has a replica");
             })?;
             let written = outbox.export_all(Pace::hurried());
             outbox.settle(&mut Pace::hurried());

@@ -127,11 +127,11 @@ impl Log {
         for number in lost {
             tracing::error!(
                 segment = number,
-                "the log of call records has a part that cannot be read, as after the machine died; a copy is kept beside it as .damaged"
+                "cdr: part of the log is unreadable, probably after a machine crash; a copy is kept as .damaged"
             );
             metrics::counter!("tandem_cdr_failed_total").increment(1);
             if let Err(error) = folder.set_aside(number) {
-                tracing::warn!(%error, segment = number, "there is no room for that copy");
+                tracing::warn!(%error, segment = number, "cdr: failed to save the .damaged copy");
             }
         }
         log.forget_withdrawn();
@@ -167,7 +167,7 @@ impl Log {
 
     fn write(&mut self, changes: &[Op]) -> Result<Bytes, Error> {
         if self.recent_bytes > RECENT {
-            return Err(failed("too many changes wait for the disk"));
+            return Err(failed("too many writes are waiting for the disk"));
         }
         let entry = encode(self.next, self.synced, changes)?;
         match self.file.as_ref().map(|file| file.write(&entry)) {
@@ -185,7 +185,7 @@ impl Log {
         if self.recent_bytes > WAITING && !self.refuses.swap(true, Ordering::AcqRel) {
             // Whoever forces the disk may wait for it, and would say so late.
             metrics::gauge!("tandem_cdr_storing").set(0.0);
-            tracing::error!("the disk does not keep up with call records: no new call is taken until it does");
+            tracing::error!("cdr: the disk is too slow; rejecting new calls until it catches up");
         }
         Ok(entry)
     }
@@ -232,7 +232,7 @@ impl Log {
             if !self.refuses.swap(true, Ordering::AcqRel) {
                 tracing::error!(
                     %error,
-                    "call records cannot be stored: they are kept in memory, and no new call is taken until the disk has them"
+                    "cdr: failed to store CDRs; keeping them in memory and rejecting new calls until they are written"
                 );
             }
         }
@@ -262,7 +262,7 @@ impl Log {
             self.recent_bytes -= entry.len();
         }
         if !self.is_behind() && self.recent_bytes <= WAITING && self.refuses.swap(false, Ordering::AcqRel) {
-            tracing::info!("call records can be stored again, and none was lost that this process had");
+            tracing::info!("cdr: storage has recovered; this process lost no CDRs");
         }
     }
 
@@ -369,7 +369,7 @@ impl Log {
         }
         let (files, passed, mut bytes) = (self.cursor(FILES), self.passed(), self.bytes());
         if passed < files && bytes > LONGEST / 2 {
-            tracing::error!(bytes, "a reader of call records is far behind: past {LONGEST} bytes it loses the oldest");
+            tracing::error!(bytes, "cdr: a consumer is far behind; beyond {LONGEST} bytes it loses the oldest CDRs");
         }
         let before = self.segments.range(..self.whole_from).take_while(|(_, segment)| {
             let goes = segment.rows <= if bytes > LONGEST { files } else { passed };
@@ -484,7 +484,7 @@ impl<'b> Entries<'b> {
         let (kind, version) = HEADER.split_at(HEADER.len() - 1);
         match bytes.strip_prefix(kind).and_then(|rest| rest.first()) {
             Some(found) if *found > version[0] => Err(failed(format_args!(
-                "segment {number} of the log was written by a later version of Tandem (format {found}): start that one"
+                "segment {number} of the CDR log was written by a later version of Tandem (format {found}): run that version"
             ))),
             Some(found) if *found == version[0] => Ok(Self { bytes, at: HEADER.len() }),
             // It was being begun, or is damaged.

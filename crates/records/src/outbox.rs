@@ -379,7 +379,7 @@ impl State {
 
     /// Takes what cannot be read out of the way, and says so.
     pub(crate) fn set_aside(&mut self, key: &[u8], value: &[u8], why: &dyn std::fmt::Display) -> Result<(), Error> {
-        tracing::error!(error = %why, "a call record cannot be read; it is kept in the outbox under another key");
+        tracing::error!(error = %why, "cdr: a stored CDR is unreadable; it is set aside in the log under another key");
         metrics::counter!("tandem_cdr_failed_total").increment(1);
         let mut batch = Batch::default();
         batch.delete(key);

@@ -43,7 +43,7 @@ pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: 
             }
             Ok(false) => {}
             Err(error) => {
-                tracing::error!(%error, node = %member.name, "what another node keeps of this one's records cannot be stored")
+                tracing::error!(%error, node = %member.name, "cdr: failed to store rows recovered from the replica")
             }
         }
     }
@@ -83,7 +83,7 @@ async fn ask(
         node = name,
         open,
         finished,
-        "the disk of this node lacks its last records: what another node has kept of them is taken for what was"
+        "cdr: the local log is behind its replica; restored the missing rows from the replica"
     );
     Ok(true)
 }

@@ -148,7 +148,9 @@ impl Handle {
                 tokio::spawn(async move {
                     match apart(outbox, move |outbox| outbox.let_go(from, mark)).await {
                         Ok(Ok(mark)) => reply(encode(&mark)),
-                        Ok(Err(error)) => tracing::error!(%error, "the records of another node cannot be let go"),
+                        Ok(Err(error)) => {
+                            tracing::error!(%error, "cdr: failed to delete the replica of another node's CDRs")
+                        }
                         // As below.
                         Err(_) => {}
                     }
@@ -183,7 +185,9 @@ impl Handle {
         tokio::spawn(async move {
             match apart(outbox, move |outbox| outbox.keep(from, origin, part)).await {
                 Ok(Ok(mark)) => reply(encode(&mark)),
-                Ok(Err(error)) => tracing::error!(%error, node = &*name, "the records of another node cannot be kept"),
+                Ok(Err(error)) => {
+                    tracing::error!(%error, node = &*name, "cdr: failed to store the replica of another node's CDRs")
+                }
                 // It has panicked, which was said, or the process ends.
                 Err(_) => {}
             }

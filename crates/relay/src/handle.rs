@@ -86,7 +86,7 @@ impl Handle {
             if !strays.is_empty() {
                 tracing::info!(
                     ports = strays.len(),
-                    "parties of former calls still send to some media ports: these are given last"
+                    "relay: peers of ended calls still send to some media ports; those ports are allocated last"
                 );
                 pool.put_last(&strays);
             }

@@ -115,9 +115,9 @@ impl State {
         self.deaths.retain(|died| now.duration_since(*died) < RESTART_WINDOW);
         metrics::counter!("tandem_actor_restarts_total", "actor" => "relay_worker").increment(1);
         if self.deaths.len() > RESTARTS {
-            return Err("the relay worker dies too often".into());
+            return Err("the relay worker keeps failing".into());
         }
-        tracing::error!(shard = self.index, "the relay worker died and is started again; its sessions are lost");
+        tracing::error!(shard = self.index, "relay: a worker died and is being restarted; its media sessions are lost");
         self.start(myself)?;
         Ok(())
     }

@@ -158,7 +158,7 @@ impl Worker {
         let ready = smallvec![[[0; 2]; 2]; endpoints.len()];
         let index = self.slots.insert(Box::new(Slot { id, session, endpoints, events, tap, ready, due: None }));
         if let Err(error) = self.watch(index) {
-            tracing::error!(%error, "a media session could not be watched");
+            tracing::error!(%error, "relay: failed to poll a media session's sockets");
             if let Some(slot) = self.slots.remove(id) {
                 let stats = Stats { failed: true, ..Stats::default() };
                 release(&self.handle, self.index, slot.endpoints, &slot.events, stats);
@@ -209,7 +209,7 @@ impl Worker {
         let mut new =
             Side::BOTH.into_iter().zip(&sides).filter_map(|(side, endpoint)| Some((side, endpoint.as_ref()?)));
         if let Err(error) = new.try_for_each(|(side, endpoint)| hear(&self.poller, index, stream, side, endpoint)) {
-            tracing::error!(%error, "a media stream could not be watched");
+            tracing::error!(%error, "relay: failed to poll a media stream's sockets");
             return old.extend(sides.into_iter().flatten());
         }
         match (slot.endpoints.get_mut(usize::from(stream)), sides) {

@@ -97,7 +97,7 @@ pub enum Error {
     #[error("no media in common")]
     NoCommonCodec,
     /// Media that has to be encrypted comes without keys that can be used: a SIP answer of 488.
-    #[error("encrypted media is required here, and the description has no keys that can be used")]
+    #[error("encrypted media is required, but the SDP has no usable keys")]
     NoKeys,
     /// An offer meets one of our own that is still open: a SIP answer of 491.
     #[error("offer while an offer of ours is open")]

@@ -31,11 +31,11 @@ pub use transform::TRAILER;
 pub enum Error {
     /// A suite that is not known (RFC 4568 §6.2, RFC 7714 §14.1).
     #[error(
-        "no crypto suite of ours: use AES_CM_128_HMAC_SHA1_80, AES_CM_128_HMAC_SHA1_32, AEAD_AES_128_GCM or AEAD_AES_256_GCM"
+        "unsupported crypto suite: use AES_CM_128_HMAC_SHA1_80, AES_CM_128_HMAC_SHA1_32, AEAD_AES_128_GCM or AEAD_AES_256_GCM"
     )]
     Suite,
     /// Key and salt are not as long as the suite wants them.
-    #[error("the suite wants {wanted} bytes of key and salt, and there are {given}")]
+    #[error("the suite needs {wanted} bytes of key and salt, but {given} were given")]
     Length {
         /// By the suite.
         wanted: usize,
@@ -44,7 +44,7 @@ pub enum Error {
     },
     /// Not key parameters as in RFC 4568 §9.2, or several keys at once.
     #[error(
-        "key parameters are `inline:` and the key in base64, then perhaps `|` a lifetime and `|` an identifier with its length"
+        "key parameters must be `inline:` and the key in base64, optionally followed by `|` lifetime and `|` MKI:length"
     )]
     Parameters,
 }
@@ -53,15 +53,15 @@ pub enum Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// It is cut off, or no RTP or RTCP at all.
-    #[error("no whole packet")]
+    #[error("truncated packet")]
     Malformed,
     /// Its tag is not made with these keys: it is plain, sealed with others, or was changed on its way.
-    #[error("the tag does not fit the keys")]
+    #[error("authentication tag mismatch")]
     Forged,
     /// One with its number has passed already, or it is so late that nobody knows (RFC 3711 §3.3.2).
-    #[error("the packet has come before")]
+    #[error("replayed packet")]
     Repeated,
     /// There is no room behind it, or the keys have sealed all that they may (RFC 3711 §9.2).
-    #[error("no room behind the packet, or the keys are used up")]
+    #[error("no space for the authentication tag, or the key is exhausted")]
     Full,
 }

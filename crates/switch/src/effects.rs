@@ -203,7 +203,7 @@ impl CallEffects {
     fn record(&self, record: &Record) {
         self.trunks.measure(record);
         if let Err(error) = self.records.put(record) {
-            tracing::error!(%error, "a call record is lost");
+            tracing::error!(%error, "cdr: failed to store a CDR; it is lost");
             metrics::counter!("tandem_cdr_failed_total").increment(1);
         }
     }

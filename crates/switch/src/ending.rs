@@ -70,16 +70,16 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     }
     let me = here.cluster.me();
     if let Err(error) = fs::write(data_dir.join(MARK), "") {
-        tracing::warn!(%error, "cannot note in data_dir that this drain ends with the process; undrain the node after its start");
+        tracing::warn!(%error, "drain: failed to write the marker to data_dir; undrain the node after its next start");
     }
     match here.contexts.tables.change_cluster(ClusterChange::Drain { node: me, draining: true }).await {
         Ok(Outcome::Done { .. }) => true,
         Ok(Outcome::Stale(stale)) => {
-            tracing::warn!(%stale, "the calls stay here until they end");
+            tracing::warn!(%stale, "drain: failed to start; calls stay on this node until they end");
             false
         }
         Err(error) => {
-            tracing::warn!(%error, "the calls stay here until they end");
+            tracing::warn!(%error, "drain: failed to start; calls stay on this node until they end");
             false
         }
     }
@@ -100,7 +100,7 @@ pub(crate) async fn yield_unrecorded(here: Arc<Calls>, data_dir: PathBuf) {
             undrain(&here, &data_dir.join(MARK)).await;
             has_yielded = false;
         } else if !is_draining(&here) && begin(&here, &data_dir).await {
-            tracing::error!("call records cannot be stored: the calls of this node go to others until they can");
+            tracing::error!("drain: CDRs cannot be stored; moving this node's calls to other nodes until they can");
             has_yielded = true;
         }
     }
@@ -150,9 +150,9 @@ async fn undrain(here: &Calls, mark: &Path) {
     match fs::remove_file(mark) {
         // An end that has begun meanwhile drains as well, and counts on the mark.
         Ok(()) if ends() => drop(fs::write(mark, "")),
-        Ok(()) => tracing::info!("takes part again"),
+        Ok(()) => tracing::info!("drain: this node is back in service"),
         Err(error) => {
-            tracing::warn!(%error, file = %mark.display(), "cannot be removed: an operator's drain would end with the next start")
+            tracing::warn!(%error, file = %mark.display(), "drain: failed to remove the marker; an operator's drain would end at the next start")
         }
     }
 }

@@ -17,7 +17,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// Another process has the node's folder.
-    #[error("data_dir {}: another node is running on it; stop that one or name another folder", path.display())]
+    #[error("data_dir {}: another node is running on it; stop that node or use another directory", path.display())]
     DataDirTaken {
         /// The folder of node.toml.
         path: PathBuf,

@@ -76,7 +76,7 @@ impl Guesses {
         let guesser = sources.entry(source).or_insert(new);
         if guesser.told.is_none_or(|told| now.since(told) >= TOLD) {
             guesser.told = Some(now);
-            tracing::info!(%source, trunk = partner.unwrap_or(""), line, "wrong passwords come from here");
+            tracing::info!(%source, trunk = partner.unwrap_or(""), line, "auth: repeated wrong passwords from this address");
         }
         if partner.is_some() {
             return Guess::Answered;
@@ -87,7 +87,7 @@ impl Guesses {
             guesser.banned_until = Some(now + BAN);
             self.banned.fetch_add(1, Ordering::Relaxed);
             metrics::counter!("tandem_sources_banned_total").increment(1);
-            tracing::warn!(%source, seconds = BAN.as_secs(), "too many wrong passwords: the address is not heard for a while");
+            tracing::warn!(%source, seconds = BAN.as_secs(), "auth: too many wrong passwords; the address is temporarily banned");
         }
         if guesser.wrong > ANSWERED { Guess::Unanswered } else { Guess::Answered }
     }

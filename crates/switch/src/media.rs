@@ -49,7 +49,7 @@ impl Media {
         match given {
             Ok(local) => Some(local),
             Err(error) => {
-                tracing::warn!(%error, "no media for a call");
+                tracing::warn!(%error, "media: failed to allocate ports for a call");
                 metrics::counter!("tandem_relay_refused_total").increment(1);
                 None
             }
@@ -77,7 +77,7 @@ impl Media {
                 let addresses = targets.iter().map(|target| target.address.ip()).collect();
                 self.relay.locate(session, side, host, addresses);
             }
-            Err(why) => tracing::debug!(%host, %why, "a media address was not found"),
+            Err(why) => tracing::debug!(%host, %why, "media: failed to resolve an address in SDP"),
         }
     }
 

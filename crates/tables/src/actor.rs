@@ -123,7 +123,7 @@ impl Tables {
             let ended = tokio::spawn(async move { leader::run(&worker, batch).await }).await;
             if let Err(error) = ended {
                 // Who waits sees that the channel is closed.
-                tracing::error!(%error, "tables: a batch of changes was stopped by a fault");
+                tracing::error!(%error, "tables: an internal error aborted a batch of changes");
                 let mut waiting = shared.waiting.lock();
                 ids.iter().for_each(|id| drop(waiting.remove(id)));
             }
@@ -139,12 +139,12 @@ impl Tables {
         state.standstill.watch(&raft);
         state.renewal.look(shared);
         if let Err(error) = shared.start().await {
-            tracing::error!(%error, "tables: they cannot take part");
+            tracing::error!(%error, "tables: failed to join the Raft group");
         }
         if let Some(running) = shared.running.load_full() {
             running.look();
             if let Err(error) = running.compact().await {
-                tracing::warn!(%error, "tables: the log stays as long as it is");
+                tracing::warn!(%error, "tables: failed to compact the Raft log");
             }
         }
         free(Arc::clone(&shared.core.replica)).await;
@@ -154,7 +154,7 @@ impl Tables {
             // Whoever works here cannot be asked meanwhile.
             tokio::spawn(async move {
                 if let Err(error) = identity::renew(&shared).await {
-                    tracing::debug!(%error, "tables: this node is still known as one of an older release");
+                    tracing::debug!(%error, "tables: failed to record this node's upgrade; it is still listed with its older release");
                 }
             });
         }
@@ -169,6 +169,6 @@ async fn free(replica: Arc<Replica>) {
         Ok(())
     });
     if let Err(error) = freeing.await {
-        tracing::error!(%error, "tables: old views are kept");
+        tracing::error!(%error, "tables: failed to release old views");
     }
 }

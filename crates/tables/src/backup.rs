@@ -191,7 +191,7 @@ impl Reader {
         }
         self.rest.extend_from_slice(bytes);
         if self.rest.len() > LINE_MAX {
-            self.fail("is too long to be of a backup");
+            self.fail("is too long for a line of a backup");
         }
     }
 
@@ -208,18 +208,22 @@ impl Reader {
     pub fn finish(mut self) -> Result<Backup, String> {
         if !self.end && self.fault.is_none() {
             self.line += 1;
-            self.fail(if self.head.is_some() { "the end is missing: the file was cut off" } else { "is no backup" });
+            self.fail(if self.head.is_some() {
+                "the end is missing: the file is truncated"
+            } else {
+                "is not a backup"
+            });
         } else if !self.rest.is_empty() {
             self.line += 1;
-            self.fail("stands behind the end");
+            self.fail("follows the end marker");
         }
         if self.fault.is_none() && count(&self.tables) != self.rows {
-            self.fault = Some("a row is there twice, or a route or rate without its plan or deck".to_owned());
+            self.fault = Some("a row appears twice, or a route or rate has no plan or deck".to_owned());
         }
         match (self.fault, self.head) {
             (None, Some(head)) => Ok(Backup { head, tables: self.tables, rows: self.rows }),
             (Some(fault), _) => Err(fault),
-            (None, None) => Err("line 1: is no backup".to_owned()),
+            (None, None) => Err("line 1: is not a backup".to_owned()),
         }
     }
 
@@ -231,7 +235,7 @@ impl Reader {
     fn take(&mut self, line: &[u8]) {
         self.line += 1;
         if self.end {
-            return self.fail("stands behind the end");
+            return self.fail("follows the end marker");
         }
         let Some(head) = &mut self.head else { return self.begin(line) };
         if let Ok(row) = serde_json::from_slice::<Row>(line) {
@@ -248,7 +252,7 @@ impl Reader {
         }
         match serde_json::from_slice::<End>(line) {
             Ok(end) => self.close(&end),
-            Err(_) => self.fail("is no row that this version knows: the file is damaged, or of a later version"),
+            Err(_) => self.fail("is not a row that this version knows: the file is damaged or from a later version"),
         }
     }
 
@@ -262,16 +266,16 @@ impl Reader {
                 self.sum.update(line);
                 self.head = Some(head);
             }
-            Err(_) => self.fail("is no backup"),
+            Err(_) => self.fail("is not a backup"),
         }
     }
 
     fn close(&mut self, end: &End) {
         let found = hex(&std::mem::take(&mut self.sum).finalize());
         if end.rows != self.rows {
-            self.fail(&format!("says {} rows, and {} are there", end.rows, self.rows));
+            self.fail(&format!("declares {} rows, but has {}", end.rows, self.rows));
         } else if end.sha256 != found {
-            self.fail("the checksum is another one: the file is damaged");
+            self.fail("checksum mismatch: the file is damaged");
         }
         self.end = true;
     }

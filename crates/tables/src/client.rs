@@ -53,7 +53,7 @@ pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>
                 Ok(reply) => {
                     if !see(shared, reply.index).await && matches!(*question.ask, Ask::ReadIndex) {
                         // Whoever asks for this goes on to read what would be too old.
-                        let what = "the leader answers, but what it has committed does not come here";
+                        let what = "the leader responds, but its commits do not reach this node";
                         return Err(Error::NoQuorum(what.into()));
                     }
                     return Ok(reply.outcome);
@@ -178,7 +178,7 @@ async fn see(shared: &Shared, index: u64) -> bool {
     let seen = applied.wait_for(|applied| *applied >= index);
     let in_time = tokio::time::timeout(PATIENCE, seen).await.is_ok();
     if !in_time {
-        tracing::warn!(index, "tables: a change is made, and this node does not see it yet");
+        tracing::warn!(index, "tables: a change is committed but not yet applied on this node");
     }
     in_time
 }

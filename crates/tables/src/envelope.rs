@@ -41,7 +41,7 @@ impl Letter {
         }
         let of = u32::try_from(body.len().div_ceil(PART)).unwrap_or(u32::MAX);
         if of > PARTS {
-            let what = format!("{} MB are too much for one change; import them", body.len() >> 20);
+            let what = format!("{} MB is too large for one change; use `tandem import`", body.len() >> 20);
             return Err(Error::Fault(what));
         }
         let parts = (0..of).zip(body.chunks(PART));

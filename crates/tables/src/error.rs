@@ -19,7 +19,7 @@ pub enum Error {
         dir: PathBuf,
     },
     /// The folder holds something that this crate did not write.
-    #[error("{dir} holds `{found}`, which is no table store; give an empty folder or the right one")]
+    #[error("{dir} contains `{found}`, which is not part of a table store; use an empty directory or the correct one")]
     #[serde(skip)]
     Foreign {
         /// The folder.
@@ -40,7 +40,7 @@ pub enum Error {
     },
     /// What is stored cannot be read whole. Nothing is repaired by guessing.
     #[error(
-        "the tables in {dir} are damaged: {what}; where other nodes have them start with an empty folder, else restore a backup"
+        "the tables in {dir} are damaged: {what}; if other nodes have them, start with an empty directory, otherwise restore a backup"
     )]
     #[serde(skip)]
     Broken {
@@ -71,7 +71,7 @@ pub enum Error {
     #[error("{}", lines(.0))]
     Refused(Vec<model::Error>),
     /// The tables have moved on since the proposal was made.
-    #[error("the tables are at revision {found}, not {expected}; look at the difference again")]
+    #[error("the tables are at revision {found}, not {expected}; review the diff again")]
     Moved {
         /// The revision that the proposal was made for.
         expected: Revision,
@@ -79,11 +79,11 @@ pub enum Error {
         found: Revision,
     },
     /// The document was written from older tables, and would put back what others have changed since. A line a row.
-    #[error("these files would put back what has changed since they were exported:\n{}", .0.join("\n"))]
+    #[error("these files would undo changes made since they were exported:\n{}", .0.join("\n"))]
     #[serde(skip)]
     Overtaken(Vec<String>),
     /// Only the whole tables can be put back behind this revision.
-    #[error("revision {revision} cannot be taken back alone: {why}")]
+    #[error("revision {revision} cannot be undone on its own: {why}")]
     #[serde(skip)]
     Entangled {
         /// Which one.
@@ -105,25 +105,24 @@ pub enum Error {
     #[error("too many changes are waiting; try again")]
     Busy,
     /// The disk has refused the change. What was on its way may be there all the same when the disk takes anything again.
-    #[error("the disk has refused the change: {0}; look at `tandem history` before you make it again")]
+    #[error("failed to write the change to disk: {0}; check `tandem history` before you retry")]
     Write(String),
     /// No quorum can be reached: the leader is gone and no other could be elected in time. Says what was tried last.
     #[error(
-        "the change cannot be made now: no quorum of the cluster answers ({0}). Calls go on from the last tables; try again \
-         when more than half of the voters reach each other"
+        "the change cannot be made now: no quorum of the cluster answers ({0}). Calls continue with the current tables; retry when a majority of the voters is connected"
     )]
     #[serde(rename = "NotLeader")]
     NoQuorum(String),
     /// The leader is at it, and needs longer than an answer may take.
-    #[error("the leader has not finished the change; look whether it is made before it is tried again")]
+    #[error("the leader did not confirm the change; check whether it was applied before you retry")]
     Pending,
     /// The folder belongs to no cluster yet.
-    #[error("this node belongs to no cluster yet; found one or join one first")]
+    #[error("this node belongs to no cluster yet; create or join one first")]
     #[serde(skip)]
     NotFounded,
     /// The folder belongs to another node or another cluster.
     #[error(
-        "the data folder belongs to {found}, not to {asked}; give the node its own folder, or an empty one to join with"
+        "the data directory belongs to {found}, not to {asked}; give the node its own directory, or an empty one to join with"
     )]
     #[serde(skip)]
     Identity {
@@ -133,7 +132,7 @@ pub enum Error {
         asked: String,
     },
     /// A message from another node that does not read, or comes from a version that is not known.
-    #[error("a message from node {from} cannot be read: {what}; run versions that know each other")]
+    #[error("failed to decode a message from node {from}: {what}; run compatible versions")]
     #[serde(skip)]
     Message {
         /// Who sent it.
@@ -142,7 +141,7 @@ pub enum Error {
         what: String,
     },
     /// What is said of a change is longer than its history keeps.
-    #[error("`{field}` has {bytes} bytes, and {limit} may be; say it shorter")]
+    #[error("`{field}` has {bytes} bytes, but the limit is {limit}; shorten it")]
     #[serde(skip)]
     Signature {
         /// `who` or `comment`.
@@ -153,18 +152,18 @@ pub enum Error {
         limit: usize,
     },
     /// A change of the voters or learners that cannot be made.
-    #[error("the members of the quorum cannot be changed so: {0}")]
+    #[error("failed to change the Raft voters: {0}")]
     Membership(String),
     /// Members of an older release would lack the change for ever.
     #[error("{0}")]
     #[serde(skip)]
     Older(String),
     /// What this node holds is not what the cluster holds: it takes the tables anew.
-    #[error("the tables of this node are not those of the cluster: {0}")]
+    #[error("this node's tables have diverged from the cluster's: {0}")]
     #[serde(skip)]
     Astray(String),
     /// The tables here lag behind those of the cluster.
-    #[error("the tables of this node are behind those of the cluster; it goes on when they have caught up")]
+    #[error("this node's tables are behind the cluster's; it resumes when they have caught up")]
     #[serde(skip)]
     Behind,
     /// The service is not running.
@@ -172,7 +171,7 @@ pub enum Error {
     #[serde(skip)]
     Stopped,
     /// A proposal broke a rule of the software itself; it has changed nothing.
-    #[error("a fault in the software stopped the change: {0}")]
+    #[error("an internal error aborted the change: {0}")]
     Fault(String),
 }
 

@@ -25,7 +25,7 @@ pub(crate) async fn found(shared: &Shared, me: &Member) -> Result<(NodeId, u64),
     let mut cluster = Cluster::default();
     let founding = ClusterChange::Found { id: id.clone(), secret, founder: me.clone() };
     let Outcome::Done { node, incarnation } = cluster.apply(&founding) else {
-        return Err(Error::Fault("an empty cluster could not be founded".into()));
+        return Err(Error::Fault("failed to create an empty cluster".into()));
     };
     let mut batch = Batch::default();
     shared.core.founding(&mut batch, &cluster, node, &me.mesh)?;
@@ -43,8 +43,7 @@ fn new_id(shared: &Shared) -> String {
 pub(crate) async fn rescue(shared: &Shared) -> Result<Identity, Error> {
     let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
     if shared.core.replica.summary().applied.is_none() {
-        let why =
-            "they were to come from the leader, and have not; what was there before is kept as a file in `data_dir`";
+        let why = "the leader has not sent them yet; the previous tables are saved in a file in `data_dir`";
         return Err(Error::Astray(why.to_owned()));
     }
     shared.core.apply_rest().await?;
@@ -70,7 +69,7 @@ pub(crate) async fn join_as(shared: &Shared, identity: Identity) -> Result<(), E
     }
     let revision = shared.core.replica.publisher.guard().revision;
     if revision > 0 {
-        let found = format!("a node that stood alone, with tables at revision {revision}");
+        let found = format!("a standalone node with tables at revision {revision}");
         return Err(Error::Identity { found, asked: named(&identity) });
     }
     keep(shared, Batch::default(), identity).await

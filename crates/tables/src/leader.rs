@@ -51,7 +51,7 @@ pub(crate) fn serve(
 pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error> {
     let running = shared.running().map_err(Error::told)?;
     let waiting = shared.waiting.lock().get(&id).cloned();
-    let unknown = || Error::NoQuorum("the leader does not know of it any more".into());
+    let unknown = || Error::NoQuorum("the leader no longer has it".into());
     in_time(&running, wait(waiting.ok_or_else(unknown)?)).await
 }
 
@@ -61,12 +61,12 @@ async fn in_time(running: &Running, work: impl Future<Output = Result<Reply, Err
         Ok(answer) => answer.map_err(Error::told),
         // Raft does not answer while the disk hangs.
         Err(_) if tokio::time::timeout(CONFIRMED, running.is_confirmed()).await.unwrap_or(false) => Err(Error::Pending),
-        Err(_) => Err(Error::NoQuorum(format!("node {} leads without a quorum", running.me))),
+        Err(_) => Err(Error::NoQuorum(format!("node {} is the leader but has no quorum", running.me))),
     }
 }
 
 async fn wait(mut answer: watch::Receiver<Answered>) -> Result<Reply, Error> {
-    let gone = |_| Error::Fault("the change was dropped by a fault of the software".into());
+    let gone = |_| Error::Fault("an internal error dropped the change".into());
     let answered = answer.wait_for(Option::is_some).await.map_err(gone)?;
     answered.clone().unwrap_or(Err(Error::Pending))
 }
@@ -159,7 +159,7 @@ pub(crate) async fn run(shared: &Shared, mut batch: VecDeque<Queued>) {
                 if plans < PLANS {
                     continue;
                 }
-                let moved = Error::NoQuorum("the tables move on too fast".into());
+                let moved = Error::NoQuorum("the tables are changing too fast".into());
                 batch.drain(..).for_each(|queued| answer_one(shared, queued, Err(moved.clone())));
             }
             Err(error) => batch.drain(..).for_each(|queued| answer_one(shared, queued, Err(error.clone()))),

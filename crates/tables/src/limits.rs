@@ -33,7 +33,7 @@ fn check_row(row: &Row, limit: usize, document: Option<&Document>) -> Result<(),
     if bytes <= limit {
         return Ok(());
     }
-    let what = format!("it has {} MB, and a row may have {}", bytes >> 20, limit >> 20);
+    let what = format!("it has {} MB, but the limit for a row is {}", bytes >> 20, limit >> 20);
     let mend = "write it as several rows".to_owned();
     Err(Error::Refused(vec![model::Error::of_row(row.key(), what, mend, document)]))
 }
@@ -60,7 +60,7 @@ pub(crate) fn check_ledger(change: &Change) -> Result<(), Error> {
     if bytes <= ENTRY {
         return Ok(());
     }
-    Err(Error::Fault(format!("a change of the ledger has {bytes} bytes, and {ENTRY} may be; make it in parts")))
+    Err(Error::Fault(format!("a ledger change has {bytes} bytes, but the limit is {ENTRY}; split it")))
 }
 
 /// Items in their order, so many bytes of JSON together at most; one that is longer is alone.
@@ -82,7 +82,7 @@ pub(crate) fn portions<T: Serialize>(items: Vec<T>, most: usize) -> Vec<Vec<T>> 
 
 /// A row that would have to be cut into parts, which members of an older release cannot read.
 pub(crate) fn too_long_for_older(key: RowKey, bytes: usize) -> Error {
-    let what = format!("it has {} MB on its way, which members of an older release cannot take", bytes >> 20);
+    let what = format!("it is {} MB when encoded, which nodes of an older release cannot accept", bytes >> 20);
     let mend = "upgrade all nodes first, or write it as several rows".to_owned();
     Error::Refused(vec![model::Error::Row { key, what, mend }])
 }
@@ -164,7 +164,7 @@ mod tests {
             Change::Enter((0..count).map(entry).collect())
         };
         assert!(check_ledger(&open(20_000)).is_ok());
-        assert!(check_ledger(&open(50_000)).expect_err("too long").to_string().contains("make it in parts"));
+        assert!(check_ledger(&open(50_000)).expect_err("too long").to_string().contains("split it"));
     }
 
     #[test]
@@ -182,7 +182,7 @@ mod tests {
         let by = |who: usize, comment: usize| Signature { who: "w".repeat(who), comment: "c".repeat(comment) };
         assert!(check_signature(&by(WHO, COMMENT)).is_ok());
         let refused = |by| check_signature(&by).expect_err("too long").to_string();
-        assert_eq!(refused(by(0, 5 << 20)), "`comment` has 5242880 bytes, and 16384 may be; say it shorter");
+        assert_eq!(refused(by(0, 5 << 20)), "`comment` has 5242880 bytes, but the limit is 16384; shorten it");
         assert!(refused(by(WHO + 1, 0)).starts_with("`who`"));
     }
 }

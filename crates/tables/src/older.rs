@@ -15,6 +15,6 @@ pub(crate) fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {
     }
     let names = older.join(", ");
     Err(Error::Older(format!(
-        "accounts are not charged while some nodes run an older release: {names}; upgrade them, or remove what is gone for good"
+        "accounts are not charged while some nodes run an older release: {names}; upgrade them, or remove those that are permanently lost"
     )))
 }

@@ -56,7 +56,7 @@ impl Outcome {
 }
 
 fn misplaced() -> Error {
-    Error::Fault("the leader has answered something else".into())
+    Error::Fault("unexpected response from the leader".into())
 }
 
 #[cfg(test)]

@@ -275,11 +275,11 @@ fn read(piece: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     };
     let length = u32::from_le_bytes([header[1], header[2], header[3], header[4]]) as usize;
     if length > LONGEST {
-        return Err(format!("it says that it has {length} bytes"));
+        return Err(format!("it declares {length} bytes"));
     }
     let json = lz4_flex::block::decompress(packed, length).map_err(|error| error.to_string())?;
     if json.len() != length {
-        return Err(format!("it should have {length} bytes, and {} are there", json.len()));
+        return Err(format!("it should have {length} bytes, but has {}", json.len()));
     }
     Ok(Cow::Owned(json))
 }

@@ -213,7 +213,7 @@ impl Draft<'_> {
         let there = open.iter().find(|(open, _)| *open == import).map_or(0, |(_, pieces)| *pieces);
         // More if it was tried before and the tables have moved on since: what is left is written anew.
         if there < pieces {
-            return Err(Error::Fault(format!("{there} of {pieces} pieces of the import are there; import again")));
+            return Err(Error::Fault(format!("only {there} of {pieces} chunks of the import arrived; import again")));
         }
         let mut first = heads(engine, import, pieces)?;
         let rows = self.replacement(&first, replace);

@@ -40,17 +40,17 @@ impl Renewal {
             // It asks for no lease any more, so that this is said once.
             tracing::error!(
                 reason = why,
-                "tables: they differ from the cluster's again; start this node anew, or `tandem cluster remove` it"
+                "tables: diverged from the cluster's again; restart this node, or `tandem cluster remove` it"
             );
             return;
         }
         self.begun = Some(Instant::now());
-        tracing::error!(reason = why, "tables: they are not those of the cluster; they are taken anew from the leader");
+        tracing::error!(reason = why, "tables: diverged from the cluster's; reloading them from the leader");
         shared.halt().await;
         let (thrown, why) = (Arc::clone(replica), why.to_owned());
         let done = blocking(replica, move || throw_away(&thrown, &why)).await;
         if let Err(error) = done.and(shared.start().await) {
-            tracing::error!(%error, "tables: they cannot be taken anew; give the node an empty data folder");
+            tracing::error!(%error, "tables: failed to reload from the leader; empty this node's data_dir");
         }
     }
 
@@ -62,8 +62,8 @@ impl Renewal {
             let shared = Arc::clone(shared);
             self.ending = Some(tokio::spawn(async move {
                 match end(&shared).await {
-                    Ok(revision) => tracing::info!(revision, "tables: they are those of the cluster again"),
-                    Err(error) => tracing::warn!(%error, "tables: they are not all here yet"),
+                    Ok(revision) => tracing::info!(revision, "tables: consistent with the cluster again"),
+                    Err(error) => tracing::warn!(%error, "tables: still loading from the leader"),
                 }
             }));
         }
@@ -72,9 +72,9 @@ impl Renewal {
 
 fn throw_away(replica: &Replica, why: &str) -> Result<(), Error> {
     match keep(replica) {
-        Ok(Some(path)) => tracing::warn!(path = %path.display(), "tables: what was there is kept in this file"),
+        Ok(Some(path)) => tracing::warn!(path = %path.display(), "tables: saved the previous tables to this file"),
         Ok(None) => {}
-        Err(error) => tracing::warn!(%error, "tables: what was there could not be kept"),
+        Err(error) => tracing::warn!(%error, "tables: failed to save the previous tables"),
     }
     let mut batch = Batch::default();
     let families = [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];

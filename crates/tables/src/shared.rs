@@ -167,7 +167,7 @@ impl Shared {
         let Some(me) = self.identity.lock().as_ref().map(|identity| identity.node) else { return Ok(()) };
         if let Some(running) = self.running.load_full() {
             let Some(failed) = running.failed() else { return Ok(()) };
-            tracing::error!(error = failed, "tables: Raft has stopped, and is started anew");
+            tracing::error!(error = failed, "tables: Raft stopped; restarting it");
             self.halt().await;
         }
         let replica = &self.core.replica;

@@ -47,7 +47,7 @@ impl Standstill {
             entry = next,
             waiting = raft.log - raft.committed,
             nodes_without_it = ?lacking.map(|(node, _)| node).collect::<Vec<_>>(),
-            "tables: the log has stood still for {} s: no change can be made, and no dead node's calls are taken over",
+            "tables: the Raft log has stalled for {} s: no change can be made, and calls of failed nodes are not taken over",
             waits.as_secs()
         );
     }

@@ -43,7 +43,7 @@ impl Sweep {
                 let running = running.clone();
                 tokio::spawn(async move {
                     if let Err(error) = running.write(Command::Discard { import }).await {
-                        tracing::warn!(%error, "tables: an abandoned import stays for now");
+                        tracing::warn!(%error, "tables: failed to delete an abandoned import; retrying later");
                     }
                 });
             }
@@ -60,7 +60,7 @@ impl Sweep {
         self.discarding = Some(tokio::spawn(async move {
             for import in abandoned {
                 if let Err(error) = client::ask(&shared, Ask::Discard { import }, None).await {
-                    tracing::debug!(%error, "tables: what was staged of an import stays for now");
+                    tracing::debug!(%error, "tables: failed to delete a staged import; retrying later");
                 }
             }
         }));

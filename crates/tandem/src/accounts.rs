@@ -37,7 +37,7 @@ async fn open(tables: &Handle) {
         if is_ours(tables)
             && let Err(error) = tables.open_accounts().await
         {
-            tracing::debug!(%error, "opening balances are booked later");
+            tracing::debug!(%error, "ledger: failed to post opening balances; retrying");
         }
     }
 }
@@ -99,13 +99,13 @@ impl Warnings {
             if let (Some(below), Some(url)) = (below, &account.warn_url)
                 && let Err(error) = hook::post(url, hook::body(&account, left, below)).await
             {
-                tracing::warn!(account = &*account.name, %error, "the web hook of a low balance does not take it; it is tried again");
+                tracing::warn!(account = &*account.name, %error, "ledger: the low-balance webhook failed; retrying");
                 self.failed.insert(account.name.clone(), Instant::now());
                 continue;
             }
             let told = Change::Warned { account: account.name.clone(), below };
             if let Err(error) = tables.change_ledger(told).await {
-                tracing::debug!(%error, "that a low balance was told is noted later");
+                tracing::debug!(%error, "ledger: failed to record that a low-balance warning was sent; retrying");
                 // Else it would be told again with each look.
                 self.failed.insert(account.name.clone(), Instant::now());
             }

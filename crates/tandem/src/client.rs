@@ -184,7 +184,7 @@ impl Client {
             return Err(refusal(response.status().as_u16(), &text));
         }
         serde_json::from_str(&text)
-            .with_context(|| format!("{}: the answer is no JSON: is a Tandem node there?", self.base))
+            .with_context(|| format!("{}: the response is not JSON; check that this is a Tandem node", self.base))
     }
 }
 
@@ -223,8 +223,7 @@ fn refusal(status: u16, text: &str) -> anyhow::Error {
         Err(_) => format!("the node answered {status}"),
     };
     // The node says it to programs.
-    let text =
-        if status == 401 { format!("{text}; give a command its token by --token or TANDEM_TOKEN") } else { text };
+    let text = if status == 401 { format!("{text}; pass a token with --token or TANDEM_TOKEN") } else { text };
     Refused { status, text }.into()
 }
 
@@ -297,6 +296,6 @@ mod tests {
         assert!(!is_fault_of_node(&anyhow::anyhow!("no such file")));
         assert_eq!(refusal(500, "<html>").to_string(), "the node answered 500");
         let token = r#"{"error":"no token","mend":"send `Authorization: Bearer TOKEN`"}"#;
-        assert!(refusal(401, token).to_string().ends_with("by --token or TANDEM_TOKEN"));
+        assert!(refusal(401, token).to_string().ends_with("with --token or TANDEM_TOKEN"));
     }
 }

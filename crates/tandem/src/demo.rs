@@ -44,7 +44,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     told::listen()?;
     match show(arguments) {
         Err(_) if told::to_end() => {
-            say("\nTold to end: the sites have ended too.");
+            say("\nInterrupted: all sites have stopped.");
             Ok(ExitCode::FAILURE)
         }
         shown => shown,
@@ -58,23 +58,23 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let formed = match stage.wait_formed()? {
         Ok(formed) => formed,
         Err(missing) => {
-            say(&format!("BROKEN  the sites did not become one switch: {missing}"));
+            say(&format!("BROKEN  the sites did not form a cluster: {missing}"));
             return Ok(ExitCode::FAILURE);
         }
     };
     say(&format!(
-        "one cluster after {:.1} s: every node sees the others, and each acts for its share of shards",
+        "one cluster after {:.1} s: every node sees the others and owns its share of shards",
         formed.as_secs_f64()
     ));
     let visible = stage.apply_tables()?;
     say(&format!(
-        "tables applied at {}, and in force at all three sites {} ms later",
+        "tables applied at {}, and active at all three sites {} ms later",
         stage.entrance(),
         visible.as_millis()
     ));
     let facts = perform(&mut stage, arguments.calls, visible)?;
     say(&format!(
-        "{} came back on its data, and was one of the cluster again after {:.1} s",
+        "{} restarted with its data and rejoined the cluster after {:.1} s",
         facts.death.node,
         facts.back.as_secs_f64()
     ));

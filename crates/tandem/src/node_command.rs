@@ -75,7 +75,7 @@ fn warnings(path: &Path, config: &Config) -> Vec<String> {
     // Behind one public address there is one place: see [`relay::Options::advertise`].
     let unused = media(config).unused().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if !unused.is_empty() {
-        let why = "peers would be told the same address for all; give `advertise` one for each";
+        let why = "the same address would be advertised for all; give `advertise` one for each";
         all.push(format!("{}: [media] address: {unused} cannot be used, since {why}", path.display()));
     }
     all
@@ -88,7 +88,10 @@ fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<Ex
     mesh.map_or(Ok(()), |mesh| mesh.check()).with_context(|| format!("{}: [cluster]", path.display()))?;
     warnings.iter().for_each(|line| say(&format!("warning: {line}")));
     for ip in config.own_addresses().into_iter().filter(|ip| !is_here(*ip)) {
-        say(&format!("{}: {ip} is no address of this machine; a start waits until it is one", path.display()));
+        say(&format!(
+            "{}: {ip} is not an address of this machine; the node waits at startup until it is",
+            path.display()
+        ));
     }
     say(&format!("{}: valid", path.display()));
     Ok(ExitCode::SUCCESS)
@@ -206,7 +209,7 @@ fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, me
 /// The recorder of metrics; one that counts nothing where `TANDEM_METRICS` is `off`, as the benchmark wants it.
 fn recorder(node: &str, site: &str) -> anyhow::Result<Recorder> {
     if std::env::var("TANDEM_METRICS").is_ok_and(|wanted| wanted == "off") {
-        tracing::warn!("TANDEM_METRICS=off: this node counts nothing, and no alert about it is of use");
+        tracing::warn!("TANDEM_METRICS=off: this node records no metrics, so its alerts do not work");
         return Ok(Recorder::aside(node, site)?);
     }
     Ok(Recorder::install(node, site)?)
@@ -232,7 +235,7 @@ async fn serve(file: &Path, config: &Config, http: console::Options) -> anyhow::
     let mut node = tokio::select! {
         started = Node::start(options) => started?,
         () = signals.next() => {
-            tracing::info!("told to end before it took part: it ends");
+            tracing::info!("shutdown: signal received before joining the cluster; exiting");
             return Ok(0);
         }
     };
@@ -265,13 +268,13 @@ async fn until_told(node: &mut Node, signals: &mut Signals, drain_seconds: &Atom
     tracing::info!(
         calls = node.calls(),
         patience_s = patience.as_secs(),
-        "ends when its calls are elsewhere or over; a second signal ends them at once"
+        "shutdown: waiting for calls to move or end; a second signal hangs them up"
     );
     let emptied = node.drain(patience);
     tokio::select! {
         why = node.failed() => return Some(gave_up(why)),
-        left = emptied => tracing::info!(left, "clears the calls that are left and ends"),
-        () = signals.next() => tracing::warn!("a second signal: clears its calls at once and ends"),
+        left = emptied => tracing::info!(left, "shutdown: hanging up the remaining calls and exiting"),
+        () = signals.next() => tracing::warn!("shutdown: second signal received; hanging up all calls and exiting"),
     }
     None
 }
@@ -305,9 +308,9 @@ fn passes(error: &std::io::Error) -> bool {
 /// The node ended by itself: the exit code. A reason ends the process as wrong input does, for starting it anew would change nothing.
 fn gave_up(why: Option<switch::Error>) -> anyhow::Result<u8> {
     if let Some(error) = why {
-        return Err(error).context("the node cannot take part in the cluster");
+        return Err(error).context("the node cannot become an active member of the cluster");
     }
-    tracing::error!("the node gave up: its actors kept failing");
+    tracing::error!("exiting: the node's actors kept failing");
     Ok(1)
 }
 

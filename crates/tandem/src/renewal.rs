@@ -76,7 +76,7 @@ impl Certificates {
         if let Err(error) = (self.renew)() {
             let wrong = format!("{error:#}");
             if whole || self.told.as_ref() != Some(&wrong) {
-                tracing::error!("{wrong}; the node goes on with the certificate that it has");
+                tracing::error!("{wrong}; the node keeps its current certificate");
             }
             self.told = Some(wrong);
             return false;
@@ -147,7 +147,7 @@ impl Renewal {
             if is_told && had_terminal {
                 tokio::time::sleep(LAST_LIGHT).await;
                 if !has_terminal() {
-                    tracing::info!("its terminal is gone: the node ends");
+                    tracing::info!("shutdown: the controlling terminal was closed");
                     return limits::terminate(std::process::id());
                 }
             }
@@ -163,7 +163,9 @@ impl Renewal {
                 Ok(renewal) => self = renewal,
                 // The process ends.
                 Err(error) if error.is_cancelled() => return,
-                Err(error) => return tracing::error!(%error, "certificates are not renewed any more"),
+                Err(error) => {
+                    return tracing::error!(%error, "the certificate watcher stopped; changed certificates are no longer loaded");
+                }
             }
         }
     }
@@ -181,10 +183,10 @@ impl Renewal {
         let read = config::read(&self.path).and_then(|text| Ok((Config::parse(&self.path, &text)?, text)));
         let (config, text) = match read {
             Ok(read) => read,
-            Err(problem) => return tracing::error!("{problem}; the node goes on as before"),
+            Err(problem) => return tracing::error!("{problem}; the node keeps its current configuration"),
         };
         if let Err(error) = self.access.renew_tokens(&tokens(&config)) {
-            return tracing::error!("{}: {error}; the node goes on as before", self.path.display());
+            return tracing::error!("{}: {error}; the node keeps its current configuration", self.path.display());
         }
         self.drain_seconds.store(config.node.drain_seconds, Ordering::Relaxed);
         let new = text.parse().unwrap_or_default();

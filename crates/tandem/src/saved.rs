@@ -29,7 +29,7 @@ pub(crate) fn text(path: &Path, most: u64) -> Result<String, String> {
 pub(crate) fn each(path: &Path, most: u64, mut take: impl FnMut(&str) -> Result<(), String>) -> Result<(), String> {
     let size = std::fs::metadata(path).map_or(0, |file| if file.is_file() { file.len() } else { 0 });
     if size > most {
-        return Err(format!("it has {size} bytes, and such a file has {most} at the most; name the right one"));
+        return Err(format!("it has {size} bytes, but the limit for such a file is {most}; check the file name"));
     }
     let unreadable = |error: std::io::Error| why(&error);
     let mut from = std::fs::File::open(path).map_err(unreadable)?;
@@ -43,7 +43,9 @@ pub(crate) fn each(path: &Path, most: u64, mut take: impl FnMut(&str) -> Result<
     }
     match file.finish(&mut take)? {
         End::Text => Ok(()),
-        End::Workbook(_) => Err("it is a workbook; `tandem import` reads those, and this wants TOML".to_owned()),
+        End::Workbook(_) => {
+            Err("it is a workbook, but this command needs TOML; use `tandem import` for workbooks".to_owned())
+        }
     }
 }
 
@@ -63,7 +65,7 @@ mod tests {
         assert_eq!(read(&wide).as_deref(), Ok("a = 1\n"));
         assert_eq!(read(b"# K\xf6ln\na = 1\n").as_deref(), Ok("# K\u{f6}ln\na = 1\n"));
         assert!(read(&[b'a'; 2000]).expect_err("too large").starts_with("it has 2000 bytes"));
-        assert!(text(folder.path(), 9).expect_err("a folder").contains("it is a folder"));
+        assert!(text(folder.path(), 9).expect_err("a folder").contains("it is a directory"));
         assert!(text(&folder.path().join("x"), 9).expect_err("nothing").contains("no such file"));
     }
 }

@@ -96,7 +96,7 @@ impl Board {
             if let Told::Refused { why } = told {
                 return Err(why);
             }
-            read(told).ok_or_else(|| "answers something else".to_owned())
+            read(told).ok_or_else(|| "sent an unexpected response".to_owned())
         };
         let own_question = |after, limit| question(&self.local.name, after, limit);
         // This node needs no patience with itself.
@@ -148,17 +148,17 @@ impl Switchboard for Board {
             return Err("uplink lost: partners answer other nodes but not this one; it returns by itself".to_owned());
         }
         self.parts.calls.takes_new().map_err(|why| match why {
-            "stopping" => "the node is ending".to_owned(),
+            "stopping" => "the node is shutting down".to_owned(),
             "no_shard" => {
                 "the node is drained, or has no shard of the cluster yet; new calls go to the others".to_owned()
             }
-            "tables_astray" => "its tables are not those of the cluster, and are taken anew".to_owned(),
-            _ => "call records cannot be stored: look at the disk of data_dir".to_owned(),
+            "tables_astray" => "its tables have diverged from the cluster's and are being reloaded".to_owned(),
+            _ => "CDRs cannot be stored: check the disk of data_dir".to_owned(),
         })?;
         if self.parts.cluster.is_settled() {
             return Ok(());
         }
-        Err("the node is taking its place in the cluster".to_owned())
+        Err("the node is joining the cluster".to_owned())
     }
 
     fn samples(&self) -> Vec<Sample> {
@@ -173,8 +173,8 @@ impl Switchboard for Board {
             let api::CallFilter { trunk, after: begin, limit } = filter;
             let limit = limit.unwrap_or(api::LIMIT_DEFAULT);
             if let Some(id) = begin.as_ref().filter(|id| parse(id).is_none()) {
-                let what = format!("`{id}` is no id of a call");
-                return Err(Problem::new(400, what).at("after").mend("take the last of the listing before"));
+                let what = format!("`{id}` is not a valid call ID");
+                return Err(Problem::new(400, what).at("after").mend("use the last ID of the previous listing"));
             }
             let question = |after: Option<String>, limit| Question::Calls {
                 trunk: trunk.clone(),

@@ -10,9 +10,9 @@ pub(crate) fn why(error: &Error) -> String {
     }
     let is = |kind| error.kind() == kind;
     let known = match () {
-        () if is(ErrorKind::NotFound) => "there is no such file or folder; correct the name",
-        () if is(ErrorKind::PermissionDenied) => "this user may not do that; be another one, or give it the right",
-        () if is(ErrorKind::IsADirectory) => "it is a folder; name a file in it",
+        () if is(ErrorKind::NotFound) => "there is no such file or directory; correct the name",
+        () if is(ErrorKind::PermissionDenied) => "permission denied; run as another user, or grant this user access",
+        () if is(ErrorKind::IsADirectory) => "it is a directory; name a file in it",
         () if is(ErrorKind::NotADirectory) => "a part of the path is a file; correct it",
         () if is(ErrorKind::AddrInUse) => "another program listens there; stop it, or write another port",
         () if is(ErrorKind::AddrNotAvailable) => "this machine has no such address; write one that `ip address` shows",

@@ -57,7 +57,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     if !stdout().is_terminal() {
-        bail!("standard output is no terminal; `tandem top --once` prints one frame");
+        bail!("standard output is not a terminal; `tandem top --once` prints one frame");
     }
     let mut terminal = ratatui::try_init()?;
     let ended = live(&mut terminal, &mut view, Asker::start(client));

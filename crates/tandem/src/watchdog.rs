@@ -58,7 +58,7 @@ pub(crate) fn start() -> std::io::Result<()> {
             tracing::error!(
                 limit_s = LIMIT.as_secs(),
                 threads = %threads(Path::new("/proc/self/task")),
-                "nothing moves in this process: it ends, to be started again"
+                "watchdog: the process has stalled; exiting so that it is restarted"
             );
             crate::logging::flush();
         });

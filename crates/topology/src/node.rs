@@ -91,7 +91,7 @@ impl Node {
         let Self { file, mut document, .. } = self;
         let table = document.entry(section).or_insert_with(|| Value::Table(Table::new()));
         let Some(table) = table.as_table_mut() else {
-            return Err(Error::key(&file, section, "is no section", format!("write [{section}]")));
+            return Err(Error::key(&file, section, "is not a section", format!("write [{section}]")));
         };
         table.insert(key.to_owned(), value);
         Self::read(&file, document)
@@ -145,7 +145,7 @@ impl Page<'_> {
     fn words(&self, section: &str, key: &str) -> Result<String, Error> {
         match self.get(section, key).map(Value::as_str) {
             Some(Some(text)) if !text.is_empty() => Ok(text.to_owned()),
-            Some(_) => Err(self.wrong(section, key, "is no text", "write it in quotes")),
+            Some(_) => Err(self.wrong(section, key, "is not a string", "write it in quotes")),
             None => Err(self.wrong(section, key, "is missing", format!("add it to [{section}]"))),
         }
     }
@@ -160,13 +160,13 @@ impl Page<'_> {
 
     fn addresses(&self, section: &str, key: &str) -> Result<Vec<SocketAddr>, Error> {
         let Some(value) = self.get(section, key) else { return Ok(Vec::new()) };
-        let list = value.as_array().ok_or_else(|| self.wrong(section, key, "is no list", "write it in [ ]"))?;
+        let list = value.as_array().ok_or_else(|| self.wrong(section, key, "is not a list", "write it in [ ]"))?;
         list.iter().map(|item| self.one_address(section, key, item)).collect()
     }
 
     fn one_address(&self, section: &str, key: &str, value: &Value) -> Result<SocketAddr, Error> {
         let text = value.as_str().unwrap_or_default();
         let mend = "write address and port, such as \"127.0.1.1:7060\"";
-        text.parse().map_err(|_| self.wrong(section, key, format!("`{text}` is no address"), mend))
+        text.parse().map_err(|_| self.wrong(section, key, format!("`{text}` is not an address"), mend))
     }
 }

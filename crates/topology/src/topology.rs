@@ -88,9 +88,9 @@ impl Topology {
         let mut founders = self.nodes.iter().filter(|node| node.join.is_empty());
         match (founders.next(), founders.next()) {
             (Some(_), None) => Ok(()),
-            (None, _) => Err(Error::clash(&self.name, "no node founds the cluster", "give one of them `join = []`")),
+            (None, _) => Err(Error::clash(&self.name, "no node creates the cluster", "give one of them `join = []`")),
             (Some(one), Some(two)) => {
-                let what = format!("{} and {} would found a cluster each", one.name, two.name);
+                let what = format!("{} and {} would each create a cluster", one.name, two.name);
                 Err(Error::clash(two.file(), what, format!("let it join \"{}\"", one.mesh)))
             }
         }
@@ -206,14 +206,14 @@ mod tests {
             (
                 "listen = \"127.0.2.1:7060\"",
                 "listen = \"127.0.2.1\"",
-                "three-sites/nodes/lon-1.toml: cluster.listen: `127.0.2.1` is no address",
+                "three-sites/nodes/lon-1.toml: cluster.listen: `127.0.2.1` is not an address",
             ),
             (
                 "[\"127.0.1.1:7060\"]",
                 "[\"127.0.1.1:7061\"]",
                 "three-sites/nodes/lon-1.toml: cluster.join 127.0.1.1:7061 leads to no node",
             ),
-            ("[\"127.0.1.1:7060\"]", "[]", "three-sites/nodes/lon-1.toml: fra-1 and lon-1 would found a cluster each"),
+            ("[\"127.0.1.1:7060\"]", "[]", "three-sites/nodes/lon-1.toml: fra-1 and lon-1 would each create a cluster"),
             (
                 "udp = [\"127.0.2.1:5060\"]",
                 "udp = [\"127.0.1.1:5060\"]",

@@ -149,7 +149,7 @@ pub async fn spawn(queue: Queue, supervisor: ActorCell) -> Result<ActorCell, Spa
     let work = async move {
         let mut held = queue.waiting.take().await;
         export(&queue.options, held.receiver()).await;
-        "nothing can come any more".to_owned()
+        "the queue is closed".to_owned()
     };
     supervise::tasked(Box::pin(work), supervisor).await
 }
@@ -163,7 +163,7 @@ async fn export(options: &Options, waiting: &mut Receiver<Captured>) {
             match connect(&options.collector).await {
                 Ok(socket) => (way, look_up) = (Some(socket), Instant::now() + LOOK_UP),
                 Err(error) => {
-                    tracing::warn!(collector = %options.collector, %error, "no way to the HEP collector");
+                    tracing::warn!(collector = %options.collector, %error, "hep: the collector is unreachable");
                     look_up = Instant::now() + LOOK_UP_AGAIN;
                 }
             }

@@ -124,7 +124,7 @@ impl Actor for Exporter {
         let exporting = async move {
             let mut held = queue.waiting.take().await;
             export(collector, &*name_of, held.receiver(), ended).await;
-            "nothing can come any more".to_owned()
+            "the queue is closed".to_owned()
         };
         let task = Task::spawn(exporting, move |why| drop(myself.cast(Ended(why))));
         Ok(Exporting { task, end: Some(end) })
@@ -219,14 +219,14 @@ impl Collector {
         let refused = match self.try_send(request).await {
             Ok(refused) => {
                 if std::mem::take(&mut self.is_away) {
-                    tracing::info!(collector = %self.endpoint.uri(), "the OTLP collector takes spans again");
+                    tracing::info!(collector = %self.endpoint.uri(), "otlp: the collector accepts spans again");
                 }
                 refused.min(all)
             }
             Err(status) => {
                 if !std::mem::replace(&mut self.is_away, true) {
                     let (code, message) = (status.code(), status.message());
-                    tracing::warn!(collector = %self.endpoint.uri(), ?code, message, "the OTLP collector takes no spans");
+                    tracing::warn!(collector = %self.endpoint.uri(), ?code, message, "otlp: failed to send spans to the collector");
                 }
                 all
             }

@@ -383,7 +383,7 @@ async fn read(
         };
         if std::mem::take(&mut is_first) && buffer[0] == HANDSHAKE {
             let _ = pongs.actor.cast(Act::Alert);
-            return transports.notices.tell(flow.remote.ip(), Trouble::Encrypted, &"it begins with a handshake");
+            return transports.notices.tell(flow.remote.ip(), Trouble::Encrypted, &"it starts with a TLS handshake");
         }
         silence.is_broken();
         framer.push(&buffer[..length]);

@@ -148,7 +148,7 @@ impl Transports {
             return Ok(None);
         }
         if first[0] != HANDSHAKE {
-            self.notices.tell(flow.remote.ip(), Trouble::Plain, &"it begins without a handshake");
+            self.notices.tell(flow.remote.ip(), Trouble::Plain, &"it does not start with a TLS handshake");
             refuse(stream).await?;
             return Ok(None);
         }

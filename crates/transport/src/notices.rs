@@ -45,11 +45,11 @@ impl Trouble {
 
     const fn text(self) -> &'static str {
         match self {
-            Self::Plain => "a peer speaks without TLS on the port for TLS",
+            Self::Plain => "a peer sent plain text to a TLS port",
             Self::Encrypted => "a peer speaks TLS on a port without it",
             Self::Handshake => "no TLS with a peer: the handshake failed",
             Self::Stranger => "ignored a client certificate; the peer must authenticate by address or password",
-            Self::Upgrade => "no WebSocket with a peer",
+            Self::Upgrade => "WebSocket handshake with a peer failed",
             Self::Readable => "keys of encrypted audio are sent without TLS, to this peer and perhaps to others",
         }
     }

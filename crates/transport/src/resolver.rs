@@ -50,7 +50,7 @@ impl fmt::Display for Unresolved {
         f.write_str(match self {
             Self::Nowhere => "name does not resolve",
             Self::Unanswered => "no name server answers",
-            Self::Foreign => "this node does not listen on its transport or kind of address",
+            Self::Foreign => "this node has no listener for its transport or address family",
         })
     }
 }

@@ -92,17 +92,16 @@ impl Stall {
         if let Some(Stalled { times, total }) = self.pauses.lock().note(now, since) {
             tracing::warn!(
                 stood_still = ?total, times,
-                "this process did not get its processor in the last minute: its machine is busy, or its container is limited"
+                "this process was starved of CPU in the last minute: the machine is busy, or its container is throttled"
             );
         }
         let by_wall = since <= LONG;
         if !by_wall {
-            tracing::warn!(stood_still = ?since, "this process stood still; what waited in its sockets is dropped");
+            tracing::warn!(stood_still = ?since, "this process stalled; dropping the packets queued in its sockets");
         } else if wall_since > since + LONG {
             tracing::warn!(
                 ahead = ?(wall_since - since),
-                "the wall clock was set ahead: if this machine was paused, others may have its calls, and what waited in its sockets \
-                 is dropped"
+                "the wall clock jumped ahead; if this machine was paused, other nodes may have its calls, so queued packets are dropped"
             );
         } else {
             return false;

@@ -195,15 +195,19 @@ impl Tls {
 /// A peer that comes back to our name would be sent away by a certificate that lacks it.
 fn check_name(cert: Named<'_>, chain: &[CertificateDer<'_>], name: &str) -> Result<(), Unfit> {
     let Ok(wanted) = ServerName::try_from(name) else {
-        return Err(cert.unfit(format!("cannot be for `{name}`, which is no host; correct `name`, or leave it out")));
+        return Err(
+            cert.unfit(format!("cannot be for `{name}`, which is not a host name; correct `name`, or leave it out"))
+        );
     };
     let Some(Ok(own)) = chain.first().map(EndEntityCert::try_from) else {
-        return Err(cert.unfit("is damaged; copy it again, or have it made anew"));
+        return Err(cert.unfit("is damaged; copy it again, or have it reissued"));
     };
     if own.verify_is_valid_for_subject_name(&wanted).is_ok() {
         return Ok(());
     }
     let names = own.valid_dns_names().collect::<Vec<_>>().join(", ");
-    let what = format!("is for {names}, not for `{name}`, which peers are told; name another, or correct `name`");
+    let what = format!(
+        "is for {names}, not for `{name}`, which is advertised to peers; use another certificate, or correct `name`"
+    );
     Err(cert.unfit(what))
 }

@@ -74,7 +74,8 @@ fn agree(request: &Request, mut response: Response) -> Result<Response, ErrorRes
         response.headers_mut().insert(PROTOCOL, HeaderValue::from_static("sip"));
         return Ok(response);
     }
-    let mut refusal = ErrorResponse::new(Some("SIP is spoken here: ask for the subprotocol `sip`\n".to_owned()));
+    let mut refusal =
+        ErrorResponse::new(Some("this port serves SIP: request the WebSocket subprotocol `sip`\n".to_owned()));
     *refusal.status_mut() = StatusCode::BAD_REQUEST;
     Err(refusal)
 }

@@ -23,7 +23,7 @@ pub(super) fn routes() -> Vec<Route> {
         },
         Route {
             scope: Some(Scope::Records),
-            parameters: &[("limit", "integer", "At most so many, up to 10000; 1000 if absent")],
+            parameters: &[("limit", "integer", "Maximum number of rows, up to 10000; 1000 by default")],
             answer: Some("Payments"),
             ..Route::get("/api/v1/accounts/{name}/payments", "Payments of an account, the newest first", || get(paid))
         },
@@ -81,8 +81,10 @@ async fn pay(
     let currency = currency(&desk, &name)?;
     let is_correction = !asked.correction.trim().is_empty();
     if currency.is_none() && !is_correction {
-        let what = format!("account `{name}` is not in the tables any more");
-        return Err(Problem::new(409, what).mend("settle what is left with a correction, or apply the account again"));
+        let what = format!("account `{name}` is no longer in the tables");
+        return Err(
+            Problem::new(409, what).mend("settle the remaining balance with a correction, or apply the account again")
+        );
     }
     let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).at(field);
     let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
@@ -100,18 +102,18 @@ async fn pay(
         Outcome::Done => (wanted, false),
         Outcome::Known(there) if there.amount != wanted.amount => {
             let what = format!(
-                "`{}` was booked at {} with {}, and not with {}",
+                "`{}` was already posted at {} with the amount {}, not {}",
                 there.reference,
                 payment(&there, currency).at,
                 shown(there.amount, currency),
                 shown(wanted.amount, currency)
             );
-            return Err(Problem::new(409, what).at("reference").mend("give another payment another reference"));
+            return Err(Problem::new(409, what).at("reference").mend("use a new reference for a different payment"));
         }
         Outcome::Known(there) => (there, true),
         Outcome::NoAccount => return Err(unknown(desk.tables.view().tables(), &name)),
         Outcome::Elsewhere(_) | Outcome::Stranger => {
-            return Err(Problem::new(500, "the ledger answers something else"));
+            return Err(Problem::new(500, "unexpected response from the ledger"));
         }
     };
     let balance = desk.tables.books().book(&name).map_or_else(Default::default, credit::Book::balance);

@@ -294,7 +294,7 @@ async fn restore(desk: State<Desk>, Parameters(asked): Parameters<OfBackup>, req
 async fn backup(State(desk): State<Desk>) -> Result<impl IntoResponse, Problem> {
     let place = BACKUPS.try_acquire();
     let place =
-        place.map_err(|_| Problem::new(503, "other backups are being made").mend("try again when they are done"))?;
+        place.map_err(|_| Problem::new(503, "other backups are in progress").mend("try again when they are done"))?;
     let (view, cluster) = (desk.tables.view(), desk.tables.cluster());
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let made = show_time(Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));

@@ -20,10 +20,10 @@ use std::collections::{HashMap, HashSet};
 
 type Answered<T> = Result<Json<T>, Problem>;
 
-const LIMIT: (&str, &str, &str) = ("limit", "integer", "At most so many, up to 10000; 1000 if absent");
-const AFTER: (&str, &str, &str) = ("after", "string", "Only calls after this id: the last of the listing before");
+const LIMIT: (&str, &str, &str) = ("limit", "integer", "Maximum number of rows, up to 10000; 1000 by default");
+const AFTER: (&str, &str, &str) = ("after", "string", "Continue a listing after this call ID");
 const MESSAGES: (&str, &str, &str) =
-    ("messages", "boolean", "With the text of each message, for which the token needs the scope `calls` or `records`");
+    ("messages", "boolean", "Include the text of each SIP message; requires the scope `calls` or `records`");
 const TRUNK: (&str, &str, &str) = ("trunk", "string", "Only of this trunk");
 
 pub(super) fn routes() -> Vec<Route> {
@@ -68,8 +68,8 @@ pub(super) fn routes() -> Vec<Route> {
                 ("payer", "string", "Only calls charged to this account, without costs and carriers"),
                 ("carrier", "string", "Only calls sent to this trunk, without sell prices and customers"),
                 ("number", "string", "Only from or to this number, as received or as sent"),
-                ("failed", "boolean", "Only calls that nobody answered"),
-                ("after", "string", "Only records written behind this place: `next` of the answer before"),
+                ("failed", "boolean", "Only unanswered calls"),
+                ("after", "string", "Only CDRs written after this cursor, taken from `next` in the previous response"),
                 LIMIT,
             ],
             answer: Some("Cdrs"),
@@ -97,9 +97,8 @@ async fn call(
         checked.or_else(|_| desk.guard.check(&headers, Scope::Records))?;
     }
     let found = desk.board.call(CallQuery { id: id.clone(), ..asked }).await?;
-    let none =
-        || Problem::new(404, format!("there is no call `{id}`, and no node keeps one of that name that has ended"));
-    found.map(Json).ok_or_else(|| none().mend("`tandem calls` lists the live calls, `tandem cdr` those that were"))
+    let none = || Problem::new(404, format!("there is no call `{id}`, either active or recently ended"));
+    found.map(Json).ok_or_else(|| none().mend("`tandem calls` lists active calls and `tandem cdr` ended ones"))
 }
 
 async fn hangup(State(desk): State<Desk>, Path(id): Path<String>) -> Result<StatusCode, Problem> {
@@ -202,7 +201,9 @@ async fn cdrs(State(desk): State<Desk>, Parameters(mut filter): Parameters<CdrFi
     for (name, time) in [("since", &mut filter.since), ("until", &mut filter.until)] {
         if let Some(text) = time {
             let read = parse_time(text).ok_or_else(|| {
-                Problem::new(400, format!("`{text}` is no time")).at(name).mend("write it as 2026-01-31T12:00:00Z")
+                Problem::new(400, format!("`{text}` is not a valid time"))
+                    .at(name)
+                    .mend("write it as 2026-01-31T12:00:00Z")
             })?;
             *time = Some(show_time(read));
         }

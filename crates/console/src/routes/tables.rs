@@ -43,18 +43,14 @@ pub(super) fn routes() -> Vec<Route> {
         Route {
             method: "put",
             parameters: &[
-                ("dry_run", "boolean", "Only say what would change"),
-                (
-                    "simulate",
-                    "string",
-                    "With `dry_run`: say what it would have done to the calls of the last `30m`, `1h` or `1d`",
-                ),
-                ("prune", "boolean", "Delete the rows that are not listed, of the tables that the files name"),
-                ("expect", "integer", "Refuse unless the tables are at this revision"),
+                ("dry_run", "boolean", "Only show what would change"),
+                ("simulate", "string", "With `dry_run`: show the effect on the calls of the last `30m`, `1h` or `1d`"),
+                ("prune", "boolean", "In the tables that the files contain, delete the rows that are not listed"),
+                ("expect", "integer", "Fail unless the tables are at this revision"),
                 (
                     "since",
                     "string",
-                    "The digest that the tables had when the files were exported, or several with commas: refuse to put back what has changed since",
+                    "The digest of the tables when the files were exported, or several separated by commas. Fails if the files would undo later changes",
                 ),
             ],
             body: Some("Apply"),
@@ -77,8 +73,8 @@ pub(super) fn routes() -> Vec<Route> {
         tables(Route {
             method: "post",
             parameters: &[
-                ("expect", "integer", "Refuse unless the tables are at this revision"),
-                ("only", "boolean", "Take back what this revision has changed, and leave what came after it"),
+                ("expect", "integer", "Fail unless the tables are at this revision"),
+                ("only", "boolean", "Undo only this revision and keep later changes"),
             ],
             body: Some("Rollback"),
             answer: Some("Applied"),
@@ -89,10 +85,10 @@ pub(super) fn routes() -> Vec<Route> {
         }),
         Route {
             parameters: &[
-                ("trunk", "string", "The trunk that the call comes from, or the name of a line"),
+                ("trunk", "string", "The trunk or SIP user that places the call"),
                 ("called", "string", "The called number as dialled"),
                 ("caller", "string", "The caller"),
-                ("at", "string", "When (RFC 3339); absent is now"),
+                ("at", "string", "Time of the call (RFC 3339); now by default"),
             ],
             answer: Some("Route"),
             ..Route::get("/api/v1/route", "Explains how a call would be routed", || get(route))
@@ -119,8 +115,8 @@ fn written(digest: u64) -> String {
 /// Digests with commas between them.
 fn digests(text: &str) -> Result<Vec<u64>, Problem> {
     let read = |digest: &str| {
-        let what = || Problem::new(400, format!("`{digest}` is no digest of tables")).at("since");
-        let whole = || what().mend("take the 16 digits that `GET /api/v1/tables` gives as x-tandem-digest");
+        let what = || Problem::new(400, format!("`{digest}` is not a valid table digest")).at("since");
+        let whole = || what().mend("use the 16 digits from the x-tandem-digest header of `GET /api/v1/tables`");
         u64::from_str_radix(digest, 16).ok().filter(|_| digest.len() == 16).ok_or_else(whole)
     };
     text.split(',').filter(|digest| !digest.is_empty()).map(read).collect()
@@ -188,7 +184,7 @@ async fn apply(State(desk): State<Desk>, Parameters(how): Parameters<How>, reque
     }
     if since.iter().any(|digest| !desk.tables.knows(*digest)) {
         notes.push(
-            "the files were exported from tables that are not known here: what has changed since was not looked at"
+            "the files were exported from an unknown revision, so they were not checked against later changes"
                 .to_owned(),
         );
     }
@@ -285,7 +281,7 @@ fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
     if since.len() > NAMED {
         all.push(format!("{} older ones", since.len() - NAMED));
     }
-    vec![format!("takes back {} revisions: {}; `--only` takes back one", since.len(), all.join(", "))]
+    vec![format!("undoes {} revisions: {}; use `--only` to undo a single one", since.len(), all.join(", "))]
 }
 
 async fn route(State(desk): State<Desk>, Parameters(query): Parameters<RouteQuery>) -> Answered<api::Route> {

@@ -85,11 +85,14 @@ fn one_change_is_taken_back_alone_and_whoever_takes_back_more_is_told() {
     json(put(&house, "", &TABLES.replace("prefix = \"44\"", "prefix = \"33\"")));
     json(put(&house, "", &account("later")));
     let would = json(house.ask("POST", "/api/v1/rollback", Some(json!({ "revision": 1, "dry_run": true }))));
-    assert_eq!(would["notes"][0], "takes back 2 revisions: 3 by ops (try), 2 by ops (try); `--only` takes back one");
+    assert_eq!(
+        would["notes"][0],
+        "undoes 2 revisions: 3 by ops (try), 2 by ops (try); use `--only` to undo a single one"
+    );
     let back = json(house.ask("POST", "/api/v1/rollback?only=true", Some(json!({ "revision": 2 }))));
     assert_eq!(back["changes"], json!(["- route retail \"33\"", "+ route retail \"44\""]));
     assert!(house.tables.view().tables().accounts().contains_key("later"));
-    assert_eq!(house.json("/api/v1/history")["revisions"][3]["comment"], "takes back 2");
+    assert_eq!(house.json("/api/v1/history")["revisions"][3]["comment"], "undoes 2");
     let (status, text) = house.ask("POST", "/api/v1/rollback?only=true", Some(json!({ "revision": 1 })));
     assert_eq!((status, problem(&text).error.contains("plan retail: revision 4")), (409, true), "{text}");
 }

@@ -4,7 +4,7 @@ use super::*;
 use network::{Network, Party, check};
 use proptest::prelude::*;
 
-const UNREADABLE: &str = "what the party has sent cannot be read";
+const UNREADABLE: &str = "failed to parse the peer's DTLS data";
 
 /// An alert in clear that the connection is closed (RFC 5246 §7.2.1).
 const CLOSED: [u8; 15] = [21, 0xfe, 0xfd, 0, 0, 0, 0, 0, 0, 0, 9, 0, 2, 1, 0];

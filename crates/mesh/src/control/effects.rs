@@ -104,13 +104,13 @@ impl Control {
                 self.work.spawn(async move { Done::Start(entry::start(&core).await) });
             }
             lease::Effect::Begun(incarnation) => {
-                tracing::info!(node = self.me, incarnation, "takes part in the cluster");
+                tracing::info!(node = self.me, incarnation, "cluster: this node is an active member");
                 let me = self.core.connections.me();
                 self.core.connections.become_node(Me { incarnation, ..me });
                 self.core.phase.send_replace(Phase::In);
             }
             lease::Effect::Held(held) => {
-                tracing::info!(node = self.me, held, "the lease of this node");
+                tracing::info!(node = self.me, held, "cluster: lease state changed");
                 self.changed = true;
             }
             lease::Effect::Expelled => self.on_expelled(),
@@ -152,7 +152,7 @@ impl Control {
     }
 
     fn on_duty(&mut self, ticket: u64, duty: Duty) {
-        tracing::debug!(?duty, "a duty of the leader");
+        tracing::debug!(?duty, "cluster: running a leader task");
         if let Duty::TransferLead(_) = duty {
             self.holder.handle_input(self.core.now(), lease::Input::Waived);
         }
@@ -172,7 +172,7 @@ impl Control {
                     tracing::info!(
                         node,
                         name = core.name(node),
-                        "gives the lead to a node that reaches more of the others"
+                        "cluster: transferring leadership to a node that reaches more peers"
                     );
                     tables.hand_over_to(node).await
                 }
@@ -204,7 +204,7 @@ async fn changed(tables: &tables::Handle, change: ClusterChange) -> bool {
     match tables.change_cluster_as_leader(change).await {
         Ok(Outcome::Done { .. }) => true,
         Ok(Outcome::Stale(stale)) => {
-            tracing::debug!(%stale, "a duty of the leader came too late");
+            tracing::debug!(%stale, "cluster: a leader task was out of date");
             false
         }
         Err(error) => told(Err(error)),
@@ -212,5 +212,5 @@ async fn changed(tables: &tables::Handle, change: ClusterChange) -> bool {
 }
 
 fn told(done: Result<(), tables::Error>) -> bool {
-    done.inspect_err(|error| tracing::warn!(%error, "a duty of the leader failed")).is_ok()
+    done.inspect_err(|error| tracing::warn!(%error, "cluster: a leader task failed")).is_ok()
 }

@@ -39,7 +39,7 @@ pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
         if link.close() {
             backoff.reset();
         }
-        tracing::debug!(node = link.node, reason = %ended, "the link is down");
+        tracing::debug!(node = link.node, reason = %ended, "cluster: the link to a node is down");
         tokio::select! {
             () = tokio::time::sleep(backoff.next()) => {}
             _ = me.changed() => backoff.reset(),
@@ -63,7 +63,7 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
 }
 
 fn explain(ended: Result<(), Status>) -> String {
-    ended.map_or_else(|status| status.message().to_owned(), |()| "the other node has closed it".to_owned())
+    ended.map_or_else(|status| status.message().to_owned(), |()| "closed by the other node".to_owned())
 }
 
 struct Opened {
@@ -111,7 +111,7 @@ async fn greet(core: &Core, node: NodeId, connection: &Connection, client: &mut 
     }
     check_protocol(&peer).map_err(|status| status.message().to_owned())?;
     if peer.incarnation == 0 {
-        return Err("it has not entered yet".to_owned());
+        return Err("it has not joined yet".to_owned());
     }
     Ok(peer)
 }

@@ -80,7 +80,7 @@ async fn founded_in_the_place_of_a_member(name: &str) -> Option<String> {
 #[tokio::test(start_paused = true)]
 async fn a_member_that_lost_its_disk_founds_nothing_and_a_stranger_ends_no_founder() {
     let why = founded_in_the_place_of_a_member("fra-1").await.expect("it is called as a member");
-    assert!(why.contains("takes it for a member"), "{why}");
+    assert!(why.contains("treats it as a member"), "{why}");
     assert_eq!(founded_in_the_place_of_a_member("new-1").await, None);
 }
 

@@ -57,7 +57,7 @@ async fn certificates_of_another_authority_are_refused_on_both_sides() {
     let mut options = with_tls(&lab, theirs.path(), "lon", 2);
     options.join = vec![first.address.clone()];
     let error = refused(&lab, options.clone()).await;
-    assert!(error.contains("the certificate of the other node is of another authority"), "{error}");
+    assert!(error.contains("the certificate of the other node is from a different CA"), "{error}");
     // One that trusts both gets as far as the other's check.
     let both = theirs.path().join("both.pem");
     let pem = |dir: &Path| std::fs::read_to_string(dir.join("ca.pem")).expect("reads");

@@ -103,7 +103,7 @@ fn plain(prefix: &str) -> Price {
 fn another_kind_or_version_is_refused_by_name() {
     let mut bytes = encode_rates(&[plain("44")]);
     assert_eq!(decode_ported(&bytes), Err(BadBlock::Kind(b'E')));
-    assert_eq!(decode_rates(b""), Err(BadBlock::Damaged("it ends too early")));
+    assert_eq!(decode_rates(b""), Err(BadBlock::Damaged("it is truncated")));
     bytes[1] = 3;
     assert_eq!(decode_rates(&bytes), Err(BadBlock::Version(3)));
     assert_eq!(

@@ -67,7 +67,7 @@ pub(super) struct Reader<'b> {
 
 type Read<T> = Result<T, BadBlock>;
 
-const SHORT: BadBlock = BadBlock::Damaged("it ends too early");
+const SHORT: BadBlock = BadBlock::Damaged("it is truncated");
 const WIDE: BadBlock = BadBlock::Damaged("a number in it is too large");
 
 impl<'b> Reader<'b> {
@@ -85,7 +85,7 @@ impl<'b> Reader<'b> {
     }
 
     pub(super) const fn end(&self) -> Read<()> {
-        if self.bytes.is_empty() { Ok(()) } else { Err(BadBlock::Damaged("something follows its last row")) }
+        if self.bytes.is_empty() { Ok(()) } else { Err(BadBlock::Damaged("it has data after its last row")) }
     }
 
     pub(super) fn byte(&mut self) -> Read<u8> {
@@ -113,7 +113,7 @@ impl<'b> Reader<'b> {
         let lengths = self.byte()?;
         let (kept, length) = (usize::from(lengths >> 4), usize::from(lengths & 15));
         if kept > length || kept > before.len() {
-            return Err(BadBlock::Damaged("digits keep more than there is"));
+            return Err(BadBlock::Damaged("a prefix shares more digits than the previous one has"));
         }
         let mut rest: u64 = 0;
         let (taken, bytes) = self.bytes.split_at_checked((length - kept).div_ceil(2)).ok_or(SHORT)?;
@@ -122,14 +122,14 @@ impl<'b> Reader<'b> {
             rest |= u64::from(*byte) << (56 - 8 * at);
         }
         let word = (before.first(kept).word() & !15) | rest.checked_shr(4 * kept as u32).unwrap_or(0) | length as u64;
-        Prefix::of_word(word).ok_or(BadBlock::Damaged("it holds digits that are none"))
+        Prefix::of_word(word).ok_or(BadBlock::Damaged("it holds invalid digits"))
     }
 
     pub(super) fn money(&mut self) -> Read<Decimal> {
         let form = self.byte()?;
         let (scale, negative) = (u32::from(form & 31), form & 32 != 0);
         if form > 63 || scale > Decimal::MAX_SCALE {
-            return Err(BadBlock::Damaged("money has a form that is not known"));
+            return Err(BadBlock::Damaged("an amount has an unknown encoding"));
         }
         let coefficient = self.coefficient()?;
         let part = |shift: u32| (coefficient >> shift) as u32;
@@ -153,7 +153,7 @@ impl<'b> Reader<'b> {
         let length = usize::try_from(self.varint()?).map_err(|_| SHORT)?;
         let (text, rest) = self.bytes.split_at_checked(length).ok_or(SHORT)?;
         self.bytes = rest;
-        std::str::from_utf8(text).map_err(|_| BadBlock::Damaged("a name in it is no text"))
+        std::str::from_utf8(text).map_err(|_| BadBlock::Damaged("a name is not valid UTF-8"))
     }
 
     pub(super) fn seconds(&mut self) -> Read<u32> {

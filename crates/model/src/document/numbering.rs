@@ -40,5 +40,9 @@ fn area_code(value: &Value<'_>) -> Read<Prefix> {
     if (1..=6).contains(&code.len()) && code.symbols().all(|sign| sign.is_ascii_digit()) {
         return Ok(code);
     }
-    Err(Problem { span: value.span(), what: format!("\"{code}\" is no area code"), mend: "write 1 to 6 digits".into() })
+    Err(Problem {
+        span: value.span(),
+        what: format!("\"{code}\" is not a valid area code"),
+        mend: "write 1 to 6 digits".into(),
+    })
 }

@@ -36,7 +36,7 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
     }
     let (warn_below, warn_url) = (fields.get("warn_below", money), fields.get("warn_url", url));
     if warn_url.is_some() && warn_below.is_none() && !fields.has("warn_below") {
-        fields.wrong("warn_url", "`warn_url` needs to know when", "write `warn_below = \"20.00\"` too");
+        fields.wrong("warn_url", "`warn_url` needs a threshold", "write `warn_below = \"20.00\"` too");
     }
     // Every key is asked for before the first mistake ends the row: the others would pass for unknown ones.
     let row = Account {
@@ -67,7 +67,7 @@ fn timezone(value: &Value<'_>) -> Read<Name> {
         return Ok(text.into());
     }
     let mend = "write one of the IANA names, for example \"Europe/Berlin\"".into();
-    Err(Problem { span: value.span(), what: format!("{text:?} is no time zone"), mend })
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a known time zone"), mend })
 }
 
 /// An address of HTTP with a host.
@@ -80,8 +80,8 @@ fn url(value: &Value<'_>) -> Read<Name> {
     if rest.is_some_and(is_host) && is_plain {
         return Ok(text.into());
     }
-    let mend = "write it whole, for example \"https://billing.example/low-balance\"".into();
-    Err(Problem { span: value.span(), what: format!("{text:?} is no address of HTTP"), mend })
+    let mend = "write the full URL, for example \"https://billing.example/low-balance\"".into();
+    Err(Problem { span: value.span(), what: format!("{text:?} is not an HTTP URL"), mend })
 }
 
 pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
@@ -109,7 +109,7 @@ pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
 fn extension(value: &Value<'_>) -> Read<Extension> {
     let extension: Extension = parsed(value)?;
     if extension.as_str().contains('x') {
-        let what = format!("\"{extension}\" is a range, and a line is one phone");
+        let what = format!("\"{extension}\" is a range, but a user has a single extension");
         return Err(Problem { span: value.span(), what, mend: "write the digits of one number".into() });
     }
     Ok(extension)
@@ -151,7 +151,7 @@ fn hash(value: &Value<'_>, length: usize) -> Read<String> {
     }
     Err(Problem {
         span: value.span(),
-        what: "it is no hash of that kind".into(),
+        what: "it is not a valid hash of that type".into(),
         mend: format!("write the {length} hexadecimal digits of H(username:{REALM}:password)"),
     })
 }

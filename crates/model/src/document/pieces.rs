@@ -106,7 +106,7 @@ impl<'t> Pieces<'t> {
                     break;
                 }
                 Heading::Below(name) if !here.has(name) && within != Some(name) => {
-                    let what = format!("{} does not stand below its `[[{name}]]`", shown(line.trim()));
+                    let what = format!("{} is not below its `[[{name}]]`", shown(line.trim()));
                     return Err(broken((what, "write it there, before the next `[[…]]`".into())));
                 }
                 Heading::Row(_) | Heading::Within(_) | Heading::Below(_) | Heading::None => {}
@@ -114,7 +114,7 @@ impl<'t> Pieces<'t> {
             if let Heading::Row(Some(name)) | Heading::Within(name) = heading
                 && self.closed.has(name)
             {
-                let what = format!("{} stands beside another `{name}`", shown(line.trim()));
+                let what = format!("{} is in the same row as another `{name}`", shown(line.trim()));
                 return Err(broken((what, format!("write `[[{name}]]` above each"))));
             }
             let is_silent = scan.is_between() && matches!(line.trim_start().bytes().next(), None | Some(b'#'));
@@ -196,7 +196,7 @@ impl Scan {
         self.pass(line.as_bytes()).map_err(|()| {
             let begin = &line[..line.floor_char_boundary(KEY)];
             let what = format!("{} cannot be read", shown(masked(begin).trim()));
-            (what, "write text in quotes that end on the same line, and `]` behind a list".to_owned())
+            (what, "close each quoted string on the same line, and each list with `]`".to_owned())
         })?;
         if self.parts > MOST_PARTS {
             let what = format!("a row has more than {MOST_PARTS} values and lines");
@@ -218,14 +218,14 @@ impl Scan {
         let table = DOCUMENT_KEYS.into_iter().find(|name| self.is_top && *name == bare(key));
         if self.is_top && table.is_none() {
             return Err((
-                format!("no table is `{}`", shown(key)),
+                format!("there is no table `{}`", shown(key)),
                 format!("the tables are {}", DOCUMENT_KEYS.join(", ")),
             ));
         }
         self.keys += 1;
         if self.keys > MOST_KEYS {
             return Err((
-                format!("more than {MOST_KEYS} keys stand below one heading"),
+                format!("more than {MOST_KEYS} keys are under one heading"),
                 "write `[[…]]` above each row".into(),
             ));
         }
@@ -326,8 +326,8 @@ mod tests {
         for (line, said) in [
             ("Code,Destination,Rate\n", "is neither"),
             ("2026-12-23T10:00:00Z INFO started id=5\n", "is neither"),
-            ("time=\"2026-12-23\" level=info msg=\"a b\"\n", "no table is `time`"),
-            ("{\"a\": 1},\n", "is no TOML"),
+            ("time=\"2026-12-23\" level=info msg=\"a b\"\n", "there is no table `time`"),
+            ("{\"a\": 1},\n", "is not valid TOML"),
             ("\u{0}\u{0}\u{0}\u{0}", "is neither"),
         ] {
             let broken = broken(&line.repeat((2 << 20) / line.len()));
@@ -345,7 +345,7 @@ mod tests {
             assert_eq!(broken(&format!("{good}{wrong}{good}")).line, line, "{wrong}");
         }
         let keys = "a = 1\n".repeat(300_000);
-        assert!(broken(&format!("[[user]]\n{keys}")).what.contains("below one heading"));
+        assert!(broken(&format!("[[user]]\n{keys}")).what.contains("under one heading"));
         let lines = "\n".repeat(3 << 20);
         assert_eq!(Pieces::of(&lines).map(|piece| piece.expect("nothing is wrong").text.len()).sum::<usize>(), 0);
     }

@@ -197,7 +197,7 @@ mod tests {
         assert!(said[0].starts_with("t.toml:2: `user`: it has neither `password`"), "{}", said[0]);
         assert_eq!(said.len(), 101);
         let last = said.last().expect("the last");
-        assert!(last.contains("more mistakes stand above line") && last.contains("was not read"), "{last}");
+        assert!(last.contains("more errors are above line") && last.contains("was not read"), "{last}");
         let one = format!("{good}[[user]]\nname = \"a b\"\npassword = \"p\"\n{}", good.replace("\"u", "\"v"));
         let (_, said) =
             refused(&format!("{one}[[user]]\nname = \"c d\"\npassword = \"p\"\n")).expect("two rows are wrong");

@@ -37,8 +37,12 @@ fn margin(value: &Value<'_>) -> Read<Margin> {
     };
     match Decimal::from_str_exact(percent.trim()) {
         Ok(percent) if percent <= Decimal::ONE_HUNDRED => Ok(Margin::Percent(percent)),
-        Ok(_) => Err(bad(value, "no call earns more than it is sold for", "write at most \"100%\"")),
-        Err(_) => Err(bad(value, "it is no share of the price", "write for example \"5%\", or \"0.0020\" a minute")),
+        Ok(_) => Err(bad(value, "a margin cannot exceed the sell price", "write at most \"100%\"")),
+        Err(_) => Err(bad(
+            value,
+            "it is not a valid percentage of the price",
+            "write for example \"5%\", or \"0.0020\" a minute",
+        )),
     }
 }
 
@@ -52,7 +56,7 @@ pub(super) fn route(fields: &mut Fields<'_, '_>, plan: Option<&Name>) -> Option<
     let trunks: Vec<_> = items?.into_iter().filter_map(|item| route_trunk(fields, item)).collect();
     for (at, item) in trunks.iter().enumerate() {
         if trunks[..at].iter().any(|before| before.trunk == item.trunk) {
-            fields.wrong("trunks", &format!("trunk `{}` stands in it twice", item.trunk), "remove one of them");
+            fields.wrong("trunks", &format!("trunk `{}` is listed twice", item.trunk), "remove one of them");
         }
     }
     Some(Row::Route(Route { plan: plan?.clone(), prefix: prefix?, trunks: trunks.into(), hours }))
@@ -103,7 +107,7 @@ pub(super) fn rate(fields: &mut Fields<'_, '_>, deck: Option<&Name>) -> Option<R
     if let (Some(from), Some(to)) = (from, to)
         && to <= from
     {
-        fields.wrong("to", "`to` is not after `from`", "write a later moment");
+        fields.wrong("to", "`to` is not after `from`", "write a later time");
     }
     let destination = fields.get("destination", words).map(|text| Breakout::named(&text)).unwrap_or_default();
     let (deck, prefix, rate) = (deck?.clone(), prefix?, rate?);
@@ -116,11 +120,7 @@ pub(super) fn exchange(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let rate = fields.need("rate", price);
     let since = fields.get("since", moment);
     if rate.is_some_and(|rate| rate.is_zero()) {
-        fields.wrong(
-            "rate",
-            "`rate` is zero, and no currency is worth nothing",
-            "write what one unit of `from` is worth",
-        );
+        fields.wrong("rate", "an exchange `rate` cannot be zero", "write what one unit of `from` is worth");
     }
     if from.is_some() && from == to {
         fields.wrong("to", "`from` and `to` are the same currency", "write two different ones");

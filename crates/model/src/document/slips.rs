@@ -130,8 +130,8 @@ fn slip(text: &str, error: &Error) -> Slip {
         return Slip { at: line.begin + place, what, mend: "write plain ones: \"…\"".into() };
     }
     if let Some((place, sign)) = line.bare().find(|(_, sign)| is_unseen(*sign)) {
-        let what = format!("a sign that nobody sees stands there (U+{:04X})", u32::from(sign));
-        return Slip { at: line.begin + place, what, mend: "delete it, and type a plain blank".into() };
+        let what = format!("the line contains an invisible character (U+{:04X})", u32::from(sign));
+        return Slip { at: line.begin + place, what, mend: "delete it and type a plain space".into() };
     }
     if said.starts_with("duplicate key") {
         return twice(text, line, at);
@@ -160,16 +160,16 @@ fn twice(text: &str, line: Line<'_>, at: usize) -> Slip {
             line.above(text).filter_map(|above| Some((above, heading(above)?))).find(|(_, of)| bare(of) == name);
         let place = first.as_ref().map_or_else(String::new, |(line, _)| format!(" of line {}", line.number(text)));
         if super::DOCUMENT_KEYS.contains(&&*name) {
-            let what = format!("`{here}` stands beside another `{name}`{place}");
+            let what = format!("`{here}` is in the same row as another `{name}`{place}");
             return told(what, format!("write `[[{name}]]` above each"));
         }
-        return told(format!("`{here}` stands there twice"), format!("put its keys below the first one{place}"));
+        return told(format!("`{here}` appears twice"), format!("put its keys below the first one{place}"));
     }
     let key = line.parts().map_or("a key", |(key, _)| key);
     let same = line.above(text).take_while(|above| heading(*above).is_none());
     let same = same.filter(|above| above.parts().is_some_and(|(other, _)| other == key)).last();
     let place = same.map_or_else(String::new, |line| format!(", first on line {}", line.number(text)));
-    told(format!("`{}` stands there twice{place}", shown(key)), "keep one of them".into())
+    told(format!("`{}` appears twice{place}", shown(key)), "keep one of them".into())
 }
 
 /// A list that was begun and never ended: what follows makes no sense then.
@@ -193,10 +193,10 @@ fn open_list(text: &str, line: Line<'_>, said: &str) -> Option<Slip> {
     let at = begin.begin + (begin.text.len() - begin.text.trim_start().len());
     if begin.has_open_quote() && !value.contains("\"\"\"") {
         let what = format!("a quote is not closed in {}", shown(value));
-        return Some(Slip { at, what, mend: "write the same quote on both sides of each text".into() });
+        return Some(Slip { at, what, mend: "put the same quote on both sides of each string".into() });
     }
     let what = format!("the list of `{}` is not closed", shown(key));
-    Some(Slip { at, what, mend: "write `]` behind its last value".into() })
+    Some(Slip { at, what, mend: "write `]` after its last value".into() })
 }
 
 /// What is wrong with a line that can be nothing of a document, and how to mend it.
@@ -208,7 +208,7 @@ pub(super) fn of_line(text: &str) -> (String, String) {
 
 /// JSON, XML and their like.
 fn foreign_form(written: &str) -> Option<(String, String)> {
-    let what = || format!("{} is no TOML", shown(written));
+    let what = || format!("{} is not valid TOML", shown(written));
     written.starts_with(['{', '<']).then(|| (what(), "write `[section]`, and below it `key = value`".into()))
 }
 
@@ -226,20 +226,20 @@ fn within(line: Line<'_>, place: usize, said: &str) -> (String, String) {
         }
         let brackets = if written.starts_with("[[") { ("[[", "]]") } else { ("[", "]") };
         let mend = format!("write `{}{}{}`", brackets.0, shown(name), brackets.1);
-        return (format!("the brackets of `{}` do not fit", shown(written)), mend);
+        return (format!("the brackets of `{}` do not match", shown(written)), mend);
     }
     let Some((key, value)) = line.parts() else { return without_value(written) };
     if line.has_open_quote() {
         return (format!("the quote of {} is not closed", shown(value)), "write it on both sides of the text".into());
     }
     if value.starts_with('"') && value.contains('\\') && (said.contains("escape") || said.contains("unicode")) {
-        let what = "a backslash within \"…\" begins a sign of its own".to_owned();
+        let what = "a backslash within \"…\" starts an escape sequence".to_owned();
         return (what, format!("write single quotes: `{key} = '…'`"));
     }
     let rest = line.text.get(place..).unwrap_or_default().trim();
     if said.contains("missing comma") {
         let doubled = value.contains("\"\"") && !value.contains(", \"\"") && !value.contains("[\"\"]");
-        let mend = if doubled { "write one quote on each side of a text" } else { "part its values by commas" };
+        let mend = if doubled { "write one quote on each side of a text" } else { "separate its values with commas" };
         return (format!("the list of `{}` cannot be read", shown(key)), mend.into());
     }
     if said.contains("unexpected key or value") {
@@ -260,13 +260,13 @@ fn within(line: Line<'_>, place: usize, said: &str) -> (String, String) {
 fn behind(rest: &str) -> (String, String) {
     let is_remark = ["//", ";", "--", "/*"].iter().any(|sign| rest.starts_with(sign));
     let mend =
-        if is_remark { "begin a remark with `#`" } else { "write one value, and the next key on a line of its own" };
-    (format!("{} stands behind the value", shown(rest)), mend.into())
+        if is_remark { "begin a comment with `#`" } else { "write one value, and the next key on a line of its own" };
+    (format!("{} follows the value", shown(rest)), mend.into())
 }
 
 fn without_value(written: &str) -> (String, String) {
     if written.starts_with("```") {
-        return ("``` stands around code on a web page".into(), "delete this line".into());
+        return ("``` is a Markdown code fence".into(), "delete this line".into());
     }
     // `10:00` in a log is no key.
     let ends = |value: &str| value.is_empty() || value.starts_with(char::is_whitespace);
@@ -274,11 +274,11 @@ fn without_value(written: &str) -> (String, String) {
         Some((key, value)) if !key.contains(char::is_whitespace) && ends(value) => {
             let (key, value) = (shown(key), shown(value.trim()));
             let mend = if value.is_empty() { format!("write `[{key}]`") } else { format!("write `{key} = {value}`") };
-            (format!("`{key}:` is how YAML has it"), mend)
+            (format!("`{key}:` is YAML syntax"), mend)
         }
         _ => (
             format!("{} is neither `[section]` nor `key = value`", shown(written)),
-            "write it so, or begin a remark with `#`".into(),
+            "use one of those forms, or begin a comment with `#`".into(),
         ),
     }
 }
@@ -307,8 +307,8 @@ fn unquoted(key: &str, value: &str, word: &str) -> (String, String) {
         return (format!("`{}` is not known", shown(word)), format!("write `{wanted}`"));
     }
     if word.len() > 1 && word.starts_with('0') && word.bytes().all(|byte| byte.is_ascii_digit()) {
-        let mend = "write a number without a 0 before it and without a comma in it, and a text in quotes";
-        return (format!("`{}` is no number", shown(word)), mend.into());
+        let mend = "write numbers without leading zeros or commas, and strings in quotes";
+        return (format!("`{}` is not a number", shown(word)), mend.into());
     }
     let within = if value.starts_with('[') { String::new() } else { format!("{key} = ") };
     let unit = word.trim_start_matches(|sign: char| sign.is_ascii_digit());
@@ -351,36 +351,36 @@ mod tests {
             ("name = “x”", "1: `“` is a typographic quote; write plain ones: \"…\""),
             (
                 "a = 1\nb =\u{a0}2",
-                "2: a sign that nobody sees stands there (U+00A0); delete it, and type a plain blank",
+                "2: the line contains an invisible character (U+00A0); delete it and type a plain space",
             ),
-            ("a = 1\nb = 2\na = 3", "3: `a` stands there twice, first on line 1; keep one of them"),
-            ("[sip]\na = 1\n[sip]\n", "3: `[sip]` stands there twice; put its keys below the first one of line 1"),
+            ("a = 1\nb = 2\na = 3", "3: `a` appears twice, first on line 1; keep one of them"),
+            ("[sip]\na = 1\n[sip]\n", "3: `[sip]` appears twice; put its keys below the first one of line 1"),
             (
                 "[[trunk]]\n[trunk]\n",
-                "2: `[trunk]` stands beside another `trunk` of line 1; write `[[trunk]]` above each",
+                "2: `[trunk]` is in the same row as another `trunk` of line 1; write `[[trunk]]` above each",
             ),
-            ("a = [\"x\"\nb = 2", "1: the list of `a` is not closed; write `]` behind its last value"),
+            ("a = [\"x\"\nb = 2", "1: the list of `a` is not closed; write `]` after its last value"),
             (
                 "a = ['x\"]\nb = 2",
-                "1: a quote is not closed in ['x\"]; write the same quote on both sides of each text",
+                "1: a quote is not closed in ['x\"]; put the same quote on both sides of each string",
             ),
             ("a = \"x\nb = 2", "1: the quote of \"x is not closed; write it on both sides of the text"),
-            ("a = [\"x\" \"y\"]", "1: the list of `a` cannot be read; part its values by commas"),
+            ("a = [\"x\" \"y\"]", "1: the list of `a` cannot be read; separate its values with commas"),
             ("a = [\"\"x\"\"]", "1: the list of `a` cannot be read; write one quote on each side of a text"),
-            ("[sip\na = 1", "1: the brackets of `[sip` do not fit; write `[sip]`"),
-            ("[[sip]\na = 1", "1: the brackets of `[[sip]` do not fit; write `[[sip]]`"),
-            ("{\"a\": 1}", "1: {\"a\": 1} is no TOML; write `[section]`, and below it `key = value`"),
-            ("```toml\na = 1", "1: ``` stands around code on a web page; delete this line"),
+            ("[sip\na = 1", "1: the brackets of `[sip` do not match; write `[sip]`"),
+            ("[[sip]\na = 1", "1: the brackets of `[[sip]` do not match; write `[[sip]]`"),
+            ("{\"a\": 1}", "1: {\"a\": 1} is not valid TOML; write `[section]`, and below it `key = value`"),
+            ("```toml\na = 1", "1: ``` is a Markdown code fence; delete this line"),
             (
                 "[INFO] started",
-                "1: [INFO] started is neither `[section]` nor `key = value`; write it so, or begin a remark with `#`",
+                "1: [INFO] started is neither `[section]` nor `key = value`; use one of those forms, or begin a comment with `#`",
             ),
             ("password = \"s3cret", "1: the quote of \"****** is not closed; write it on both sides of the text"),
-            ("node:\n", "1: `node:` is how YAML has it; write `[node]`"),
-            ("name: \"x\"", "1: `name:` is how YAML has it; write `name = \"x\"`"),
+            ("node:\n", "1: `node:` is YAML syntax; write `[node]`"),
+            ("name: \"x\"", "1: `name:` is YAML syntax; write `name = \"x\"`"),
             (
                 "name \"x\"",
-                "1: name \"x\" is neither `[section]` nor `key = value`; write it so, or begin a remark with `#`",
+                "1: name \"x\" is neither `[section]` nor `key = value`; use one of those forms, or begin a comment with `#`",
             ),
             ("a = fra-1", "1: fra-1 has no quotes; write `a = \"fra-1\"`"),
             ("a = [alpha, beta]", "1: alpha has no quotes; write `\"alpha\"`"),
@@ -388,15 +388,15 @@ mod tests {
             ("a = True", "1: `True` is not known; write `true`"),
             ("a = no", "1: `no` is not known; write `false`"),
             ("a =", "1: `a` has no value; write `a = …`"),
-            ("a = 1 // x", "1: // x stands behind the value; begin a remark with `#`"),
+            ("a = 1 // x", "1: // x follows the value; begin a comment with `#`"),
             (
                 "a = \"C:\\Users\\x\"",
-                "1: a backslash within \"…\" begins a sign of its own; write single quotes: `a = '…'`",
+                "1: a backslash within \"…\" starts an escape sequence; write single quotes: `a = '…'`",
             ),
         ];
         let told = expected.map(|(text, _)| (text, said(text)));
         assert_eq!(told.each_ref().map(|(text, said)| (*text, &**said)), expected);
-        assert!(said("a = 060").starts_with("1: `060` is no number; "));
+        assert!(said("a = 060").starts_with("1: `060` is not a number; "));
         assert!(said("a = 60s").starts_with("1: `60s` has a unit; write the number alone"));
         assert!(said("a = [\"b\u{a0}c\\q\"]").starts_with("1: "), "a wide blank before the slip");
     }

@@ -46,10 +46,10 @@ impl Found {
         let Self { mut errors, more } = self;
         let what = match left {
             Some(line) if more > 0 => {
-                format!("{more} more mistakes stand above line {line}, and what follows was not read")
+                format!("{more} more errors are above line {line}, and the rest of the file was not read")
             }
-            Some(_) => "what follows was not read".to_owned(),
-            None => format!("{more} more mistakes are not shown"),
+            Some(_) => "the rest of the file was not read".to_owned(),
+            None => format!("{more} more errors are not shown"),
         };
         let last = errors
             .iter()
@@ -57,7 +57,7 @@ impl Found {
             .find_map(|error| if let Error::Written { place, .. } = error { Some(place.line) } else { None });
         if more > 0 || left.is_some() {
             let place = Place { file: Arc::clone(file), line: left.or(last).unwrap_or(1) };
-            errors.push(Error::Written { place, what, mend: "mend those first".into() });
+            errors.push(Error::Written { place, what, mend: "fix those first".into() });
         }
         errors
     }

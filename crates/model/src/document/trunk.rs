@@ -40,13 +40,17 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
         ..Trunk::named(name.as_deref().unwrap_or_default())
     };
     if row.codecs.iter().all(|codec| codec == NO_DIGITS) && !row.codecs.is_empty() {
-        fields.wrong("codecs", "it names no codec that may pass", "name those that may, such as \"PCMA\"");
+        fields.wrong("codecs", "it allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
     }
     if !fields.has("ingress") && !fields.has("egress") {
         fields.wrong("name", "it has neither `ingress` nor `egress`", "write [trunk.ingress], [trunk.egress] or both");
     }
     if row.egress.as_ref().is_some_and(|egress| egress.gateways.is_empty()) && !row.registers() {
-        fields.wrong("egress", "it can be called nowhere", "write `gateways` in [trunk.egress], or let it register");
+        fields.wrong(
+            "egress",
+            "it has no address to send calls to",
+            "write `gateways` in [trunk.egress], or let it register",
+        );
     }
     name.map(|_| Row::Trunk(row.into()))
 }
@@ -87,7 +91,7 @@ fn codec(value: &Value<'_>) -> Read<String> {
         Some(name) => Ok(name.to_owned()),
         None => Err(Problem {
             span: value.span(),
-            what: format!("{text:?} is no codec"),
+            what: format!("{text:?} is not a valid codec"),
             mend: format!("write one of {}; or {NO_DIGITS}", NAMES.join(", ")),
         }),
     }
@@ -124,7 +128,7 @@ fn certificate(value: &Value<'_>) -> Read<Name> {
         return Ok(text.to_ascii_lowercase().into());
     }
     let mend = "write the name in its certificate, for example \"sip.acme.example\"".into();
-    Err(Problem { span: value.span(), what: format!("{text:?} is no host name"), mend })
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a valid host name"), mend })
 }
 
 fn check_ingress(fields: &Fields<'_, '_>, row: &Ingress) {
@@ -133,7 +137,7 @@ fn check_ingress(fields: &Fields<'_, '_>, row: &Ingress) {
     if !digest && !fields.has("certificate") && (!fields.has("from") || fields.is_empty_list("from")) {
         fields.wrong(
             "from",
-            "nothing tells who may use it",
+            "it has no way to authenticate callers",
             "write `from`, `username` and `password`, or `certificate`",
         );
     }
@@ -144,10 +148,10 @@ fn check_ingress(fields: &Fields<'_, '_>, row: &Ingress) {
         fields.wrong("password", "it has a `password` and no `username`", "write `username = \"…\"`");
     }
     if row.registers && !digest {
-        fields.wrong("registers", "what registers must be known by digest", "write `username` and `password`");
+        fields.wrong("registers", "a trunk that registers needs digest credentials", "write `username` and `password`");
     }
     if row.caller_policy == CallerPolicy::Replace && !fields.has("default_caller") {
-        fields.wrong("caller_policy", "`replace` needs a number to show", "write `default_caller = \"+…\"`");
+        fields.wrong("caller_policy", "`replace` needs a caller ID to present", "write `default_caller = \"+…\"`");
     }
 }
 
@@ -159,11 +163,7 @@ fn egress(fields: &mut Fields<'_, '_>) -> Option<Egress> {
     for (at, gateway) in gateways.iter().enumerate() {
         let same = |before: &Gateway| before.address == gateway.address && before.transport == gateway.transport;
         if gateways[..at].iter().any(same) {
-            fields.wrong(
-                "gateways",
-                &format!("gateway `{}` stands in it twice", gateway.address),
-                "remove one of them",
-            );
+            fields.wrong("gateways", &format!("gateway `{}` is listed twice", gateway.address), "remove one of them");
         }
     }
     let row = Egress {

@@ -36,7 +36,7 @@ pub(super) const fn kind_of(value: &DeValue<'_>) -> &'static str {
     match value {
         DeValue::String(_) => "a string",
         DeValue::Integer(_) => "a whole number",
-        DeValue::Float(_) => "a number with a point",
+        DeValue::Float(_) => "a floating-point number",
         DeValue::Boolean(_) => "true or false",
         DeValue::Datetime(_) => "a date",
         DeValue::Array(_) => "a list",
@@ -48,7 +48,7 @@ pub(super) const fn kind_of(value: &DeValue<'_>) -> &'static str {
 pub(super) fn text<'v>(value: &'v Value<'_>) -> Read<&'v str> {
     let mend = match value.get_ref() {
         DeValue::String(text) => return Ok(text),
-        DeValue::Array(_) => "write one text, without brackets",
+        DeValue::Array(_) => "write one string, without brackets",
         DeValue::Integer(_) | DeValue::Float(_) | DeValue::Boolean(_) | DeValue::Datetime(_) | DeValue::Table(_) => {
             "write it in quotes"
         }
@@ -78,7 +78,7 @@ pub(super) fn name(value: &Value<'_>) -> Read<Name> {
     let example = if is_name(&plain) { format!(", such as \"{plain}\"") } else { String::new() };
     problem(
         value,
-        format!("{text:?} is no name"),
+        format!("{text:?} is not a valid name"),
         format!("use 1 to 64 letters, digits, `.`, `_`, `-` or `+`{example}"),
     )
 }
@@ -90,7 +90,7 @@ pub(super) fn username(value: &Value<'_>) -> Read<Name> {
     if !text.is_empty() && text.len() <= 128 && text.bytes().all(plain) {
         return Ok(text.into());
     }
-    problem(value, format!("{text:?} is no user name"), "use visible ASCII without `:`, `\"` and `\\`")
+    problem(value, format!("{text:?} is not a valid user name"), "use visible ASCII without `:`, `\"` and `\\`")
 }
 
 /// A host with or without a port.
@@ -100,7 +100,7 @@ pub(super) fn host(value: &Value<'_>) -> Read<Name> {
         // No name consists of numbers alone.
         let is_address = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         if is_address && host.parse::<Ipv4Addr>().is_err() {
-            let what = format!("{host:?} is no IP address");
+            let what = format!("{host:?} is not an IP address");
             return problem(value, what, "write four numbers from 0 to 255, such as \"192.0.2.1:5060\"");
         }
         return Ok(text.into());
@@ -111,7 +111,7 @@ pub(super) fn host(value: &Value<'_>) -> Read<Name> {
         Some(_) => format!("write the host alone: \"{bare}\""),
         None => "write \"sip.example.net\", \"192.0.2.1:5060\" or \"[2001:db8::1]:5060\"".to_owned(),
     };
-    problem(value, format!("{text:?} is no host"), mend)
+    problem(value, format!("{text:?} is not a valid host"), mend)
 }
 
 /// A string that a type reads itself.
@@ -143,7 +143,7 @@ pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
         Ok(destination) => Ok(destination),
         Err(_) if is_name(&bare) => {
             let mend = format!("write \"trunk:{bare}\", or \"user:{bare}\" if it is a phone");
-            problem(value, format!("{text:?} does not say what it is the name of"), mend)
+            problem(value, format!("{text:?} does not specify the type of destination"), mend)
         }
         Err(error) => problem(value, format!("{text:?} cannot be read"), error),
     }
@@ -164,7 +164,11 @@ pub(super) fn e164(value: &Value<'_>) -> Read<crate::digits::E164> {
         return Ok(number);
     }
     text.parse().or_else(|error: BadDigits| {
-        problem(value, format!("{text:?} is no number: {error}"), "write it in full, for example \"+442071230000\"")
+        problem(
+            value,
+            format!("{text:?} is not a valid number: {error}"),
+            "write it in full, for example \"+442071230000\"",
+        )
     })
 }
 
@@ -175,7 +179,7 @@ pub(super) fn prefix(value: &Value<'_>) -> Read<Prefix> {
         return problem(value, format!("the prefix {text:?} begins with `+`"), format!("write \"{rest}\""));
     }
     text.parse().or_else(|error: BadDigits| {
-        problem(value, format!("{text:?} is no prefix: {error}"), "write leading digits, for example \"44\"")
+        problem(value, format!("{text:?} is not a valid prefix: {error}"), "write leading digits, for example \"44\"")
     })
 }
 
@@ -239,14 +243,14 @@ pub(super) fn money(value: &Value<'_>) -> Read<Decimal> {
             return problem(value, what, format!("write it in quotes: \"{}\"", number.as_str()));
         }
         DeValue::Integer(_) | DeValue::Boolean(_) | DeValue::Datetime(_) | DeValue::Array(_) | DeValue::Table(_) => {
-            return problem(value, format!("it is {}, not money", kind_of(value.get_ref())), mend);
+            return problem(value, format!("it is {}, not an amount", kind_of(value.get_ref())), mend);
         }
     };
     match Decimal::from_str_exact(&written) {
         Ok(money) => Ok(money),
         Err(_) => {
             let mend = bare_money(&written).map_or(mend.to_owned(), |bare| format!("write \"{bare}\""));
-            problem(value, format!("{written:?} is no decimal"), mend)
+            problem(value, format!("{written:?} is not a decimal number"), mend)
         }
     }
 }
@@ -281,7 +285,7 @@ pub(super) fn moment(value: &Value<'_>) -> Read<clock::Wall> {
     match crate::import::date(&written) {
         Some(at) => Ok(at),
         None => {
-            problem(value, "it is no day or moment since 1970", "write \"2026-01-31\", or \"2026-01-31T12:00:00Z\"")
+            problem(value, "it is not a date or time after 1970", "write \"2026-01-31\", or \"2026-01-31T12:00:00Z\"")
         }
     }
 }
@@ -292,7 +296,7 @@ pub(super) fn items<'v, 'i>(value: &'v Value<'i>) -> Read<Vec<&'v Value<'i>>> {
         DeValue::Array(items) => Ok(items.iter().collect()),
         DeValue::String(text) if text.contains(',') => {
             let mend = "write each in quotes of its own: [\"…\", \"…\"]";
-            problem(value, "several stand in one text", mend)
+            problem(value, "one string contains several values", mend)
         }
         DeValue::String(_) => Ok(vec![value]),
         DeValue::Integer(_) | DeValue::Float(_) | DeValue::Boolean(_) | DeValue::Datetime(_) | DeValue::Table(_) => {
@@ -312,7 +316,7 @@ pub(super) fn set<T: Eq + Hash + Display>(value: &Value<'_>, read: impl Fn(&Valu
     let items = list(value, read)?;
     let mut seen = FxHashSet::default();
     match items.iter().find(|item| !seen.insert(*item)) {
-        Some(twice) => problem(value, format!("`{twice}` stands in it twice"), "remove one of them"),
+        Some(twice) => problem(value, format!("`{twice}` is listed twice"), "remove one of them"),
         None => Ok(items),
     }
 }

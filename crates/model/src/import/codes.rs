@@ -232,7 +232,7 @@ mod tests {
             ("34615-17", "\"34615-17\" can be 34615 to 34617, or 3461517"),
             ("1868-2900", "\"1868-2900\" can be 1868 to 2900, or 18682900"),
             ("1000000-1900000", "1000000 to 1900000 is more than 10000 prefixes"),
-            ("4x", "\"4x\" is not a prefix: it holds `x`, which is no digit"),
+            ("4x", "\"4x\" is not a prefix: it contains `x`, which is not a digit"),
             (" ;", "\" ;\" is not a prefix"),
             ("-", "the prefix has no digits"),
             ("1 809 829", "\"1 809 829\" can be one prefix or several"),

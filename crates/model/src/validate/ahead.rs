@@ -65,7 +65,7 @@ mod tests {
         };
         let told = said(&[("n.toml", &numbers)]);
         assert!(told[0].starts_with("n.toml:3: number +442070000000: `to` names user `bob`"), "{}", told[0]);
-        assert!(told[told.len() - 1].contains("what follows was not read") && told.len() == 101);
+        assert!(told[told.len() - 1].contains("the rest of the file was not read") && told.len() == 101);
         let bob = "[[user]]\npassword = \"p\"\nname = \"bob\"\n";
         assert_eq!(said(&[("n.toml", &format!("{numbers}{bob}"))]), [""; 0], "he comes later");
         assert_eq!(said(&[("n.toml", &numbers), ("u.toml", "user = [{ password = 'p', name = 'bob' }]")]), [""; 0]);

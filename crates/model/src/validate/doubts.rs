@@ -98,7 +98,7 @@ impl Doubts<'_> {
         let is_held = row.billing == Billing::Prepaid || row.credit_limit.is_some() || row.daily_spend_limit.is_some();
         if row.sell_deck.is_some() && !is_held && self.callers.contains(&row.name) {
             self.doubt("no limit", &key, "sell_deck", || {
-                "whoever steals a password of it, or breaks into its PBX, can call for any amount; write `daily_spend_limit`, more than it needs on a busy day".to_owned()
+                "a stolen password or a compromised PBX could run up unlimited charges; set `daily_spend_limit` above its spend on a busy day".to_owned()
             });
         }
         // Whoever gives telephone lines has to lead them to help.
@@ -106,7 +106,7 @@ impl Doubts<'_> {
         let mut known = self.after.screens().values().flat_map(|screen| &screen.emergency);
         if !known.any(|number| number.country.is_none_or(|of| of == country)) {
             self.doubt("emergency", &key, "numbering", || {
-                format!("no [[screen]] has an emergency number for callers in {country}, so theirs go by the plan and its limits")
+                format!("no [[screen]] has an emergency number for callers in {country}, so their emergency calls follow the plan and its limits")
             });
         }
     }
@@ -116,7 +116,7 @@ impl Doubts<'_> {
         if !known.contains(&currency.as_str()) {
             let near =
                 nearest(currency.as_str(), &known).map_or(String::new(), |near| format!("; did you mean {near}?"));
-            self.doubt("currency", key, "currency", || format!("no country pays in {currency}{near}"));
+            self.doubt("currency", key, "currency", || format!("{currency} is not a known currency{near}"));
         }
     }
 
@@ -136,13 +136,13 @@ impl Doubts<'_> {
         let RowKey::Plan(name) = key else { return };
         if self.after.plans().get(name).is_some_and(|plan| plan.iter().next().is_none()) {
             let text =
-                "it has no route, so every call by it is refused; write [[plan.route]] below it, with all its routes";
+                "it has no route, so all its calls are rejected; write [[plan.route]] below it, with all its routes";
             self.doubt("no route", key, "name", || text.to_owned());
         }
         let margin = self.after.plans().get(name).and_then(|plan| plan.head().margin);
         if let Some(margin) = margin.filter(|margin| *margin >= Decimal::ONE) {
             self.doubt("margin", key, "margin", || {
-                format!("every call has to earn {margin} a minute, and hardly one does; write \"{margin}%\" for a share of its price")
+                format!("every call must earn {margin} per minute, which few do; write \"{margin}%\" for a percentage of the price")
             });
         }
     }
@@ -158,10 +158,10 @@ impl Doubts<'_> {
             let mend = if digits.is_empty() {
                 "\"\" for every number".to_owned()
             } else {
-                format!("\"{digits}\" for all that begin so")
+                format!("\"{digits}\" for all numbers with that prefix")
             };
             self.doubt("star", key, field, || {
-                format!("`{field}` \"{text}\" is only for numbers with that sign in them; write {mend}")
+                format!("`{field}` \"{text}\" matches only numbers that contain that character; write {mend}")
             });
         }
         // Some emergency numbers do.
@@ -171,7 +171,7 @@ impl Doubts<'_> {
                 .filter(|rest| !rest.is_empty())
                 .map_or("write the country first, such as \"4420\"".to_owned(), |rest| format!("write \"{rest}\""));
             self.doubt("zero", key, field, || {
-                format!("`{field}` \"{text}\" is for no number: they are compared with their country first; {mend}")
+                format!("`{field}` \"{text}\" matches no number, because numbers are compared in E.164 form; {mend}")
             });
         }
     }
@@ -180,7 +180,7 @@ impl Doubts<'_> {
         let key = RowKey::Trunk(row.name.clone());
         if (1..30).contains(&row.max_call_seconds) {
             let text = format!(
-                "every call ends after {} seconds; write the longest call in seconds, 0 for any",
+                "every call ends after {} seconds; write the maximum duration in seconds, or 0 for no limit",
                 row.max_call_seconds
             );
             self.doubt("short calls", &key, "max_call_seconds", || text);
@@ -197,7 +197,7 @@ impl Doubts<'_> {
         if let Some(gateway) = in_clear.filter(|_| row.srtp != Srtp::Off) {
             self.doubt("readable keys", &key, "srtp", || {
                 format!(
-                    "the keys of its media go to {} in messages that anybody on the way can read; write `transport = \"tls\"` there",
+                    "its SRTP keys are sent to {} in unencrypted SIP; write `transport = \"tls\"` there",
                     gateway.address
                 )
             });
@@ -213,7 +213,7 @@ impl Doubts<'_> {
         fields.for_each(|(field, prefix)| self.prefix(key, field, prefix));
         if ingress.deny.iter().any(|prefix| prefix.is_empty()) {
             self.doubt("deny all", key, "deny", || {
-                "`deny` holds \"\", which is every number: no call from it passes".to_owned()
+                "`deny` contains \"\", which matches every number, so all its calls are rejected".to_owned()
             });
         }
         if ingress.username.is_none()
@@ -221,12 +221,14 @@ impl Doubts<'_> {
         {
             let payer = row.account.as_ref().map_or(String::new(), |account| format!(" at the cost of `{account}`"));
             self.doubt("anybody", key, "from", || {
-                format!("`from` holds {block}: whoever has an address there may call{payer}; write the addresses of the partner")
+                format!(
+                    "`from` contains {block}: any host in that range may call{payer}; list only the partner's addresses"
+                )
             });
         }
         if ingress.plan.is_none() && self.after.numbers().is_empty() {
             self.doubt("no plan", key, "plan", || {
-                "no call from it leads anywhere: it has no `plan`, and there is no [[number]]; write `plan` in [trunk.ingress]".to_owned()
+                "its calls cannot be routed: it has no `plan`, and there is no [[number]]; write `plan` in [trunk.ingress]".to_owned()
             });
         }
     }
@@ -237,7 +239,7 @@ impl Doubts<'_> {
             if list.iter().any(|prefix| prefix.is_empty()) {
                 self.doubt(field, &key, field, || {
                     format!(
-                        "`{field}` holds \"\", which is every number: no call of the whole cluster passes; remove it"
+                        "`{field}` contains \"\", which matches every number, so all calls in the cluster are rejected; remove it"
                     )
                 });
             }
@@ -253,7 +255,7 @@ impl Doubts<'_> {
         });
         if let Some((by, number)) = stopped {
             self.doubt("emergency", &key, "block_called", || {
-                format!("`block_called` \"{by}\" stops emergency calls to {number}; write [[screen.emergency]] with its trunks, which goes first")
+                format!("`block_called` \"{by}\" blocks emergency calls to {number}; write [[screen.emergency]] with its trunks, which takes precedence")
             });
         }
     }
@@ -263,9 +265,7 @@ impl Doubts<'_> {
         let owner = self.after.numbers().get(&caller).and_then(|number| number.account.clone());
         if let Some(owner) = owner.filter(|owner| row.account.as_ref() != Some(owner)) {
             let key = RowKey::User(row.name.clone());
-            self.doubt("caller", &key, "caller", || {
-                format!("it shows {caller}, which is a number of account `{owner}`")
-            });
+            self.doubt("caller", &key, "caller", || format!("its caller ID {caller} is a number of account `{owner}`"));
         }
     }
 
@@ -280,7 +280,7 @@ impl Doubts<'_> {
         if !has_usual_length(row.number) {
             let key = RowKey::Number(row.number);
             self.doubt("length", &key, "number", || {
-                "no number of its country has so many digits; leave out the 0 behind the country".to_owned()
+                "it is too long for its country; leave out the 0 after the country code".to_owned()
             });
         }
     }
@@ -359,23 +359,23 @@ mod tests {
             (
                 "prefix = \"44\"",
                 "prefix = \"44*\"",
-                "t.toml:8: route p \"44*\": `prefix` \"44*\" is only for numbers with that sign in them; write \"44\"",
+                "t.toml:8: route p \"44*\": `prefix` \"44*\" matches only numbers that contain that character; write \"44\"",
             ),
             (
                 "prefix = \"44\"",
                 "prefix = \"*\"",
-                "t.toml:8: route p \"*\": `prefix` \"*\" is only for numbers with that sign in them; write \"\"",
+                "t.toml:8: route p \"*\": `prefix` \"*\" matches only numbers that contain that character; write \"\"",
             ),
-            ("plan = \"p\"\n", "", "t.toml:10: trunk i: no call from it leads anywhere"),
-            ("192.0.2.1", "0.0.0.0/0", "t.toml:14: trunk i: `from` holds 0.0.0.0/0"),
+            ("plan = \"p\"\n", "", "t.toml:10: trunk i: its calls cannot be routed"),
+            ("192.0.2.1", "0.0.0.0/0", "t.toml:14: trunk i: `from` contains 0.0.0.0/0"),
             (
                 "[\"192.0.2.1\"]",
                 "[\"192.0.2.1\"]\nallow = [\"0044\"]",
-                "t.toml:15: trunk i: `allow` \"0044\" is for no number",
+                "t.toml:15: trunk i: `allow` \"0044\" matches no number",
             ),
-            ("[\"192.0.2.1\"]", "[\"192.0.2.1\"]\ndeny = [\"\"]", "t.toml:15: trunk i: `deny` holds \"\""),
+            ("[\"192.0.2.1\"]", "[\"192.0.2.1\"]\ndeny = [\"\"]", "t.toml:15: trunk i: `deny` contains \"\""),
             ("[[plan.route]]\nprefix = \"44\"\ntrunks = [\"t\"]\n", "", "t.toml:6: plan p: it has no route"),
-            ("[[plan.route]]", "margin = 5\n[[plan.route]]", "t.toml:7: plan p: every call has to earn 5 a minute"),
+            ("[[plan.route]]", "margin = 5\n[[plan.route]]", "t.toml:7: plan p: every call must earn 5 per minute"),
             (
                 "name = \"t\"",
                 "name = \"t\"\nmax_call_seconds = 4",
@@ -413,15 +413,15 @@ mod tests {
             TRUNK.replace("name = \"t\"", &named).replace("address = \"h\"", &transport)
         };
         let told = said(&trunk("required", "udp"));
-        assert!(told[0].starts_with("t.toml:3: trunk t: the keys of its media go to h"), "{told:?}");
+        assert!(told[0].starts_with("t.toml:3: trunk t: its SRTP keys are sent to h"), "{told:?}");
         assert_eq!((said(&trunk("required", "tls")), said(&trunk("off", "udp"))), (Vec::new(), Vec::new()));
     }
 
     #[test]
     fn a_screen_that_stops_everybody_or_a_call_for_help_is_told() {
         let screen = |blocked: &str| format!("[[screen]]\nname = \"s\"\nblock_called = [\"{blocked}\"]\n");
-        assert!(said(&screen(""))[0].contains("no call of the whole cluster passes"));
-        assert!(said(&screen("112"))[0].contains("stops emergency calls to 112"));
+        assert!(said(&screen(""))[0].contains("all calls in the cluster are rejected"));
+        assert!(said(&screen("112"))[0].contains("blocks emergency calls to 112"));
         let served = format!("{TRUNK}{}emergency = [{{ number = \"112\", trunks = [\"t\"] }}]\n", screen("112"));
         assert_eq!((said(&served), said(&screen("4487"))), (Vec::new(), Vec::new()));
     }
@@ -435,14 +435,14 @@ mod tests {
         };
         assert_eq!(said(&rates("1.08")), [""; 0]);
         assert!(said(&rates("0.92"))[0].contains("the wrong way round"));
-        assert!(said("[[screen]]\nname = \"s\"\nblock_called = [\"00\"]\n")[0].contains("is for no number"));
+        assert!(said("[[screen]]\nname = \"s\"\nblock_called = [\"00\"]\n")[0].contains("matches no number"));
     }
 
     #[test]
     fn a_kind_is_told_once_and_the_others_are_counted() {
         let account = |name: &str| format!("[[account]]\nname = \"{name}\"\ncurrency = \"EUO\"\n");
         let said = said(&[account("a"), account("b"), account("c")].concat());
-        assert_eq!(said, ["t.toml:3: account a: no country pays in EUO; did you mean EUR? (and 2 more)"]);
+        assert_eq!(said, ["t.toml:3: account a: EUO is not a known currency; did you mean EUR? (and 2 more)"]);
     }
 
     #[test]

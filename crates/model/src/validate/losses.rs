@@ -64,7 +64,7 @@ impl Tables {
         };
         for ((kind, was), (_, now)) in counts(self).into_iter().zip(counts(after)) {
             if was > 0 && now == 0 {
-                lines.push(format!("no {kind} is left: {was} go"));
+                lines.push(format!("every {kind} is deleted ({was})"));
             }
         }
     }
@@ -75,7 +75,7 @@ impl Tables {
             let Some(now) = after.plans().get(name) else { continue };
             let count = was.iter().count();
             if count > 0 && now.iter().next().is_none() {
-                lines.push(format!("plan {name}: all routes go ({count}), and every call by it is refused"));
+                lines.push(format!("plan {name}: all routes are deleted ({count}), so all its calls are rejected"));
                 continue;
             }
             let gone = was.routes().keys().filter(|prefix| !now.routes().contains_key(prefix)).count();
@@ -87,9 +87,9 @@ impl Tables {
             let Some(now) = after.decks().get(name) else { continue };
             let (from, to) = (was.head.currency, now.head.currency);
             if now.is_empty() {
-                lines.push(format!("deck {name}: all prices go ({})", was.len()));
+                lines.push(format!("deck {name}: all rates are deleted ({})", was.len()));
             } else if from != to {
-                lines.push(format!("deck {name}: its {} prices are in {to} from now on, and not in {from}", now.len()));
+                lines.push(format!("deck {name}: its {} rates are now read as {to} instead of {from}", now.len()));
             }
             let (mut gone, mut last) = (0, None);
             was.body().differences(now.body(), |old, _| {
@@ -118,14 +118,14 @@ fn of_account(was: &Account, now: &Account) -> Vec<&'static str> {
     told([
         (
             was.billing == Billing::Prepaid && now.billing == Billing::Postpaid,
-            "pays afterwards from now on, with no balance to end its calls",
+            "becomes postpaid, so its balance no longer limits its calls",
         ),
-        (was.credit_limit.is_some() && now.credit_limit.is_none(), "no credit limit is left"),
-        (was.daily_spend_limit.is_some() && now.daily_spend_limit.is_none(), "no daily limit is left"),
-        (was.sell_deck.is_some() && now.sell_deck.is_none(), "its calls have no price any more"),
-        (was.plan.is_some() && now.plan.is_none(), "its lines have no plan any more"),
-        (is_free(was.channels, now.channels), "no limit of channels is left"),
-        (is_free(was.cps, now.cps), "no limit of calls a second is left"),
+        (was.credit_limit.is_some() && now.credit_limit.is_none(), "the credit limit is removed"),
+        (was.daily_spend_limit.is_some() && now.daily_spend_limit.is_none(), "the daily spend limit is removed"),
+        (was.sell_deck.is_some() && now.sell_deck.is_none(), "its calls are no longer priced"),
+        (was.plan.is_some() && now.plan.is_none(), "its users no longer have a plan"),
+        (is_free(was.channels, now.channels), "the channel limit is removed"),
+        (is_free(was.cps, now.cps), "the CPS limit is removed"),
     ])
 }
 
@@ -133,36 +133,33 @@ fn of_trunk(was: &Trunk, now: &Trunk) -> Vec<&'static str> {
     let (old, new) = (was.ingress.as_ref(), now.ingress.as_ref());
     let both = || old.zip(new);
     told([
-        (old.is_some() && new.is_none(), "no call comes from it any more"),
-        (was.takes_calls() && !now.takes_calls(), "no call can go to it any more"),
-        (both().is_some_and(|(was, now)| was.plan.is_some() && now.plan.is_none()), "its calls have no plan any more"),
+        (old.is_some() && new.is_none(), "it can no longer send calls"),
+        (was.takes_calls() && !now.takes_calls(), "it can no longer receive calls"),
+        (both().is_some_and(|(was, now)| was.plan.is_some() && now.plan.is_none()), "its calls no longer have a plan"),
         (
             both().is_some_and(|(was, now)| !was.allow.is_empty() && now.allow.is_empty()),
-            "it may call everywhere (`allow` is gone)",
+            "it may call any destination (`allow` is removed)",
         ),
-        (
-            both().is_some_and(|(was, now)| !was.deny.is_empty() && now.deny.is_empty()),
-            "nothing is denied to it any more",
-        ),
-        (was.account.is_some() && now.account.is_none(), "its calls are charged to nobody"),
-        (is_free(was.channels, now.channels), "no limit of channels is left"),
-        (is_free(was.cps, now.cps), "no limit of calls a second is left"),
-        (is_free(was.max_call_seconds, now.max_call_seconds), "no longest call is left"),
+        (both().is_some_and(|(was, now)| !was.deny.is_empty() && now.deny.is_empty()), "its `deny` list is removed"),
+        (was.account.is_some() && now.account.is_none(), "its calls are no longer charged to an account"),
+        (is_free(was.channels, now.channels), "the channel limit is removed"),
+        (is_free(was.cps, now.cps), "the CPS limit is removed"),
+        (is_free(was.max_call_seconds, now.max_call_seconds), "the call duration limit is removed"),
     ])
 }
 
 fn of_user(was: &User, now: &User) -> Vec<&'static str> {
     told([
-        (was.plan.is_some() && now.plan.is_none(), "no plan of its own is left"),
-        (was.account.is_some() && now.account.is_none(), "its calls are charged to nobody"),
-        (is_free(was.channels, now.channels), "no limit of channels is left"),
+        (was.plan.is_some() && now.plan.is_none(), "its own plan is removed"),
+        (was.account.is_some() && now.account.is_none(), "its calls are no longer charged to an account"),
+        (is_free(was.channels, now.channels), "the channel limit is removed"),
     ])
 }
 
 fn of_number(was: &Number, now: &Number) -> Vec<&'static str> {
     told([
-        (was.emergency_address.is_some() && now.emergency_address.is_none(), "no emergency address is left"),
-        (was.account.is_some() && now.account.is_none(), "it belongs to no account any more"),
+        (was.emergency_address.is_some() && now.emergency_address.is_none(), "its emergency address is removed"),
+        (was.account.is_some() && now.account.is_none(), "it no longer belongs to an account"),
     ])
 }
 
@@ -184,19 +181,18 @@ fn screens<'t>(
         .filter(|number| !served(*number))
         .collect();
     if !lost.is_empty() {
-        lines.push(format!("emergency calls to {} have no trunks of their own any more", list(lost)));
+        lines.push(format!("emergency calls to {} no longer have dedicated trunks", list(lost)));
     }
     let blocked: std::collections::BTreeSet<Prefix> =
         now.clone().flat_map(|screen| &screen.block_called).copied().collect();
     let open: Vec<Prefix> =
         was.clone().flat_map(|screen| &screen.block_called).copied().filter(|one| !blocked.contains(one)).collect();
     if !open.is_empty() {
-        lines.push(format!("these may be called again: {}", list(open)));
+        lines.push(format!("these are no longer blocked: {}", list(open)));
     }
     if stop_all(now.clone()) && !stop_all(was.clone()) {
-        lines.push(
-            "no call of the whole cluster passes any more: a screen blocks \"\", which is every number".to_owned(),
-        );
+        lines
+            .push("all calls in the cluster are rejected: a screen blocks \"\", which matches every number".to_owned());
     }
 }
 
@@ -250,37 +246,37 @@ mod tests {
                 "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\ndaily_spend_limit = \"9\"\n",
                 Scope::Merge,
                 &[
-                    "account a: pays afterwards from now on, with no balance to end its calls, its lines have no plan any more",
+                    "account a: becomes postpaid, so its balance no longer limits its calls, its users no longer have a plan",
                 ],
             ),
             (
                 "[[plan]]\nname = \"p\"\norder = \"weight\"\n",
                 Scope::Merge,
-                &["plan p: all routes go (1), and every call by it is refused"],
+                &["plan p: all routes are deleted (1), so all its calls are rejected"],
             ),
             (
                 "[[deck]]\nname = \"d\"\ncurrency = \"USD\"\n",
                 Scope::Merge,
-                &["deck d: its 1 prices are in USD from now on, and not in EUR"],
+                &["deck d: its 1 rates are now read as USD instead of EUR"],
             ),
             (
                 "[[trunk]]\nname = \"t\"\n[trunk.ingress]\nfrom = [\"192.0.2.1\"]\n[trunk.egress]\ngateways = [{ address = \"h\" }]\n",
                 Scope::Merge,
-                &["trunk t: it may call everywhere (`allow` is gone), no limit of channels is left"],
+                &["trunk t: it may call any destination (`allow` is removed), the channel limit is removed"],
             ),
             (
                 "screen = []\n",
                 Scope::Declare,
                 &[
-                    "no screen is left: 1 go",
-                    "emergency calls to 112 have no trunks of their own any more",
-                    "these may be called again: 882",
+                    "every screen is deleted (1)",
+                    "emergency calls to 112 no longer have dedicated trunks",
+                    "these are no longer blocked: 882",
                 ],
             ),
             (
                 "[[screen]]\nname = \"x\"\nblock_called = [\"\"]\n",
                 Scope::Merge,
-                &["no call of the whole cluster passes any more: a screen blocks \"\", which is every number"],
+                &["all calls in the cluster are rejected: a screen blocks \"\", which matches every number"],
             ),
         ];
         let told = all.map(|(text, scope, _)| tables.losses(&after(&tables, text, scope)));

@@ -70,7 +70,9 @@ impl<'t> Rules<'t> {
         }
         if is_known && owner.own.is_some_and(|own| !own.identity.is_empty() && !own.identity.contains(&Identity::From))
         {
-            let what = "`identity` leaves out `from`, and there is no account with it that From could name".to_owned();
+            let what =
+                "`identity` leaves out `from`, but the trunk has no registration whose user name could go in From"
+                    .to_owned();
             self.fault(owner.key.clone(), "identity", what, "add \"from\", or write `register` in [trunk.egress]");
         }
     }
@@ -89,7 +91,7 @@ impl<'t> Rules<'t> {
             ("emergency", own.emergency == Some(crate::rows::Short::E164)),
         ];
         if let Some((field, _)) = fields.into_iter().find(|(_, says)| *says) {
-            let what = format!("`{field}` says nothing as long as nobody knows the country");
+            let what = format!("`{field}` has no effect without a country");
             self.fault(
                 owner.key.clone(),
                 field,
@@ -105,7 +107,7 @@ impl<'t> Rules<'t> {
             let trunk = country.trunk_prefix();
             let fits = (area.len() + 1..16).any(|length| country.has_length(length));
             if trunk.starts_with(['0', '1']) && area.starts_with(trunk) || !fits {
-                let what = format!("`area_code` is \"{area}\", and no number of {country} goes on from there");
+                let what = format!("`area_code` is \"{area}\", but no number in {country} starts with it");
                 let mend = format!("write it without the \"{trunk}\" that people dial before it");
                 return self.contradicts(owner, "area_code", "country", what, &mend);
             }
@@ -149,7 +151,7 @@ impl<'t> Rules<'t> {
         let mut accounts: FxHashMap<Name, Known<'_>> = FxHashMap::default();
         for (account, extension, key, field) in lines.chain(trunks) {
             let Some(account) = account else {
-                let what = format!("`{field}` {extension} is a number within an account, and there is none");
+                let what = format!("`{field}` {extension} is an extension within an account, but no account is set");
                 self.fault(key, field, what, "write `account`");
                 continue;
             };
@@ -164,8 +166,8 @@ impl<'t> Rules<'t> {
                 twice
             };
             if let Some((other, of)) = twice {
-                let what = format!("`{extension}` leads to it, and `{other}` to {of}");
-                self.clash((key, field), (of, field), what, "give each its own short numbers");
+                let what = format!("`{extension}` routes to it and overlaps `{other}`, which routes to {of}");
+                self.clash((key, field), (of, field), what, "give each its own extensions");
             }
         }
     }
@@ -178,13 +180,13 @@ impl<'t> Rules<'t> {
             let serves = |of: Option<Country>| of.is_none() || country.is_none() || of == country;
             let taken = screen.emergency.iter().filter(|entry| serves(entry.country));
             if let Some(entry) = taken.into_iter().find(|entry| extension.holds(&entry.number.to_string())) {
-                let what = format!("`{extension}` holds the emergency number {}", entry.number);
+                let what = format!("`{extension}` includes the emergency number {}", entry.number);
                 let other = (RowKey::Screen(screen.name.clone()), "number");
                 return self.clash(
                     (key.clone(), field),
                     other,
                     what,
-                    "emergency calls come first: use other short numbers",
+                    "emergency numbers take precedence: use other extensions",
                 );
             }
         }

@@ -49,7 +49,7 @@ impl Rules<'_> {
                 Some(next) => row = next,
             }
         }
-        let what = format!("`to` leads through more than {MAX_CHAIN} numbers or in a circle");
+        let what = format!("`to` forwards through more than {MAX_CHAIN} numbers or in a loop");
         self.fault(key.clone(), "to", what, "let it lead to a trunk, a user or a plan");
     }
 }

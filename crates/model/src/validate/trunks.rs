@@ -25,14 +25,15 @@ impl Rules<'_> {
             if let Some(certificate) = &ingress.certificate
                 && let Some(other) = certificates.insert(certificate, &trunk.name)
             {
-                let what = format!("`certificate` `{certificate}` is that of trunk `{other}` too");
+                let what = format!("`certificate` `{certificate}` is also used by trunk `{other}`");
                 self.fault(key.clone(), "certificate", what, "give each its own name");
             }
             if ingress.username.is_none() && ingress.certificate.is_none() {
                 for block in &ingress.from {
                     if let Some(other) = sources.insert((*block, &ingress.tech_prefix), &trunk.name) {
-                        let what =
-                            format!("`from` holds {block}, as trunk `{other}` does, and nothing tells them apart");
+                        let what = format!(
+                            "`from` contains {block}, as trunk `{other}` does, so their calls cannot be distinguished"
+                        );
                         self.fault(
                             key.clone(),
                             "from",
@@ -56,7 +57,7 @@ impl Rules<'_> {
     fn username(&mut self, key: &RowKey, ingress: &Ingress, known: &mut FxHashMap<Name, RowKey>) {
         let Some(username) = &ingress.username else { return };
         if let Some(other) = known.insert(username.clone(), key.clone()) {
-            let what = format!("`username` `{username}` is that of {other} too");
+            let what = format!("`username` `{username}` is also used by {other}");
             self.fault(key.clone(), "username", what, "give each its own user name");
         }
     }

@@ -148,7 +148,7 @@ fn complains(text: &str, line: u32, words: &str) {
 #[test]
 fn broken_toml_has_its_line() {
     complains("[[account]]\nname = \"a\"\ncurrency = EUR\n", 3, "EUR has no quotes");
-    complains("[[account]]\nname = \"a\"\nname = \"b\"\n", 3, "`name` stands there twice, first on line 2");
+    complains("[[account]]\nname = \"a\"\nname = \"b\"\n", 3, "`name` appears twice, first on line 2");
 }
 
 #[test]
@@ -161,8 +161,8 @@ fn unknown_keys_are_refused() {
 
 #[test]
 fn the_clusters_own_tables_are_refused() {
-    complains("\n[[node]]\nname = \"a\"\n", 2, "`node` is the cluster's own");
-    complains("[[shard]]\n", 1, "`shard` is the cluster's own");
+    complains("\n[[node]]\nname = \"a\"\n", 2, "`node` is managed by the cluster");
+    complains("[[shard]]\n", 1, "`shard` is managed by the cluster");
 }
 
 #[test]
@@ -184,24 +184,28 @@ fn wrong_types_are_refused() {
         "from 90",
     );
     complains("[[account]]\nname = \"a\"\ncurrency = \"EUR\"\nbilling = \"cash\"\n", 4, "write postpaid, prepaid");
-    complains("[[account]]\nname = \"a b\"\ncurrency = \"EUR\"\n", 2, "is no name");
+    complains("[[account]]\nname = \"a b\"\ncurrency = \"EUR\"\n", 2, "is not a valid name");
     complains("[[account]]\ncurrency = \"EUR\"\n", 1, "has no `name`");
 }
 
 #[test]
 fn one_wrong_key_makes_no_other_wrong() {
     let account = "[[account]]\nname = \"a b\"\ncurrency = \"EUR\"\nplan = \"p\"\nchannels = 3\n";
-    complains(account, 2, "is no name");
+    complains(account, 2, "is not a valid name");
     complains(&account.replace("a b", "a").replace("EUR", "€"), 3, "three capital letters");
-    complains("[[user]]\nname = \"a b\"\npassword = \"p\"\nplan = \"p\"\nextension = \"12\"\n", 2, "is no name");
+    complains(
+        "[[user]]\nname = \"a b\"\npassword = \"p\"\nplan = \"p\"\nextension = \"12\"\n",
+        2,
+        "is not a valid name",
+    );
     complains("[[number]]\nnumber = \"4420\"\nto = \"plan:p\"\nring_seconds = 9\n", 2, "does not begin with `+`");
     let gateway = |address: &str| {
         format!(
             "[[trunk]]\nname = \"a\"\n[trunk.egress]\ntimeout_seconds = 9\ngateways = [{{ address = \"{address}\" }}]\n"
         )
     };
-    complains(&gateway("sip:192.0.2.1"), 5, "is no host");
-    complains(&gateway("192.0.2.300:5080"), 5, "\"192.0.2.300\" is no IP address");
+    complains(&gateway("sip:192.0.2.1"), 5, "is not a valid host");
+    complains(&gateway("192.0.2.300:5080"), 5, "\"192.0.2.300\" is not an IP address");
     let route = "[[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = [\"44\", \"49\"]\ntrunks = [\"t\"]\n";
     complains(route, 4, "write a `[[plan.route]]` for each");
     complains("[ingress]\nfrom = [\"192.0.2.1\"]\n", 1, "write `[trunk.ingress]`");
@@ -227,17 +231,17 @@ fn a_large_document_says_the_same_as_a_small_one() {
     let tables = tables_of(&text);
     assert_eq!((tables.decks()["d"].len(), tables.users().len()), (40_000, 1));
     let line = u32::try_from(text.lines().count()).expect("few") + 2;
-    complains(&format!("{text}[[user]]\nname = \"v v\"\npassword = \"p\"\n"), line, "is no name");
+    complains(&format!("{text}[[user]]\nname = \"v v\"\npassword = \"p\"\n"), line, "is not a valid name");
 }
 
 #[test]
 fn bad_values_are_refused() {
     complains("[[account]]\nname = \"a\"\ncurrency = \"euro\"\n", 3, "three capital letters");
     complains("[[account]]\nname = \"a\"\ncurrency = \"EUR\"\ndaily_spend_limit = 1.5\n", 4, "floating-point");
-    complains("[[account]]\nname = \"a\"\ncurrency = \"EUR\"\ndaily_spend_limit = \"1,5\"\n", 4, "no decimal");
+    complains("[[account]]\nname = \"a\"\ncurrency = \"EUR\"\ndaily_spend_limit = \"1,5\"\n", 4, "not a decimal");
     complains("[[number]]\nnumber = \"442071230000\"\nto = \"number:+49301234567\"\n", 2, "does not begin with `+`");
     complains("[[number]]\nnumber = \"+442071230000\"\nto = \"phone:x\"\n", 3, "trunk:NAME");
-    complains("[[screen]]\nname = \"s\"\nblock_called = [\n \"44\",\n \"4x\",\n]\n", 5, "`x`, which is no digit");
+    complains("[[screen]]\nname = \"s\"\nblock_called = [\n \"44\",\n \"4x\",\n]\n", 5, "`x`, which is not a digit");
     complains("[[screen]]\nname = \"s\"\nblock_called = [\"+44\"]\n", 3, "write \"44\"");
     let trunk = |from: &str| format!("[[trunk]]\nname = \"a\"\n[trunk.ingress]\nfrom = [\"{from}\"]\n");
     complains(&trunk("10.0.0.0/33"), 4, "192.0.2.0/24");
@@ -250,7 +254,7 @@ fn bad_values_are_refused() {
     complains(
         "[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"\"\nrate = \"1\"\nfrom = \"soon\"\n",
         7,
-        "no day or moment",
+        "not a date or time",
     );
 }
 
@@ -287,9 +291,9 @@ fn bad_hours_are_refused() {
              [[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"\"\ntrunks = [\"t\"]\nhours = \"{hours}\"\n"
         )
     };
-    complains(&route("Mon-Fry 08:00-18:00 Europe/Berlin"), 10, "`Fry` is no day");
-    complains(&route("Mon-Fri 08:00-25:00 Europe/Berlin"), 10, "`25:00` is no time of day");
-    complains(&route("Mon-Fri 08:00-18:00 Europe/Atlantis"), 10, "`Europe/Atlantis` is no time zone");
+    complains(&route("Mon-Fry 08:00-18:00 Europe/Berlin"), 10, "`Fry` is not a day");
+    complains(&route("Mon-Fri 08:00-25:00 Europe/Berlin"), 10, "`25:00` is not a time of day");
+    complains(&route("Mon-Fri 08:00-18:00 Europe/Atlantis"), 10, "`Europe/Atlantis` is not a known time zone");
     complains(&route("Mon-Fri 08:00-18:00"), 10, "a time zone");
     assert_eq!(complaints(&route("Mon-Fri 08:00-18:00 Europe/Berlin; Sat 22:00-02:00")), [] as [&str; 0]);
 }
@@ -301,10 +305,14 @@ fn keys_that_do_not_go_together_are_refused() {
     complains(&format!("[[user]]\nname = \"u\"\npassword = \"p\"\nha1 = \"{ha1}\"\n"), 4, "both");
     complains("[[user]]\nname = \"u\"\nha1 = \"12\"\n", 3, "32 hexadecimal digits");
     complains("[[trunk]]\nname = \"t\"\n", 2, "neither `ingress` nor `egress`");
-    complains("[[trunk]]\nname = \"t\"\n[trunk.egress]\ntech_prefix = \"9\"\n", 3, "called nowhere");
-    complains("[[trunk]]\nname = \"t\"\n[trunk.ingress]\nplan = \"p\"\n", 3, "nothing tells who");
+    complains("[[trunk]]\nname = \"t\"\n[trunk.egress]\ntech_prefix = \"9\"\n", 3, "no address to send calls to");
+    complains("[[trunk]]\nname = \"t\"\n[trunk.ingress]\nplan = \"p\"\n", 3, "no way to authenticate");
     complains("[[trunk]]\nname = \"t\"\n[trunk.ingress]\nusername = \"x\"\n", 4, "no `password`");
-    complains("[[trunk]]\nname = \"t\"\n[trunk.ingress]\nfrom = [\"10.0.0.1\"]\nregisters = true\n", 5, "by digest");
+    complains(
+        "[[trunk]]\nname = \"t\"\n[trunk.ingress]\nfrom = [\"10.0.0.1\"]\nregisters = true\n",
+        5,
+        "digest credentials",
+    );
     complains("[[account]]\nname = \"a\"\ncurrency = \"EUR\"\nbalance = \"5\"\n", 4, "prepaid");
 }
 

@@ -79,16 +79,16 @@ fn what_a_small_document_may_not_say_a_large_one_may_not_either() {
     let long = format!("#{}\n", "x".repeat(LONG)).repeat(4);
     let user = "[[user]]\nname = \"u\"\npassword = \"p\"\n";
     for (text, expected) in [
-        (format!("user = []\n{long}{user}"), "t.toml:6: [[user]] stands beside another `user`"),
+        (format!("user = []\n{long}{user}"), "t.toml:6: [[user]] is in the same row as another `user`"),
         (
             format!("{user}{long}[[deck.rate]]\nprefix = \"44\"\nrate = \"1\"\n"),
-            "t.toml:8: `deck`: it stands below no other",
+            "t.toml:8: `deck`: it has no parent row above it",
         ),
         (
             format!(
                 "[[trunk]]\nname = \"t\"\negress = {{ gateways = [\"a.example\"] }}\n{long}{user}[trunk.ingress]\n"
             ),
-            "t.toml:11: [trunk.ingress] does not stand below its `[[trunk]]`",
+            "t.toml:11: [trunk.ingress] is not below its `[[trunk]]`",
         ),
         (format!("{long}[[deck.rates]]\n"), "t.toml:5: `deck` has no key `rates`; did you mean `rate`?"),
         (format!("{long}[[nubmer]]\n"), "t.toml:5: a document has no key `nubmer`; did you mean `number`?"),

@@ -46,11 +46,11 @@ fn tls_and_encrypted_media_can_be_asked_for() {
 #[test]
 fn a_request_tells_which_trunk_it_is() {
     let other = "[[trunk]]\nname = \"u\"\n[trunk.ingress]\nfrom = [\"10.0.0.1/32\"]\n";
-    complains(&format!("{DEAF}{other}"), 8, "nothing tells them apart");
+    complains(&format!("{DEAF}{other}"), 8, "cannot be distinguished");
     assert_eq!(complaints(&format!("{DEAF}{other}tech_prefix = \"9\"\n")), [] as [&str; 0]);
     assert_eq!(complaints(&format!("{DEAF}{other}username = \"u\"\npassword = \"p\"\n")), [] as [&str; 0]);
     let user = "[[user]]\nname = \"u\"\npassword = \"p\"\n";
-    complains(&format!("{user}{other}username = \"u\"\npassword = \"p\"\n"), 8, "`u` is that of user u too");
+    complains(&format!("{user}{other}username = \"u\"\npassword = \"p\"\n"), 8, "`u` is also used by user u");
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn an_emergency_number_stands_once() {
     let screen = |name: &str| {
         format!("[[screen]]\nname = \"{name}\"\n[[screen.emergency]]\nnumber = \"112\"\ntrunks = [\"t\"]\n")
     };
-    complains(&format!("{TRUNK}{}{}", screen("a"), screen("b")), 9, "twice among the screens");
+    complains(&format!("{TRUNK}{}{}", screen("a"), screen("b")), 9, "twice in the screens");
 }
 
 #[test]

@@ -123,9 +123,9 @@ impl Outbox {
         match found {
             Err(error) if had => tracing::error!(
                 %error,
-                "no new call is taken: its record might find no room; there is some for those that are up"
+                "cdr: the disk is almost full; rejecting new calls and keeping the reserve for active ones"
             ),
-            Ok(()) if !had => tracing::info!("there is room for call records again"),
+            Ok(()) if !had => tracing::info!("cdr: disk space is available again"),
             Ok(()) | Err(_) => {}
         }
     }
@@ -152,7 +152,7 @@ impl Outbox {
     /// Lets go of what nobody needs any more. What cannot be done now is done the next time.
     pub(crate) fn settle(&self, pace: &mut Pace) {
         if let Err(error) = self.shorten(pace) {
-            tracing::error!(%error, "the log of call records cannot be shortened yet");
+            tracing::error!(%error, "cdr: failed to truncate the log; retrying");
         }
     }
 

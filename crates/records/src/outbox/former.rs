@@ -57,7 +57,7 @@ pub(crate) fn take_over(outbox: &Outbox, folder: &Path) -> Result<(), Error> {
         };
         let rows = former.copy(outbox, mark)?;
         note(outbox, Some(Mark { is_done: true, ..mark }))?;
-        tracing::info!(rows, "took over the call records that an earlier release had left in its outbox");
+        tracing::info!(rows, "cdr: migrated the pending CDRs of an earlier release");
     }
     remove(folder).map_err(failed)?;
     note(outbox, None)
@@ -121,7 +121,7 @@ impl Former {
         if lost > 0 {
             tracing::error!(
                 bytes = lost,
-                "the journal of call records ends in what cannot be read, as after the machine died; it is kept beside it as .damaged"
+                "cdr: the end of the journal is unreadable, probably after a machine crash; a copy is kept as .damaged"
             );
             metrics::counter!("tandem_cdr_failed_total").increment(1);
         }

@@ -139,7 +139,7 @@ impl State {
             formers.drain(..formers.len().saturating_sub(CLUSTERS));
             tracing::warn!(
                 copies = moved.len(),
-                "the outbox is of another cluster: in an hour this node writes the call records of its nodes that have not come into this one"
+                "cdr: the log belongs to another cluster; in an hour this node exports the CDRs of its nodes that have not joined this cluster"
             );
         }
         for (node, number) in &moved {

@@ -176,14 +176,14 @@ impl State {
     /// See [`Outbox::abandon`].
     pub(crate) fn abandon(&mut self, call: CallId, ended: Wall) {
         if let Err(error) = self.doubt(call) {
-            tracing::error!(%error, "what an earlier life has left of a call could not be dropped: it may have two records");
+            tracing::error!(%error, "cdr: failed to drop a call's row from an earlier incarnation; the call may get two CDRs");
         }
         let keys = self.forget_open(call);
         if keys.is_empty() {
             return;
         }
         if let Err(error) = self.end_all(&keys, ended) {
-            tracing::error!(%error, "the end of a call that was given up could not be noted: a restart would take it for later");
+            tracing::error!(%error, "cdr: failed to store the end time of an abandoned call; after a restart its duration may be too long");
         }
         let orphans = keys.into_iter().map(|key| Orphan { key, why: Why::Abandoned });
         self.orphans.entry(call).or_default().extend(orphans);

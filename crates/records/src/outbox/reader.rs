@@ -122,7 +122,7 @@ impl Outbox {
                 tracing::error!(
                     segment = number,
                     byte = reader.byte,
-                    "what the log of call records has there can be read no more"
+                    "cdr: a consumer's position in the log is no longer readable"
                 );
                 metrics::counter!("tandem_cdr_failed_total").increment(1);
             }

@@ -34,7 +34,8 @@ pub fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
         let has_none = view.account(account).is_some_and(|row| row.sell_deck.is_none());
         has_none && document.lists(&RowKey::Account((*account).clone()))
     });
-    let free = free.map(|account| format!("account {account}: its calls have no price, for it has no `sell_deck`"));
+    let free =
+        free.map(|account| format!("account {account}: its calls are not priced, because it has no `sell_deck`"));
     let buyers = buyers(view, &customers);
     let share = (LOOKS / buyers.len().max(1)).clamp(1, SAMPLE);
     let paid = buyers.iter().map(|buyers| &buyers.plan).collect::<BTreeSet<_>>();
@@ -122,7 +123,7 @@ impl Buyers {
         let mut bought = paid.iter().filter(|bought| **bought != sold);
         let unknown = bought.find(|bought| exchange::rate(view.tables(), **bought, sold, now).is_none())?;
         Some(format!(
-            "{}: by plan {} nobody can say what its calls earn, or which trunk is the cheapest: no [[exchange]] says what {unknown} is worth in {sold}",
+            "{}: plan {} cannot calculate margins or the cheapest trunk, because there is no [[exchange]] rate from {unknown} to {sold}",
             self.who(),
             self.plan
         ))
@@ -146,7 +147,7 @@ impl Buyers {
             more => format!(" and {more} other countries"),
         };
         Some(format!(
-            "plan {} routes numbers that have no price for {}, those of +{first}{more}, and has no `margin`: such calls earn nothing; `margin = \"0\"` refuses them, and a price of 0 says that it is meant",
+            "plan {} routes numbers that have no price for {} (+{first}{more}) and has no `margin`, so such calls earn nothing; `margin = \"0\"` rejects them, and a rate of 0 marks them as free",
             self.plan,
             self.who()
         ))
@@ -160,8 +161,8 @@ impl Buyers {
         let first = losses.next()?;
         let more = match losses.count() {
             0 => String::new(),
-            more if every == 1 => format!(", and {more} more codes"),
-            more => format!(", and at least {more} more codes"),
+            more if every == 1 => format!(", and {more} more prefixes"),
+            more => format!(", and at least {more} more prefixes"),
         };
         Some(self.told(&first, &more))
     }
@@ -193,7 +194,7 @@ impl Buyers {
         let Loss { code, sold, cost, currency } = loss;
         let (sold, cost) = (sold.normalize(), cost.normalize());
         format!(
-            "{}: by plan {} calls to {code} can only lose{more}: three minutes are sold for {sold} {currency} and cost {cost} at least",
+            "{}: with plan {}, calls to {code} always lose money{more}: three minutes are sold for {sold} {currency} and cost at least {cost}",
             self.who(),
             self.plan
         )
@@ -245,7 +246,7 @@ fn ending(view: &View, now: Wall) -> Vec<String> {
         let hours = first.to?.0.saturating_sub(now.0) / 3_600_000;
         let time = if hours < 48 { format!("{hours} hours") } else { format!("{} days", hours / 24) };
         Some(format!(
-            "deck {name}: its price for {} ends in {time}, and none follows; import the next list",
+            "deck {name}: its rate for {} expires in {time} with no successor; import the next rate sheet",
             first.prefix
         ))
     };

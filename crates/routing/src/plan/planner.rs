@@ -132,7 +132,7 @@ impl<'a> Planner<'a> {
             }
             // A PBX that does not know a number of its own would get it back for ever.
             Colleague::Trunk(name) if self.comes_from(name) => {
-                let why = || "it has dialled a number of its own range".to_owned();
+                let why = || "it dialled a number in its own range".to_owned();
                 self.note(false, || (format!("trunk {name}"), String::new(), why()));
                 return Err(Refusal::UnknownNumber);
             }
@@ -290,9 +290,7 @@ impl<'a> Planner<'a> {
                     Kind::ServiceCode => {
                         "a number with * or # needs a route whose prefix contains that sign".to_owned()
                     }
-                    Kind::International | Kind::Short | Kind::Unqualified => {
-                        "it is for other numbers than this one".to_owned()
-                    }
+                    Kind::International | Kind::Short | Kind::Unqualified => "it does not serve this number".to_owned(),
                 };
                 self.note(false, || (format!("route {prefix:?}"), format!("plan {plan}"), why()));
                 continue;
@@ -400,7 +398,7 @@ impl<'a> Planner<'a> {
     ) -> Result<(), Refusal> {
         let mut trade = Trade::of(self.view, index, buyer).map_err(|NotSold(code)| {
             let account = || format!("account {}", buyer.account.map_or("", |account| &**account));
-            self.note(false, || (account(), String::new(), format!("its price list has {code} closed")));
+            self.note(false, || (account(), String::new(), format!("its rate deck blocks {code}")));
             Refusal::DeniedCalled("price list")
         })?;
         let mut offers = trade.offers(trunks);
@@ -467,7 +465,7 @@ impl<'a> Planner<'a> {
             && let Some((here, there)) = self.country.zip(self.view.notation(Origin::Trunk(trunk)).country)
             && here != there
         {
-            let why = || format!("{called} is a short number of {here}, and it stands in {there}");
+            let why = || format!("{called} is a short number in {here}, but the trunk is in {there}");
             self.note(false, || (format!("trunk {name}"), by_words(plan, prefix, led), why()));
             return;
         }
@@ -503,7 +501,7 @@ impl<'a> Planner<'a> {
         let again = attempts.iter().zip(&self.rows).any(is_same);
         let why_not = match attempts.len() {
             MAX_ATTEMPTS => Some("a call has at most 32 attempts"),
-            _ if again => Some("it is tried before already"),
+            _ if again => Some("it is already earlier in the route"),
             _ => None,
         };
         let why = || match why_not {
@@ -553,11 +551,11 @@ impl<'a> Planner<'a> {
 /// How a trunk has carried calls, for whoever asks why.
 fn words(trunk: &str, standing: &Standing) -> String {
     match standing {
-        Standing::Unknown => format!("{trunk}: too few calls to say how good it is"),
+        Standing::Unknown => format!("{trunk}: too few calls to measure its quality"),
         Standing::Good(points, tally) => format!("{trunk}: {points} points of 100; {tally}"),
         Standing::Rests(until, tally) => {
             let minutes = until.0 / 60_000;
-            format!("{trunk} rests until {:02}:{:02} UTC, after all others; {tally}", minutes / 60 % 24, minutes % 60)
+            format!("{trunk} is tried last until {:02}:{:02} UTC; {tally}", minutes / 60 % 24, minutes % 60)
         }
     }
 }

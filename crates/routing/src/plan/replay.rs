@@ -116,17 +116,18 @@ impl Outcome {
 
     fn lines(self) -> Vec<String> {
         if self.calls == 0 {
-            return vec!["no call was made in this time, so nothing was simulated".to_owned()];
+            return vec!["there were no calls in this period, so nothing was simulated".to_owned()];
         }
         let mut lines = Vec::new();
         let moved: u64 = self.moved.values().sum();
-        lines.push(format!("of {} calls {moved} would go another way", self.calls));
+        lines.push(format!("of {} calls {moved} would take another route", self.calls));
         let mut ways: Vec<_> = self.moved.into_iter().collect();
         ways.sort_by_key(|(_, calls)| Reverse(*calls));
-        lines.extend(ways.into_iter().take(MOST).map(|((was, is), calls)| format!("{calls} by {is}, not by {was}")));
+        lines
+            .extend(ways.into_iter().take(MOST).map(|((was, is), calls)| format!("{calls} via {is} instead of {was}")));
         lines.extend(self.refused.into_iter().map(|(why, calls)| format!("{calls} would be refused: {why}")));
         lines.extend(
-            (self.let_through > 0).then(|| format!("{} would be let through that are refused", self.let_through)),
+            (self.let_through > 0).then(|| format!("{} that are now rejected would be allowed", self.let_through)),
         );
         for (what, sums) in [("cost", self.costs), ("profit", self.profits)] {
             let sum = |(currency, [was, is]): (Currency, Both)| match was == is {
@@ -138,7 +139,10 @@ impl Outcome {
         let mut losses: Vec<_> = self.losses.into_iter().collect();
         losses.sort_by_key(|(_, (calls, _))| Reverse(*calls));
         lines.extend(losses.into_iter().take(MOST).map(|((payer, currency), (calls, loss))| {
-            format!("account {payer}: calls sold below cost: {calls}, by {} {currency} in all", loss.normalize())
+            format!(
+                "account {payer}: calls sold below cost: {calls}, with a total loss of {} {currency}",
+                loss.normalize()
+            )
         }));
         lines
     }

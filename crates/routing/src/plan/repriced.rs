@@ -120,7 +120,7 @@ impl Repriced<'_> {
         let mut lines: Vec<String> = losses.into_iter().take(MOST).map(|(line, _)| line).collect();
         lines.extend((more > 0).then(|| format!("and {more} more customers are sold below cost")));
         let left_out =
-            || format!("looked at {least} of {} codes for each customer: more may be sold below cost", codes.len());
+            || format!("checked {least} of {} prefixes per customer: more may be sold below cost", codes.len());
         lines.extend((least < codes.len()).then(left_out));
         lines
     }
@@ -210,7 +210,7 @@ impl Survey<'_> {
     fn told(&self) -> Option<String> {
         let more = match self.losing.saturating_sub(1) {
             0 => String::new(),
-            more => format!(", and {more} more codes"),
+            more => format!(", and {more} more prefixes"),
         };
         Some(self.who.told(&self.first?, &more))
     }
@@ -294,13 +294,13 @@ trunks = ["carrier"]
         assert_eq!(
             told("buy", [sell, "44 0.01"], [sell, "44 0.03"]),
             [
-                "accounts acme, beta: by plan world calls to 447 can only lose: three minutes are sold for 0.06 EUR and cost 0.09 at least"
+                "accounts acme, beta: with plan world, calls to 447 always lose money: three minutes are sold for 0.06 EUR and cost at least 0.09"
             ]
         );
         let lost = "44 0.01, 447 0.05";
         assert_eq!(told("buy", [sell, lost], [sell, "44 0.03, 447 0.05"]), [""; 0], "it was so before");
         let cheap = told("sell", ["44 0.30", "44 0.01, 447 0.20"], ["44 0.10", "44 0.01, 447 0.20"]);
-        assert!(cheap.concat().contains("calls to 447 can only lose"), "{cheap:?}");
+        assert!(cheap.concat().contains("calls to 447 always lose money"), "{cheap:?}");
     }
 
     #[test]
@@ -314,6 +314,6 @@ trunks = ["carrier"]
         };
         assert_eq!(told(LOOKS), [""; 0]);
         let [left_out] = &told(100)[..] else { panic!("one line") };
-        assert!(left_out.starts_with("looked at ") && left_out.contains(" of 50 codes"), "{left_out}");
+        assert!(left_out.starts_with("checked ") && left_out.contains(" of 50 codes"), "{left_out}");
     }
 }

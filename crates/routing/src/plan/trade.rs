@@ -235,16 +235,16 @@ impl<'v> Trade<'v> {
     pub(super) fn words(&self, why: WhyNot) -> String {
         let buyer = self.buyer.account.map_or("nobody", |account| &**account);
         match why {
-            WhyNot::Closed(prefix) => format!("its price list has {prefix} closed"),
-            WhyNot::Unpriced => "its price list has no price for this number".to_owned(),
-            WhyNot::NoList => "it has no `buy_deck` with prices, so that nobody knows what it costs".to_owned(),
-            WhyNot::NoExchange(from, to) => format!("no [[exchange]] says what {from} is worth in {to}"),
+            WhyNot::Closed(prefix) => format!("its rate deck blocks {prefix}"),
+            WhyNot::Unpriced => "its rate deck has no rate for this number".to_owned(),
+            WhyNot::NoList => "it has no `buy_deck` with rates, so its cost is unknown".to_owned(),
+            WhyNot::NoExchange(from, to) => format!("there is no [[exchange]] rate from {from} to {to}"),
             WhyNot::Unsold => {
-                format!("the price list of {buyer} has no price for this number, so that it earns nothing")
+                format!("the rate deck of {buyer} has no rate for this number, so the call earns nothing")
             }
             WhyNot::Margin => match self.margin {
                 Some(Margin::Percent(least)) => format!("it earns less than {least}% of the price"),
-                Some(Margin::Amount(least)) => format!("it earns less than {least} a minute"),
+                Some(Margin::Amount(least)) => format!("it earns less than {least} per minute"),
                 None => "it earns too little".to_owned(),
             },
         }

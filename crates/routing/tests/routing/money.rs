@@ -158,17 +158,17 @@ fn a_trunk_is_left_out_where_the_code_is_closed_and_comes_last_without_a_price()
     let view = view("order = \"cost\"");
     let mobile = call(&view, "pbx", "+447512345678", MARCH);
     assert_eq!(mobile.tries, ["trader-out", "beta", "flat"], "nor does it cost what a shorter code does");
-    assert_eq!(mobile.why_not("alpha"), "its price list has 447 closed");
+    assert_eq!(mobile.why_not("alpha"), "its rate deck blocks 447");
     let france = call(&view, "pbx", "+33123456789", MARCH);
     assert_eq!(france.tries, ["beta", "alpha", "trader-out", "flat"]);
-    assert!(france.doubts("trader-out").contains("its price list has no price for this number"));
+    assert!(france.doubts("trader-out").contains("its rate deck has no rate for this number"));
     let earning = call(&self::view("margin = \"-0.02\""), "pbx", "+33123456789", MARCH);
     assert_eq!(earning.tries, ["alpha", "beta"]);
-    assert_eq!(earning.why_not("trader-out"), "its price list has no price for this number");
+    assert_eq!(earning.why_not("trader-out"), "its rate deck has no rate for this number");
     // A customer without a price for a number calls as it did before there were margins.
     let america = call(&view, "pbx", "+12125550123", MARCH);
     assert_eq!(america.tries[0], "trader-out");
-    assert!(america.doubts("trader-out").contains("the price list of acme has no price for this number"));
+    assert!(america.doubts("trader-out").contains("the rate deck of acme has no rate for this number"));
     // Closed codes hold whatever the plan goes by.
     let priorities = self::view("");
     assert_eq!(call(&priorities, "pbx", "+447512345678", MARCH).tries, ["beta", "trader-out", "flat"]);
@@ -179,7 +179,7 @@ fn what_a_price_list_does_not_sell_is_refused() {
     for plan in ["", "order = \"cost\"", "margin = \"0\""] {
         let told = call(&view(plan), "pbx", "+447012345678", MARCH);
         assert_eq!(told.refusal, Some(Refusal::DeniedCalled("price list")), "{plan}");
-        assert_eq!(told.candidates[0].why, "its price list has 4470 closed");
+        assert_eq!(told.candidates[0].why, "its rate deck blocks 4470");
     }
     assert_eq!(call(&view(""), "unpriced", "+447012345678", MARCH).refusal, None, "others may sell it");
 }
@@ -202,7 +202,7 @@ fn a_route_that_earns_too_little_is_left_out() {
         "a loss may be meant"
     );
     let unsold = call(&view("margin = \"0\""), "pbx", "+12125550123", MARCH);
-    assert!(unsold.why_not("trader-out").contains("acme has no price"), "{}", unsold.why_not("trader-out"));
+    assert!(unsold.why_not("trader-out").contains("acme has no rate"), "{}", unsold.why_not("trader-out"));
 }
 
 #[test]
@@ -259,24 +259,21 @@ fn whoever_applies_tables_hears_what_is_sold_for_nothing_or_at_a_loss_and_which_
     let (view, document) = (view_of(&text), read(&text).expect("it reads"));
     let told = advice(&view, &document, Wall(MARCH.0 - 3 * 86_400_000));
     let [free, unsold, losing] = &told[..] else { panic!("one price ends, and another one follows: {told:#?}") };
-    assert_eq!(free, "account free: its calls have no price, for it has no `sell_deck` (and 1 more)");
-    assert!(
-        unsold.starts_with("plan world routes numbers that have no price for account acme, those of +1 and "),
-        "{unsold}"
-    );
+    assert_eq!(free, "account free: its calls are not priced, because it has no `sell_deck` (and 1 more)");
+    assert!(unsold.starts_with("plan world routes numbers that have no price for account acme (+1 and "), "{unsold}");
     assert_eq!(
         losing,
-        "account acme: by plan world calls to 33 can only lose: three minutes are sold for 0.06 EUR and cost 0.075 at least"
+        "account acme: with plan world, calls to 33 always lose money: three minutes are sold for 0.06 EUR and cost at least 0.075"
     );
     let ends = text.replace("{ prefix = \"44\", rate = \"0.0180\", from = \"2026-03-01T00:00:00Z\" },", "");
     let told = advice(&view_of(&ends), &document, Wall(MARCH.0 - 3 * 86_400_000));
-    assert_eq!(told[3], "deck alpha: its price for 44 ends in 3 days, and none follows; import the next list");
+    assert_eq!(told[3], "deck alpha: its rate for 44 expires in 3 days with no successor; import the next rate sheet");
     assert_eq!(advice(&view, &read("number = []").expect("it reads"), MARCH), [""; 0], "nobody asked for money");
     let pounds = text.replace("name = \"sell\"\ncurrency = \"EUR\"", "name = \"sell\"\ncurrency = \"GBP\"");
     assert_ne!(pounds, text, "the customer pays in another currency");
     let told = advice(&view_of(&pounds), &document, MARCH);
-    assert!(told[1].starts_with("account acme: by plan world nobody can say what its calls earn"), "{told:?}");
-    assert!(told[1].contains("is worth in GBP"), "{told:?}");
+    assert!(told[1].starts_with("account acme: plan world cannot calculate margins"), "{told:?}");
+    assert!(told[1].contains("to GBP"), "{told:?}");
 }
 
 #[test]
@@ -301,8 +298,8 @@ fn a_partner_is_found_by_the_name_in_its_certificate() {
     let found = view_of(trunk).trunk_by_certificate("sip.acme.example").map(|trunk| trunk.name.to_string());
     assert_eq!(found.as_deref(), Some("t"));
     let twice = format!("{trunk}{}", trunk.replace("\"t\"", "\"u\""));
-    assert!(crate::complaints(&twice)[0].contains("is that of trunk `t` too"));
-    assert!(crate::complaints(&trunk.replace("SIP.", "*."))[0].contains("is no host name"));
+    assert!(crate::complaints(&twice)[0].contains("is also used by trunk `t`"));
+    assert!(crate::complaints(&trunk.replace("SIP.", "*."))[0].contains("is not a valid host name"));
 }
 
 #[test]
@@ -332,7 +329,7 @@ fn the_best_of_late_comes_first_and_what_fails_rests() {
     let tries: Vec<_> = planned.expect("a plan").attempts.iter().map(|attempt| attempt.target.to_string()).collect();
     assert_eq!(tries, ["trunk beta", "trunk trader-out", "trunk flat", "trunk alpha"]);
     assert!(
-        candidates.iter().any(|candidate| candidate.why.starts_with("alpha rests until 00:10 UTC")),
+        candidates.iter().any(|candidate| candidate.why.starts_with("alpha is tried last until 00:10 UTC")),
         "{candidates:#?}"
     );
     let ghana = view.plan(&Query { called: "+233244123456", ..query }).expect("a plan");
@@ -345,7 +342,7 @@ fn the_best_of_late_comes_first_and_what_fails_rests() {
     let tried = |view, quality| Tried { view, at: MARCH, quality };
     let told = |quality| replay([tried(&priorities, quality), tried(&view, quality)], [call.clone()]);
     assert_eq!(told(&quality)[1], "1 by trunk beta, not by trunk alpha");
-    assert_eq!(told(&Quality::default())[0], "of 1 calls 0 would go another way");
+    assert_eq!(told(&Quality::default())[0], "of 1 calls 0 would take another route");
 }
 
 #[test]
@@ -361,7 +358,7 @@ fn calls_that_were_made_show_what_a_change_would_do() {
     assert_eq!(
         replay(&after, calls().into()),
         [
-            "of 4 calls 2 would go another way",
+            "of 4 calls 2 would take another route",
             "2 by trunk trader-out, not by trunk alpha",
             "1 would be refused: no route to the called number",
             "cost 0 EUR, not 0.106",
@@ -371,9 +368,12 @@ fn calls_that_were_made_show_what_a_change_would_do() {
     );
     // Without a margin France goes by the cheapest, which charges 0.025 for what is sold at 0.02.
     let told = replay(&view("order = \"cost\""), calls().into());
-    assert_eq!(told.last().map(String::as_str), Some("account acme: calls sold below cost: 1, by 0.005 EUR in all"));
-    assert_eq!(replay(&before, calls().into())[0], "of 4 calls 0 would go another way");
-    assert!(replay(&before, Vec::new())[0].starts_with("no call was made"));
+    assert_eq!(
+        told.last().map(String::as_str),
+        Some("account acme: calls sold below cost: 1, with a total loss of 0.005 EUR")
+    );
+    assert_eq!(replay(&before, calls().into())[0], "of 4 calls 0 would take another route");
+    assert!(replay(&before, Vec::new())[0].starts_with("there were no calls"));
 }
 
 #[test]
@@ -395,5 +395,5 @@ fn calls_that_are_replayed_share_trunks_by_their_weights() {
     };
     let moved = told([70, 30])[1].split(' ').next().and_then(|calls| calls.parse::<u32>().ok());
     assert!(moved.is_some_and(|calls| (250..350).contains(&calls)), "{moved:?}");
-    assert_eq!(told([1, 0])[0], "of 1000 calls 0 would go another way");
+    assert_eq!(told([1, 0])[0], "of 1000 calls 0 would take another route");
 }

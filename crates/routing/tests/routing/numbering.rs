@@ -222,7 +222,11 @@ fn rules_that_contradict_each_other_are_refused_with_both_lines() {
     );
     let second =
         "extension = \"101\"\n[[user]]\nname = \"v\"\naccount = \"a\"\npassword = \"p\"\nextension = \"101\"\n";
-    complains(&user(second), 15, &["`101` leads to it, and `101` to user u", "`extension` in t.toml:10"]);
+    complains(
+        &user(second),
+        15,
+        &["`101` routes to it and overlaps `101`, which routes to user u", "`extension` in t.toml:10"],
+    );
     let screen = "extension = \"911\"\n[[trunk]]\nname = \"t\"\negress = { gateways = [{ address = \"h\" }] }\n\
                   [[screen]]\nname = \"s\"\nemergency = [{ number = \"911\", trunks = [\"t\"] }]\n";
     complains(&user(screen), 10, &["the emergency number 911", "t.toml:14"]);
@@ -234,7 +238,7 @@ fn what_means_nothing_without_a_country_is_refused() {
     for (line, field) in
         [("area_code = \"20\"", "area_code"), ("called = \"national\"", "called"), ("dials = [\"nsn\"]", "dials")]
     {
-        complains(&format!("{account}{line}\n"), 6, &[&format!("`{field}` says nothing"), "write `country"]);
+        complains(&format!("{account}{line}\n"), 6, &[&format!("`{field}` has no effect"), "write `country"]);
     }
     assert_eq!(complaints(&format!("{account}called = \"e164\"\ndials = [\"e164\"]\n")), [] as [&str; 0]);
     let trunk = "[[trunk]]\nname = \"t\"\n[trunk.numbering]\nidentity = [\"asserted\"]\n[trunk.egress]\ngateways = [{ address = \"h\" }]\n";

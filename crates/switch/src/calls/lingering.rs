@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// A panic stays within the call, as it would with an actor: the call is forgotten. Its record is closed already.
 pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message: CallMessage) {
     if let Taken::Failed(why) = (Turns { id, slot, actor: None, here }).take(message) {
-        tracing::error!(call = %id, reason = %why, "a call that was over failed; it is forgotten");
+        tracing::error!(call = %id, reason = %why, "call: an ended call panicked and was discarded");
         metrics::counter!("tandem_actor_restarts_total", "actor" => "call").increment(1);
     }
 }

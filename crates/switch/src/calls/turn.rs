@@ -159,7 +159,7 @@ impl Turns<'_> {
 /// What a panic said.
 fn words(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without words".to_owned())
+    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without a message".to_owned())
 }
 
 /// One turn, with or without an actor.
@@ -293,7 +293,7 @@ impl Turn<'_> {
         let call = self.call.summary(now);
         let trunk = if side == MediaSide::A { call.ingress_trunk } else { call.egress_trunk };
         if reason == ::call::record::UNREADABLE {
-            tracing::info!(%trunk, ?side, reason, "the audio of a party cannot be decrypted");
+            tracing::info!(%trunk, ?side, reason, "call: failed to decrypt a party's audio");
         } else {
             tracing::info!(%trunk, ?side, reason, "media: ICE or DTLS with a party failed; ending the call");
         }
@@ -503,7 +503,7 @@ impl Turn<'_> {
     /// at once, for this one may die before it knows.
     fn hold_row(&mut self, row: Row) {
         if let Err(error) = self.here.effects.records.hold(&row) {
-            tracing::error!(%error, "the end of a call could not be kept");
+            tracing::error!(%error, "call: failed to store the call's end time");
         }
         if row.is_final && self.call.is_ended_by_party() {
             self.here.takeover.say_over(self.here, self.id, false);

@@ -26,7 +26,7 @@ impl Solitude {
         if leased {
             self.lasts.store(0, Ordering::Relaxed);
             if self.is_long.swap(false, Ordering::Relaxed) {
-                tracing::info!("this node is with the others again: what it has spent alone is settled with them");
+                tracing::info!("cluster: no longer isolated; reconciling the quota and credit used meanwhile");
             }
             return;
         }
@@ -35,7 +35,7 @@ impl Solitude {
         let lasts = self.lasts.fetch_add(step, Ordering::Relaxed) + step;
         if u128::from(lasts) >= LONG.as_micros() && !self.is_long.swap(true, Ordering::Relaxed) {
             tracing::warn!(
-                "this node is left alone: calls and registrations go on, within its share of each trunk's limits, and no table changes"
+                "cluster: this node is isolated; calls and registrations continue within its share of each trunk's limits, and the tables cannot change"
             );
         }
     }

@@ -45,7 +45,7 @@ async fn serve(credit: Arc<Credit>) -> String {
             () = credit.wake.notified() => {}
             is_there = changed(&mut changes) => {
                 if !is_there {
-                    return "the tables are gone".to_owned();
+                    return "the table store has stopped".to_owned();
                 }
                 seen = credit.read_changed(seen);
             }
@@ -118,7 +118,7 @@ impl Credit {
         match entered {
             Ok(()) => self.read(wishes.iter().map(|(purse, _)| Arc::clone(purse)).collect()),
             Err(error) => {
-                tracing::warn!(%error, "no money can be had from the books: calls go on with what this node has");
+                tracing::warn!(%error, "credit: failed to get credit from the ledger; calls continue on the credit that this node holds");
                 metrics::counter!("tandem_credit_unreachable_total").increment(1);
             }
         }

@@ -86,7 +86,7 @@ impl Disk {
             Err(error) if matches!(error.kind(), IOError | Aborted | Busy) => Err(failed(io::Error::other(error))),
             Err(error) => {
                 let aside = folder.with_extension("damaged");
-                tracing::error!(%error, aside = %aside.display(), "the registrations of before cannot be read and are put aside");
+                tracing::error!(%error, aside = %aside.display(), "registrar: the stored registrations are unreadable and were set aside");
                 if aside.exists() {
                     fs::remove_dir_all(&aside).map_err(failed)?;
                 }
@@ -130,7 +130,7 @@ impl Disk {
             let (key, value) = match entry {
                 Ok(entry) => entry,
                 Err(error) => {
-                    tracing::error!(%error, "some registrations of before cannot be read: their phones have to register again");
+                    tracing::error!(%error, "registrar: some stored registrations are unreadable; their phones must register again");
                     break;
                 }
             };
@@ -224,9 +224,9 @@ impl Disk {
         let had_failed = self.fails.swap(done.is_err(), Ordering::Relaxed);
         match &done {
             Err(error) if !had_failed => {
-                tracing::error!(%error, "registrations cannot be written; phones would have to register again after a restart");
+                tracing::error!(%error, "registrar: failed to store registrations; phones would have to register again after a restart");
             }
-            Ok(()) if had_failed => tracing::info!("registrations are written again"),
+            Ok(()) if had_failed => tracing::info!("registrar: storing registrations works again"),
             Err(_) | Ok(()) => {}
         }
         done.is_ok()

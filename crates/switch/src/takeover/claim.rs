@@ -175,7 +175,7 @@ impl Claims {
         }
         if taken > 0 {
             let name = replicated.member(life.node).map_or("", |member| &*member.name);
-            tracing::warn!(node = name, calls = taken, "taking over the calls of a node that is gone");
+            tracing::warn!(node = name, calls = taken, "takeover: taking over the calls of a failed node");
         }
         if !others.is_empty() && self.handing.lock().insert(life) {
             let here = Arc::clone(here);
@@ -240,14 +240,14 @@ impl Claims {
         let mut call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {
             Ok(call) => Box::new(call),
             Err(error) => {
-                tracing::error!(call = %id, %error, "a call of a node that is gone cannot be read; it is lost");
+                tracing::error!(call = %id, %error, "takeover: a checkpoint from a failed node is unreadable; the call is lost");
                 metrics::counter!("tandem_takeover_calls_total", "result" => "unreadable").increment(1);
                 return Took::Never;
             }
         };
         let silent = here.takeover.last_heard(life.node).since(entry.alive);
         if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
-            tracing::debug!(call = %id, ?silent, "a call of a node that is gone had ended before");
+            tracing::debug!(call = %id, ?silent, "takeover: a call of a failed node had already ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
             return Took::Never;
         }

@@ -94,9 +94,14 @@ impl Records {
             match records.reopen(first).await {
                 Ok(0) => {}
                 Ok(rows) => {
-                    tracing::info!(rows, "the others may not know how these calls ended: their records wait for them")
+                    tracing::info!(
+                        rows,
+                        "takeover: other nodes may not know how these calls ended; their CDRs are deferred"
+                    )
                 }
-                Err(error) => tracing::error!(%error, "records that others may write as well could not be held back"),
+                Err(error) => {
+                    tracing::error!(%error, "takeover: failed to defer CDRs that another node may also write")
+                }
             }
         });
     }
@@ -121,7 +126,7 @@ impl Records {
         let here = Arc::clone(here);
         tokio::spawn(async move {
             if let Err(error) = decide(&here).await {
-                tracing::error!(%error, "call records of an earlier life could not be stored");
+                tracing::error!(%error, "takeover: failed to store the CDRs of an earlier incarnation");
             }
             here.takeover.records.is_asking.store(false, Ordering::Release);
         });
@@ -214,7 +219,7 @@ async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<Call
             if here.takeover.records.may_complain() {
                 tracing::warn!(
                     node = %member.name, calls = calls.len(),
-                    "records of an earlier life wait: this node cannot say whether it has taken those calls; if it is gone for good, remove it"
+                    "takeover: CDRs of an earlier incarnation are waiting for this node to confirm whether it took those calls over; if it is permanently lost, remove it"
                 );
             }
             return None;

@@ -218,9 +218,11 @@ impl Share {
                     }
                     todo.denied.extend(waited.map(|waiter| (waiter, refusal)));
                 }
-                quota::member::Effect::Reach(true) => tracing::debug!("a trunk's leader answers again"),
+                quota::member::Effect::Reach(true) => {
+                    tracing::debug!("trunk: the node that grants its quota responds again")
+                }
                 quota::member::Effect::Reach(false) => {
-                    tracing::debug!("a trunk's leader does not answer");
+                    tracing::debug!("trunk: the node that grants its quota does not respond");
                     metrics::counter!("tandem_trunk_leader_lost_total").increment(1);
                 }
             }

@@ -234,7 +234,7 @@ impl State {
                 }
                 registration::Effect::Changed { registered } => {
                     *self.gate.registered.lock() = registered.then_some(now);
-                    tracing::info!(trunk = %self.trunk.name, registered, "our registration with the carrier");
+                    tracing::info!(trunk = %self.trunk.name, registered, "trunk: registration with the carrier changed state");
                 }
             }
         }

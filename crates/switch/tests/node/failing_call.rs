@@ -142,7 +142,7 @@ async fn a_call_that_panics_where_another_node_has_it_is_forgotten_without_a_wor
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
     assert!(call.tell(CallMessage::Move(Move::Left)));
     fail_the_call(&bench).await;
-    until("it is forgotten", || bench.node.parts().calls.directory.is_empty()).await;
+    until("was discarded", || bench.node.parts().calls.directory.is_empty()).await;
     until("channels and ports are free", || everything_is_given_back(&bench)).await;
     // On a busy machine something of the call's begin may come twice.
     let ends = |message: &Message| {
@@ -164,7 +164,7 @@ async fn the_record_of_a_call_that_is_given_up_is_closed_by_a_node_alone() {
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
     assert!(call.tell(CallMessage::Move(Move::Left)));
     fail_the_call(&bench).await;
-    until("its record is closed", || !finals(&bench).is_empty()).await;
+    until("its CDR is closed", || !finals(&bench).is_empty()).await;
     assert_eq!(finals(&bench).len(), 1);
     bench.stop().await;
 }

@@ -82,9 +82,12 @@ async fn a_line_of_a_turn_names_its_call_whose_span_ends_with_it() {
     }
     let former: Vec<String> = directory.some(9).into_iter().map(|(id, _)| id.to_string()).collect();
     caller.send(&invite(&caller, bench.address), bench.address).await;
-    until("a call has no media", || !text.with("no media for a call").is_empty()).await;
+    until("a call has no media", || !text.with("media: failed to allocate ports for a call").is_empty()).await;
     assert_eq!(spans.count()[0], 5, "one a call, however many turns it has taken");
-    let (line, structured) = (text.with("no media for a call").concat(), json.with("no media for a call").concat());
+    let (line, structured) = (
+        text.with("media: failed to allocate ports for a call").concat(),
+        json.with("media: failed to allocate ports for a call").concat(),
+    );
     let id = line.split("call=").nth(1).and_then(|rest| rest.split('}').next()).unwrap_or_else(|| panic!("{line}"));
     assert!(line.contains(&format!("call{{call={id}}}: ")) && !former.iter().any(|other| other == id), "{line}");
     assert!(structured.contains(&format!("\"span\":{{\"call\":\"{id}\",\"name\":\"call\"}}")), "{structured}");

@@ -166,7 +166,7 @@ fn a_line_more_or_less_is_noticed() {
 #[test]
 fn other_files_are_told_apart() {
     let error = read(b"[[account]]\nname = \"acme\"\n", 64).expect_err("TOML");
-    assert_eq!(error, "line 1: is no backup");
+    assert_eq!(error, "line 1: is not a backup");
     let later = br#"{"tandem_backup":3,"cluster":"c","revision":1,"made":""}"#;
     let error = read(&[later.as_slice(), b"\n"].concat(), 64).expect_err("later");
     assert_eq!(error, "line 1: is of format 3, and this version reads up to 2");

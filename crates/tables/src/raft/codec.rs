@@ -33,7 +33,7 @@ pub(crate) fn read<T: DeserializeOwned>(mut frame: Bytes) -> Result<(T, Bytes), 
     let length = u32::from_be_bytes([a, b, c, d]) as usize;
     let mut rest = frame.split_off(5);
     if rest.len() < length {
-        return Err(format!("its header should have {length} bytes, and {} are there", rest.len()));
+        return Err(format!("its header should have {length} bytes, but has {}", rest.len()));
     }
     let header = rest.split_to(length);
     serde_json::from_slice(&header).map(|header| (header, rest)).map_err(|error| error.to_string())
@@ -56,7 +56,7 @@ pub(super) fn fill(entries: &mut [Entry], mut bodies: Bytes) -> Result<(), Strin
         if let EntryPayload::Normal(Command::Stage { length, body, .. }) = &mut entry.payload {
             let length = *length as usize;
             if bodies.len() < length {
-                return Err(format!("a body should have {length} bytes, and {} are there", bodies.len()));
+                return Err(format!("a body should have {length} bytes, but has {}", bodies.len()));
             }
             *body = bodies.split_to(length);
         }

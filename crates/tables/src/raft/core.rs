@@ -82,8 +82,7 @@ impl Core {
             let watching = tokio::spawn(watch_metrics(raft.clone(), network, self.leadership.clone()));
             if is_behind {
                 tracing::warn!(
-                    "tables: this node lacks changes that the cluster has made, and waits for the leader to send them; if all others are \
-                     lost for good, `tandem cluster rescue` goes on without"
+                    "tables: this node is missing committed changes and is waiting for the leader; if all other nodes are permanently lost, run `tandem cluster rescue`"
                 );
             } else if raft.voter_ids().eq([me]) {
                 // Nobody else could lead, so there is nothing to wait for. If Raft has failed already, asking it says so.
@@ -161,7 +160,7 @@ impl Running {
         let stuck = self.log.stuck_at(long).filter(|_| now.current_leader == Some(self.me));
         let others_write = stuck.is_some_and(|first| now.cluster_committed.is_some_and(|last| last.index >= first));
         if others_write && self.given_away.swap(now.current_term, Ordering::Relaxed) != now.current_term {
-            tracing::error!("tables: the disk of this node hangs, so another one is to lead");
+            tracing::error!("tables: this node's disk has stalled; transferring leadership");
             let running = Arc::clone(self);
             tokio::spawn(async move { running.hand_over().await });
         }
@@ -180,7 +179,7 @@ impl Running {
         let raft = self.raft.clone();
         tokio::spawn(async move {
             if let Err(error) = raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), true).await {
-                tracing::warn!(%error, "tables: who votes is changed by half, and stays so for now");
+                tracing::warn!(%error, "tables: failed to complete a membership change; still in joint consensus");
             }
         });
     }
@@ -332,7 +331,10 @@ impl Running {
             let other = wait.metrics(|now| now.current_leader.is_some_and(|leader| leader != self.me), "another leads");
             let is_taken = other.await.is_ok();
             if !is_taken {
-                tracing::warn!(to = target, "tables: nobody took the lead in time; the others will elect one");
+                tracing::warn!(
+                    to = target,
+                    "tables: leadership transfer timed out; the other nodes will hold an election"
+                );
             }
             is_taken
         })
@@ -342,7 +344,7 @@ impl Running {
     pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Err(error) = self.raft.shutdown().await {
-                tracing::error!(%error, "tables: Raft has ended badly");
+                tracing::error!(%error, "tables: Raft stopped with an error");
             }
             self.watching.abort();
             let writing = self.writing.lock().take();
@@ -350,7 +352,7 @@ impl Running {
                 && self.log.blocks()
                 && let Err(error) = tokio::task::spawn_blocking(move || writing.stop()).await
             {
-                tracing::error!(%error, "tables: the log has ended badly");
+                tracing::error!(%error, "tables: the Raft log stopped with an error");
             }
         })
     }

@@ -101,7 +101,7 @@ impl Inbox {
                 let (request, _): (TransferLeaderRequest<Types>, _) = codec::read(body).map_err(garbled)?;
                 answer(raft.handle_transfer_leader(request).await)
             }
-            RaftCall::Forward => Err(garbled("it is none of Raft's".into())),
+            RaftCall::Forward => Err(garbled("it is not a Raft message".into())),
         }
     }
 
@@ -147,7 +147,7 @@ impl Inbox {
                     || (id.index < applied.index && id.leader_id > applied.leader_id)
             });
             if let Some(other) = other {
-                let what = format!("they were made by entry {applied} of a log in which the leader has {other}");
+                let what = format!("they result from entry {applied}, but the leader's log has {other} there");
                 return Err(Error::Astray(what));
             }
         }
@@ -157,7 +157,7 @@ impl Inbox {
         let last = last.map_or(0, |last| last.index).max(applied.map_or(0, |applied| applied.index));
         match known.filter(|known| known.index > last) {
             Some(known) => {
-                Err(Error::Astray(format!("it has confirmed entry {}, and its log ends with {last}", known.index)))
+                Err(Error::Astray(format!("it acknowledged entry {}, but its log ends at {last}", known.index)))
             }
             None => Ok(()),
         }
@@ -219,7 +219,7 @@ fn take_piece(
     }
     let Some(whole) = slot.take() else { return Ok(Taken::Next(0)) };
     if whole.at != length || whole.crc.finalize() != crc {
-        tracing::warn!(from = sending.0, "tables: a snapshot came in damaged and is asked for again");
+        tracing::warn!(from = sending.0, "tables: received a corrupt snapshot; requesting it again");
         whole.to.discard();
         return Ok(Taken::Next(0));
     }

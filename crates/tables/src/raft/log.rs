@@ -210,7 +210,7 @@ impl Drop for Writing {
 
 fn join(thread: JoinHandle<()>) {
     if thread.join().is_err() {
-        tracing::error!("tables: the thread of the log has panicked");
+        tracing::error!("tables: the Raft log thread panicked");
     }
 }
 

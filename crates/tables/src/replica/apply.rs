@@ -148,7 +148,7 @@ fn commit(
         if let Rows::Staged { import, pieces } = &rows {
             let there = state.imports.pieces(*import);
             if there != *pieces {
-                return Ok(Err(Error::Fault(format!("{there} of {pieces} pieces are there"))));
+                return Ok(Err(Error::Fault(format!("only {there} of {pieces} chunks are present"))));
             }
         }
         make(engine, state, effects, id, info, rows)?;

@@ -117,7 +117,7 @@ impl Folder {
         match text.and_then(|text| text.parse::<u32>().ok()) {
             Some(FORMAT) => Ok(()),
             Some(ALONE) => {
-                tracing::info!(dir = %self.dir.display(), "tables: the folder is migrated to format {FORMAT}");
+                tracing::info!(dir = %self.dir.display(), "tables: migrated the store to format {FORMAT}");
                 let migrated = db.put_cf_opt(meta, FORMAT_KEY, FORMAT.to_string(), &synced());
                 migrated.map_err(|error| Error::Write(error.into_string()))
             }

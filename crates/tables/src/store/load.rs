@@ -28,7 +28,9 @@ pub(crate) fn load(engine: &Engine) -> Result<Loaded, Error> {
         .ok_or_else(|| engine.broken("its head is not readable"))?;
     let (tables, found, sum) = rows(engine, head.sum())?;
     if found != head.rows {
-        return Err(engine.broken(format!("revision {} has {} rows, and {found} are there", head.revision, head.rows)));
+        return Err(
+            engine.broken(format!("revision {} should have {} rows, but has {found}", head.revision, head.rows))
+        );
     }
     let mut history = history(engine)?;
     if history.back().map_or(0, |info| info.revision) != head.revision {

@@ -106,10 +106,7 @@ impl Ahead<'_> {
 /// Takes the rows of a revision back that was not written to its end.
 pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
     let Some(revision) = read::<Revision>(engine, Family::Meta, PENDING_KEY)? else { return Ok(()) };
-    tracing::info!(
-        revision,
-        "tables: a revision was being written; its rows are taken back, and the log makes it again"
-    );
+    tracing::info!(revision, "tables: rolling back the partly written revision; it is reapplied from the Raft log");
     let mut batch = Batch::default();
     let mut number = 0;
     while let Some(piece) = ledger::piece(engine, revision, Way::Back, number)? {
@@ -124,7 +121,7 @@ pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
         }
     }
     if number == 0 {
-        return Err(engine.broken(format!("revision {revision} was being written, and its way back is missing")));
+        return Err(engine.broken(format!("revision {revision} was partly written, and its undo data is missing")));
     }
     [Way::There, Way::Back].into_iter().for_each(|way| ledger::forget(&mut batch, revision, way));
     batch.delete(Family::Meta, PENDING_KEY);

@@ -114,9 +114,9 @@ pub(super) fn mend(database: &Path) -> io::Result<Option<String>> {
                     end.is_broken = true;
                     let known = if mark.life == end.last.life { end.last.number } else { 0 };
                     if mark.synced > known {
-                        let what = "was on the disk, and cannot be read any more";
+                        let what = "was synced to disk but is no longer readable";
                         return Ok(Some(format!(
-                            "{}: what stood behind byte {} {what}",
+                            "{}: the data after byte {} {what}",
                             files[end.file].display(),
                             end.byte
                         )));
@@ -143,7 +143,7 @@ impl End {
         }
         tracing::warn!(
             bytes = lost,
-            "tables: the end of their log was not written whole, as after a failure of the machine or its disk; nothing in it was confirmed"
+            "tables: the write-ahead log ends with a partial write, probably after a machine or disk failure; no acknowledged change was lost"
         );
         Ok(())
     }

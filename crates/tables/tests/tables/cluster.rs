@@ -66,7 +66,7 @@ async fn a_minority_refuses_changes_in_time_and_serves_what_it_has() {
         let began = Instant::now();
         let error = fleet.node(id).add(&format!("lost{id}")).await.unwrap_err();
         assert!(matches!(error, Error::NoQuorum { .. }), "{error}");
-        assert!(error.to_string().contains("Calls go on from the last tables"), "{error}");
+        assert!(error.to_string().contains("Calls continue with the current tables"), "{error}");
         assert!(began.elapsed() < Duration::from_secs(9), "{:?}", began.elapsed());
         assert!(fleet.node(id).has("before"));
     }

@@ -135,7 +135,7 @@ async fn rows_that_do_not_fit_their_store_are_refused() {
     let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     filled(dir.path()).await;
     let tamper: [Tampering; 6] = [
-        ("rows, and", |db| db.delete_cf(db.cf_handle("rows").unwrap(), b"Aother").unwrap()),
+        ("rows, but", |db| db.delete_cf(db.cf_handle("rows").unwrap(), b"Aother").unwrap()),
         ("without their plan", |db| db.delete_cf(db.cf_handle("rows").unwrap(), b"Pretail2").unwrap()),
         ("account other", |db| db.put_cf(db.cf_handle("rows").unwrap(), b"Aother", b"{}").unwrap()),
         ("a row has the key", |db| db.put_cf(db.cf_handle("rows").unwrap(), b"?", b"{}").unwrap()),

@@ -161,7 +161,7 @@ async fn a_new_column_and_a_member_of_an_older_release_are_not_there_together() 
     let older = Fleet::speaking(former, 2).await;
     for node in older.up() {
         let error = node.handle.apply(line("SHA-256"), Apply::default()).await.unwrap_err().to_string();
-        assert!(error.contains("`digest` is newer than the release of n1, n2"), "{error}");
+        assert!(error.contains("`digest` is not supported by the older release on n1, n2"), "{error}");
     }
     assert_eq!(older.node(2).handle.apply(line("MD5"), Apply::default()).await.unwrap().revision, 1);
 
@@ -169,7 +169,7 @@ async fn a_new_column_and_a_member_of_an_older_release_are_not_there_together() 
     fleet.node(2).handle.apply(line("SHA-256"), Apply::default()).await.unwrap();
     let joiner = Member { protocol: former, ..member("n3", "a", "node-3:1") };
     let refused = fleet.node(2).handle.change_cluster(ClusterChange::Join(joiner.clone())).await.unwrap_err();
-    assert!(refused.to_string().contains("`digest` is newer than the release of n3"), "{refused}");
+    assert!(refused.to_string().contains("`digest` is not supported by the older release on n3"), "{refused}");
     fleet.node(2).handle.apply(line("MD5"), Apply::default()).await.unwrap();
     fleet.node(2).handle.change_cluster(ClusterChange::Join(joiner)).await.unwrap();
 }

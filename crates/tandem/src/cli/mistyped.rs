@@ -40,16 +40,16 @@ fn line(error: &clap::Error, words: &[String]) -> String {
         () if is(ErrorKind::UnknownArgument) && argument.starts_with('-') => {
             format!("there is no option `{argument}` here")
         }
-        () if is(ErrorKind::UnknownArgument) => format!("`{argument}` is a word too many"),
+        () if is(ErrorKind::UnknownArgument) => format!("unexpected argument `{argument}`"),
         () if is(ErrorKind::MissingRequiredArgument) => format!("`{argument}` is missing"),
-        () if is(ErrorKind::MissingSubcommand) => "the command goes on".to_owned(),
+        () if is(ErrorKind::MissingSubcommand) => "a subcommand is missing".to_owned(),
         () if value.is_empty() && (is(ErrorKind::InvalidValue) || is(ErrorKind::TooFewValues)) => {
             format!("`{argument}` has no value")
         }
-        () if is(ErrorKind::InvalidValue) => format!("`{value}` is nothing that `{argument}` knows"),
+        () if is(ErrorKind::InvalidValue) => format!("`{value}` is not a valid value for `{argument}`"),
         () if is(ErrorKind::ValueValidation) => format!("`{value}` cannot be `{argument}`"),
         () if is(ErrorKind::ArgumentConflict) => {
-            format!("`{argument}` does not go with `{}`", text(error, ContextKind::PriorArg))
+            format!("`{argument}` cannot be combined with `{}`", text(error, ContextKind::PriorArg))
         }
         () => error.to_string().lines().next().unwrap_or_default().trim_start_matches("error: ").to_owned(),
     };
@@ -111,10 +111,10 @@ mod tests {
             ("tandem apply -f x --dry-rum", "there is no option `--dry-rum` here; did you mean `--dry-run`?"),
             ("tandem apply", "`--file PATHS...` is missing; see `tandem apply --help`"),
             ("tandem apply -f x --expect two", "`two` cannot be `--expect EXPECT`; write a whole number"),
-            ("tandem trunks now", "`now` is a word too many; see `tandem trunks --help`"),
+            ("tandem trunks now", "unexpected argument `now`; see `tandem trunks --help`"),
             (
                 "tandem import rates --deck d --dates x f",
-                "`x` is nothing that `--dates DATES` knows; write `day-first`, `month-first`",
+                "`x` is not a valid value for `--dates DATES`; write `day-first`, `month-first`",
             ),
             ("tandem route t 44 --at", "`--at AT` has no value; see `tandem route --help`"),
         ];

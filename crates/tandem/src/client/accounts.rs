@@ -111,7 +111,8 @@ fn book(client: &Client, pay: &Pay) -> anyhow::Result<ExitCode> {
         say(&answer.to_string());
         return Ok(ExitCode::SUCCESS);
     }
-    let paid: api::Paid = serde_json::from_value(answer).context("the node's answer is of another release")?;
+    let paid: api::Paid =
+        serde_json::from_value(answer).context("the node's response is from an incompatible release")?;
     say(&told(&paid));
     Ok(ExitCode::SUCCESS)
 }
@@ -120,8 +121,8 @@ fn told(api::Paid { payment, known, balance }: &api::Paid) -> String {
     let api::Payment { account, reference, amount, at, who, .. } = payment;
     let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
     match known {
-        true => format!("`{reference}` was booked at {at}{by} already: nothing has changed; {account} has {balance}"),
-        false => format!("{amount} booked as `{reference}`; {account} has {balance}"),
+        true => format!("`{reference}` was already posted at {at}{by}: nothing has changed; {account} has {balance}"),
+        false => format!("{amount} posted as `{reference}`; {account} has {balance}"),
     }
 }
 
@@ -141,9 +142,9 @@ mod tests {
             correction: String::new(),
         };
         let paid = api::Paid { payment, known: false, balance: "350.00".into() };
-        assert_eq!(told(&paid), "100.00 booked as `SEPA 1`; acme has 350.00");
+        assert_eq!(told(&paid), "100.00 posted as `SEPA 1`; acme has 350.00");
         let again = told(&api::Paid { known: true, ..paid });
-        assert!(again.contains("by anna already: nothing has changed"), "{again}");
+        assert!(again.contains("by anna: nothing has changed"), "{again}");
     }
 
     #[test]

@@ -48,13 +48,13 @@ pub(crate) struct Restore {
 /// The file is there already or cannot be written, the node cannot be reached or refuses, or what came was not whole.
 pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
     if file.exists() {
-        bail!("{}: is there already; name a file that is not", file.display());
+        bail!("{}: already exists; choose another file name", file.display());
     }
     let mut begun = file.as_os_str().to_owned();
     begun.push(".part");
     let begun = PathBuf::from(begun);
     let made = fetch(client, &begun).and_then(|backup| {
-        fs::rename(&begun, file).with_context(|| format!("{}: cannot be given its name", file.display()))?;
+        fs::rename(&begun, file).with_context(|| format!("{}: failed to rename the temporary file", file.display()))?;
         Ok(backup)
     });
     let backup = made.inspect_err(|_| drop(fs::remove_file(&begun)))?;
@@ -76,7 +76,7 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
     let to = to.as_mut().map_err(|error| anyhow::anyhow!("{}: {error}", unwritable()))?;
     let (mut reader, mut piece) = (Reader::default(), vec![0; PIECE]);
     loop {
-        let count = from.read(&mut piece).context("the node did not send all of it; try again")?;
+        let count = from.read(&mut piece).context("the download was incomplete; try again")?;
         if count == 0 {
             break;
         }
@@ -84,7 +84,7 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
         to.write_all(&piece[..count]).with_context(unwritable)?;
     }
     to.sync_all().with_context(unwritable)?;
-    reader.finish().map_err(|why| anyhow::anyhow!("what the node sent is not whole: {why}; try again"))
+    reader.finish().map_err(|why| anyhow::anyhow!("the downloaded backup is incomplete: {why}; try again"))
 }
 
 /// Sends the file; prints the difference and the revision.
@@ -132,6 +132,6 @@ fn check(file: &Path) -> anyhow::Result<()> {
     }
     match reader.finish() {
         Ok(_) => Ok(()),
-        Err(why) => bail!("{}: {why}; take another backup, nothing has changed", file.display()),
+        Err(why) => bail!("{}: {why}; use another backup, nothing has changed", file.display()),
     }
 }

@@ -155,7 +155,8 @@ fn each(
         // More of the newest are older ones, which nobody has asked for.
         let goes_on = (place.is_some() || arguments.since.is_some() || arguments.all) && more;
         let next = answer.get("next").and_then(Value::as_str);
-        place = Some(next.context("the node is of an earlier release, whose records cannot be followed")?.to_owned());
+        place =
+            Some(next.context("the node runs an earlier release, which does not support following CDRs")?.to_owned());
         if !goes_on {
             std::thread::sleep(Duration::from_secs(1));
         }
@@ -167,10 +168,10 @@ fn rest(answer: &Value) -> Vec<String> {
     let mut lines = below(answer);
     if answer.get("more") == Some(&Value::Bool(true)) {
         lines.pop();
-        lines.push("there are more; --limit shows more of them, --all every one".to_owned());
+        lines.push("there are more; use --limit to show more or --all for all".to_owned());
     } else if let Some(before) = answer.get("collected").and_then(Value::as_str) {
-        let how = "--files FOLDER looks through them where they are now";
-        lines.push(format!("files from before {before} were taken away; {how}"));
+        let how = "use --files DIR to search them in their new location";
+        lines.push(format!("CDR files from before {before} were removed from the nodes; {how}"));
     }
     lines
 }
@@ -194,7 +195,7 @@ fn filter(arguments: &Arguments, now: Wall) -> anyhow::Result<Filter> {
     let Arguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
     let time = |text: &str| {
         let time = parse_time(&moment(text, now)).map(show_time);
-        time.with_context(|| format!("`{text}` is no time; write it as 2026-01-31T12:00:00Z"))
+        time.with_context(|| format!("`{text}` is not a valid time; write it as 2026-01-31T12:00:00Z"))
     };
     let begin = all.then_some("1970-01-01");
     Ok(Filter {

@@ -57,7 +57,7 @@ fn headline(cluster: &api::Cluster) -> Vec<String> {
         cluster.term, cluster.revision, cluster.me
     )];
     if !cluster.quorum {
-        lines.push("no quorum: each node goes on by itself, with the last tables and its share of each trunk's limits; no change can be made".to_owned());
+        lines.push("no quorum: each node continues on its own with the current tables and its share of each trunk's limits; no change can be made".to_owned());
     }
     for (node, via) in cluster.nodes.iter().filter_map(|node| Some((&node.name, node.via.as_ref()?))) {
         lines.push(format!("the link from {} to {node} is down; traffic goes through {via}", cluster.me));
@@ -120,7 +120,7 @@ pub(crate) fn rescue(client: &Client, lost: &[String]) -> anyhow::Result<ExitCod
         say(&answer.to_string());
     } else {
         say(
-            "the node goes on as a cluster of its own; now `tandem cluster remove` each lost one, so that its call records are closed",
+            "the node continues as a new cluster; now run `tandem cluster remove` for each lost node, so that its CDRs are closed",
         );
     }
     Ok(ExitCode::SUCCESS)
@@ -152,10 +152,10 @@ pub(crate) fn certs(arguments: &Certs, json: bool) -> anyhow::Result<ExitCode> {
     written.iter().for_each(|path| say(&path.display().to_string()));
     let out = arguments.out.display();
     say(&format!(
-        "\nEach node takes ca.pem and its own two files, and in its node.toml:\n\n[cluster.tls]\nca = \"{out}/ca.pem\""
+        "\nCopy ca.pem and the node's own two files to each node, and add this to its node.toml:\n\n[cluster.tls]\nca = \"{out}/ca.pem\""
     ));
     say(&format!(
-        "cert = \"{out}/NODE.pem\"\nkey = \"{out}/NODE.key\"\n\nKeep ca.key elsewhere: whoever has it can make nodes."
+        "cert = \"{out}/NODE.pem\"\nkey = \"{out}/NODE.key\"\n\nKeep ca.key off the nodes: anyone who has it can add nodes to the cluster."
     ));
     Ok(ExitCode::SUCCESS)
 }
@@ -164,7 +164,7 @@ fn subject(node: &str) -> anyhow::Result<Subject> {
     let (name, hosts) = node.split_once('=').unwrap_or((node, ""));
     let hosts: Vec<String> = hosts.split(',').filter(|host| !host.is_empty()).map(str::to_owned).collect();
     if node.contains('=') && hosts.is_empty() {
-        bail!("{node}: no host stands after `=`; write {name}=192.0.2.1, or {name} alone");
+        bail!("{node}: the host after `=` is missing; write {name}=192.0.2.1, or {name} alone");
     }
     Ok(Subject { name: name.to_owned(), hosts })
 }

@@ -11,9 +11,9 @@ use switch::cdr::read::{self, Filter, Place};
 /// # Errors
 /// The folder or a file in it cannot be read.
 pub(super) fn answer(folder: &Path, filter: &Filter, place: Option<&str>) -> anyhow::Result<Value> {
-    let unreadable = || format!("{} cannot be looked through", folder.display());
+    let unreadable = || format!("failed to search {}", folder.display());
     let from = match (place, &filter.since) {
-        (Some(place), _) => place.parse().map_err(|()| anyhow!("{place} is no place in call records"))?,
+        (Some(place), _) => place.parse().map_err(|()| anyhow!("{place} is not a valid CDR cursor"))?,
         (None, Some(since)) => Place::since(since),
         (None, None) => read::newest(folder, filter).with_context(unreadable)?,
     };

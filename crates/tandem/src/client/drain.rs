@@ -25,7 +25,7 @@ pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unuse
     let dependents = loop {
         let cluster: api::Cluster = serde_json::from_value(client.get("cluster")?)?;
         let Some(member) = cluster.nodes.iter().find(|member| member.name == name) else {
-            bail!("`{name}` is not in the cluster any more");
+            bail!("`{name}` is no longer in the cluster");
         };
         let (is_empty, is_late) = (member.calls == Some(0) && member.shards_owned == 0, began.elapsed() > patience);
         let is_done = is_empty
@@ -97,7 +97,7 @@ pub(crate) fn undrain(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     if client.json {
         say(&json!({ "undrained": name }).to_string());
     } else {
-        say(&format!("{name} takes part again; it gets its share of calls and shards by and by"));
+        say(&format!("{name} is back in service; it gradually gets its share of calls and shards"));
     }
     Ok(ExitCode::SUCCESS)
 }

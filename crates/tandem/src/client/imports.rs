@@ -385,7 +385,7 @@ mod tests {
         assert_eq!(said(&made)[1], "1,200 change(s) made; the tables are at revision 4");
         assert!(said(&Imported { dry_run: true, ..made.clone() })[1].contains("not made"));
         assert!(said(&Imported { added: 0, ..made.clone() })[1].starts_with("nothing to change"));
-        let tried = said(&Imported { simulated: vec!["of 4 calls 2 would go another way".into()], ..made });
-        assert_eq!(tried[1], "note: of 4 calls 2 would go another way");
+        let tried = said(&Imported { simulated: vec!["of 4 calls 2 would take another route".into()], ..made });
+        assert_eq!(tried[1], "note: of 4 calls 2 would take another route");
     }
 }

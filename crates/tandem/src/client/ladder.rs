@@ -73,14 +73,14 @@ fn resource(id: &str) -> String {
 }
 
 fn read(answer: Value) -> anyhow::Result<api::Call> {
-    serde_json::from_value(answer).context("the node's answer is no call")
+    serde_json::from_value(answer).context("the node's response is not a call")
 }
 
 /// Writes the messages of a call to a file.
 fn capture(client: &Client, call: &api::Call, path: &Path) -> anyhow::Result<ExitCode> {
     let (bytes, count) = pcap::write(&call.ladder);
     if count == 0 {
-        bail!("no message of `{}` is kept; see [ladder] of node.toml", call.id);
+        bail!("no SIP messages of `{}` are stored; see [ladder] in node.toml", call.id);
     }
     std::fs::write(path, bytes).with_context(|| format!("{}: cannot be written", path.display()))?;
     if client.json {
@@ -103,7 +103,7 @@ fn say_whole(step: &api::Step) {
     say(&format!("{} {} {transport} {from} > {to}, {} bytes", step.at, step.leg, step.length));
     match (&step.message, &step.message_base64) {
         (Some(text), _) => text.lines().for_each(|line| say(format!("    {}", harmless(line)).trim_end())),
-        (None, Some(text)) => say(&format!("    (no text, in base64) {text}")),
+        (None, Some(text)) => say(&format!("    (binary, in base64) {text}")),
         (None, None) => say("    (not kept)"),
     }
 }

@@ -77,7 +77,7 @@ pub(super) fn below(answer: &Value) -> Vec<String> {
     let named = named.collect::<Vec<_>>().join(", ");
     let mut lines = Vec::new();
     if !missing.is_empty() {
-        let what = if missing.len() == 1 { "what it has" } else { "what they have" };
+        let what = if missing.len() == 1 { "its data" } else { "their data" };
         lines.push(format!("no answer from {named}: {what} is not shown"));
     }
     if answer.get("more") == Some(&Value::Bool(true)) {
@@ -366,7 +366,7 @@ mod tests {
         assert!(below(&json!({ "calls": [], "more": false, "missing": [] })).is_empty());
         let missing = json!([{ "node": "lon-1", "site": "lon", "why": "down" }]);
         let said = below(&json!({ "more": true, "missing": missing }));
-        assert_eq!(said[0], "no answer from lon-1 (down): what it has is not shown");
+        assert_eq!(said[0], "no answer from lon-1 (down): its data is not shown");
         assert!(said[1].contains("--limit"), "{said:?}");
     }
 

@@ -38,7 +38,7 @@ impl Mark {
             && let Err(error) = self.write(digest)
         {
             let file = self.file.display();
-            let note = "still names the tables of before, so that it may be refused when it is applied again";
+            let note = "still has the digest of the previous tables, so applying it again may be rejected";
             // The answer itself is for whoever reads the other stream.
             let _ = writeln!(io::stderr(), "note: {file} {note}: {error}");
         }

@@ -12,19 +12,19 @@ pub(super) fn why(base: &str, seen: &ureq::Error) -> String {
             "no node answers there; start one, or name another with --node or TANDEM_NODE"
         }
         () if matches!(seen, ureq::Error::Timeout(_)) || is_io(ErrorKind::TimedOut) => {
-            "no answer came in time; see whether the node is up, and whether a firewall stands between"
+            "the request timed out; check that the node is up and that no firewall blocks it"
         }
         () if matches!(seen, ureq::Error::HostNotFound) || inner.contains("failed to lookup address") => {
-            "there is no host of that name; correct --node or TANDEM_NODE"
+            "the host name does not resolve; correct --node or TANDEM_NODE"
         }
         () if matches!(seen, ureq::Error::BadUri(_) | ureq::Error::Http(_)) => {
-            "this is no address of a node; write it as http://127.0.0.1:8060"
+            "this is not a valid node URL; write it as http://127.0.0.1:8060"
         }
         () if inner.contains("UnknownIssuer") => {
-            "nobody known here has signed its certificate; name its authority with --ca or TANDEM_CA"
+            "its certificate is not signed by a trusted CA; name the CA with --ca or TANDEM_CA"
         }
         () if inner.contains("NotValidForName") => {
-            "its certificate is for another name; ask it by one that stands in it"
+            "its certificate is for another name; use a name from the certificate"
         }
         () if inner.contains("Expired") || inner.contains("NotValidYet") => {
             "its certificate is not valid now; renew it, or set the clock of this machine"
@@ -49,7 +49,7 @@ mod tests {
         for (seen, words) in [
             (io(ErrorKind::ConnectionRefused), "start one"),
             (io(ErrorKind::TimedOut), "firewall"),
-            (ureq::Error::HostNotFound, "no host of that name"),
+            (ureq::Error::HostNotFound, "host name does not resolve"),
             (ureq::Error::BadUri("x".into()), "http://127.0.0.1:8060"),
             (ureq::Error::Io(std::io::Error::other("InvalidCertificate(UnknownIssuer)")), "--ca"),
             (io(ErrorKind::ConnectionReset), "no node answers there ("),

@@ -112,10 +112,10 @@ fn toml_files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let passed: Vec<String> =
         others.iter().filter(|file| is_meant(file)).map(|file| file.display().to_string()).collect();
     if !passed.is_empty() {
-        remark(&format!("passed over {}: only files of a folder that end in .toml are read", passed.join(", ")));
+        remark(&format!("skipped {}: only .toml files in a directory are read", passed.join(", ")));
     }
     if files.is_empty() {
-        bail!("{}: no .toml file in this folder; name a file, or another folder", path.display());
+        bail!("{}: no .toml file in this directory; name a file or another directory", path.display());
     }
     Ok(files)
 }

@@ -15,13 +15,13 @@ pub(super) fn is_asked(client: &Client, yes: bool) -> bool {
 /// Anything else was answered: nothing has changed.
 pub(super) fn ask(losses: &[String]) -> anyhow::Result<()> {
     let mut to = io::stderr();
-    writeln!(to, "This takes away:")?;
+    writeln!(to, "This change takes away:")?;
     losses.iter().try_for_each(|loss| writeln!(to, "  {loss}"))?;
-    write!(to, "Go on? (yes or no) ")?;
+    write!(to, "Continue? (yes or no) ")?;
     to.flush()?;
     let mut answer = String::new();
     io::stdin().lock().read_line(&mut answer)?;
-    if is_yes(&answer) { Ok(()) } else { bail!("nothing has changed; answer `yes`, or call it with --yes, to go on") }
+    if is_yes(&answer) { Ok(()) } else { bail!("nothing has changed; answer `yes` or pass --yes to continue") }
 }
 
 fn is_yes(answer: &str) -> bool {

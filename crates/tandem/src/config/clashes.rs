@@ -16,7 +16,7 @@ impl Config {
         let clash = |(at, (key, address)): (usize, &(&'static str, SocketAddr))| {
             let (first, _) = all[..at].iter().find(|(_, other)| is_one_port(*other, *address))?;
             let (section, name) = first.rsplit_once('.')?;
-            let what = format!("{address} is that of [{section}] {name} already; give each its own port");
+            let what = format!("{address} is already used by [{section}] {name}; give each its own port");
             Some((*key, what))
         };
         all.iter().enumerate().filter_map(clash).collect()

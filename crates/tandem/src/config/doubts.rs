@@ -24,15 +24,14 @@ impl Config {
     fn doubt_node(&self, doubts: &mut Vec<(&'static str, String)>) {
         let folder = self.node.data_dir.to_string_lossy();
         if folder.starts_with('~') || folder.contains('$') {
-            let text = format!(
-                "{folder} is a folder of just that name, and no shell makes another of it; write the whole path"
-            );
+            let text = format!("{folder} is used literally, because no shell expands it; write the absolute path");
             doubts.push(("node.data_dir", text));
         } else if folder.trim() != folder || folder.contains(char::is_control) {
-            let text = format!("{folder:?} has a blank at an end, or a sign that nobody sees; write the path alone");
+            let text =
+                format!("{folder:?} has a leading or trailing space or an invisible character; write only the path");
             doubts.push(("node.data_dir", text));
         } else if !self.node.data_dir.is_absolute() {
-            let text = format!("{folder} is another folder wherever the node is started from; write the whole path");
+            let text = format!("{folder} is relative to the node's working directory; write the absolute path");
             doubts.push(("node.data_dir", text));
         }
     }
@@ -40,7 +39,7 @@ impl Config {
     fn doubt_cluster(&self, doubts: &mut Vec<(&'static str, String)>) {
         let cluster = &self.cluster;
         let alone =
-            "and without `listen` this node is alone, with tables of its own; write `listen = \"192.0.2.11:7060\"`";
+            "but without `listen` this node is standalone, with its own tables; write `listen = \"192.0.2.11:7060\"`";
         let is_own = |at: &SocketAddr| [cluster.listen, cluster.advertised()].contains(&Some(*at));
         match cluster.listen {
             None if !cluster.join.is_empty() => {
@@ -48,8 +47,7 @@ impl Config {
             }
             None if cluster.tls.is_some() => doubts.push(("cluster.tls", format!("it names certificates, {alone}"))),
             Some(_) if !cluster.join.is_empty() && cluster.join.iter().all(is_own) => {
-                let text = "it names this node itself, which cannot let itself in; leave it empty on the first node, and name that one \
-                            on all others";
+                let text = "it names this node, which cannot join itself; leave it empty on the first node, and name that node on all others";
                 doubts.push(("cluster.join", text.to_owned()));
             }
             None | Some(_) => {}
@@ -59,8 +57,7 @@ impl Config {
         let is_other = |port: u16| cluster.listen.is_some_and(|listen| listen.port() != port);
         for (section, port) in own.filter(|(_, port)| is_other(*port)) {
             if let Some(at) = cluster.join.iter().find(|at| at.port() == port) {
-                let text =
-                    format!("{at} has the port of [{section}]; write that of `listen` in the [cluster] of that node");
+                let text = format!("{at} has the port of [{section}]; use that node's [cluster] listen address");
                 doubts.push(("cluster.join", text));
                 return;
             }
@@ -73,21 +70,19 @@ impl Config {
             if let Some(ip) = shown.iter().find(|ip| ip.is_unspecified()) {
                 doubts.push((
                     key,
-                    format!("peers are told {ip}, which nobody can reach; write the address at which they reach you"),
+                    format!("{ip} would be advertised to peers, but is not reachable; write the address that they use to reach this node"),
                 ));
             }
         }
         if media.iter().collect::<BTreeSet<&IpAddr>>().len() < media.len() {
-            doubts.push((
-                "media.address",
-                "an address stands there twice, and has its ports but once; remove one".to_owned(),
-            ));
+            doubts.push(("media.address", "an address is listed twice, which adds no ports; remove one".to_owned()));
         }
         for (key, listeners) in [("sip.udp", &self.sip.udp), ("sip.tcp", &self.sip.tcp)] {
             if listeners.iter().any(|at| at.port() == 0) {
                 doubts.push((
                     key,
-                    "port 0 is another one after each start; write the one that partners call, such as 5060".to_owned(),
+                    "port 0 selects a different port at each start; write the port that partners use, such as 5060"
+                        .to_owned(),
                 ));
             }
         }

@@ -50,6 +50,6 @@ impl Config {
 /// Why a folder cannot be made or used. Whether it may be written is seen when it is: who checks a file may be somebody else.
 fn no_folder(path: &Path) -> Option<String> {
     let there = path.ancestors().find(|part| part.exists())?;
-    let what = || format!("{}: {} is a file, and a folder is needed; name another", path.display(), there.display());
+    let what = || format!("{}: {} is a file, but a directory is needed; name another", path.display(), there.display());
     (!there.is_dir()).then(what)
 }

@@ -38,7 +38,10 @@ const fn all() -> u8 {
 impl Hep {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         if !is_host_and_port(&self.collector) {
-            return Err(("hep.collector", format!("`{}` is no host:port, such as homer.example:9060", self.collector)));
+            return Err((
+                "hep.collector",
+                format!("`{}` is not a valid host:port, such as homer.example:9060", self.collector),
+            ));
         }
         if !(1..=100).contains(&self.percent) {
             return Err(("hep.percent", "must be 1 to 100; leave [hep] out to send nothing".to_owned()));

@@ -66,7 +66,7 @@ impl Media {
             return Err(("media.ports", format!("the range ends before it begins; write [{last}, {first}]")));
         }
         if first < 1024 || last - first < 3 {
-            let text = "is no range of at least four ports from 1024 up; write for example [20000, 29999]";
+            let text = "must be a range of at least four ports from 1024 up; write for example [20000, 29999]";
             return Err(("media.ports", format!("[{first}, {last}] {text}")));
         }
         if self.addresses().is_empty() {
@@ -75,7 +75,7 @@ impl Media {
         if self.advertise.is_none() && self.addresses().iter().any(IpAddr::is_unspecified) {
             return Err((
                 "media.address",
-                "is no address that a peer could send to; name one, or set advertise".to_owned(),
+                "is not an address that a peer can send to; name one, or set advertise".to_owned(),
             ));
         }
         let (addresses, advertised) = (self.addresses(), self.advertised());
@@ -93,7 +93,7 @@ impl Media {
             ));
         }
         if self.workers == Some(0) {
-            return Err(("media.workers", "must be at least 1; leave it out for one a core".to_owned()));
+            return Err(("media.workers", "must be at least 1; leave it out for one per core".to_owned()));
         }
         Ok(())
     }

@@ -22,8 +22,7 @@ impl Otlp {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         let endpoint = &self.endpoint;
         if endpoint.starts_with("https://") {
-            let why = "TLS to the collector is not there yet: send to one on this machine by http://, such as \
-                       http://127.0.0.1:4317, and let it pass the spans on";
+            let why = "TLS to the collector is not supported: send to a local collector, such as http://127.0.0.1:4317, and let it forward the spans";
             return Err(("otlp.endpoint", why.to_owned()));
         }
         let named = endpoint.strip_prefix("http://").is_some_and(|rest| {
@@ -33,7 +32,7 @@ impl Otlp {
         if !named {
             return Err((
                 "otlp.endpoint",
-                format!("`{endpoint}` is no http://host:port, such as http://127.0.0.1:4317"),
+                format!("`{endpoint}` is not a valid http://host:port, such as http://127.0.0.1:4317"),
             ));
         }
         if !(1..=100).contains(&self.percent) {

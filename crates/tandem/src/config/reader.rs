@@ -293,7 +293,7 @@ impl<'de> Deserializer<'de> for Value<'_, '_> {
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
         match self.0.get_ref() {
             DeValue::String(text) if text.contains(',') => {
-                let what = "several stand in one text; write each in quotes of its own: [\"…\", \"…\"]";
+                let what = "one string contains several values; write each in quotes of its own: [\"…\", \"…\"]";
                 Err(Mistake::custom(what).at(&self.0.span()))
             }
             DeValue::String(_) => visitor.visit_seq(Items(std::slice::from_ref(self.0).iter())),

@@ -167,11 +167,11 @@ impl Sip {
         for (key, addresses) in open.chain(secure) {
             let distinct: BTreeSet<_> = addresses.iter().collect();
             if distinct.len() != addresses.len() {
-                return Err((key, "an address is there twice; remove one".to_owned()));
+                return Err((key, "an address is listed twice; remove one".to_owned()));
             }
             let is_told = !self.advertise.addresses().is_empty();
             if let Some(any) = addresses.iter().find(|at| at.ip().is_unspecified() && !is_told) {
-                let text = format!("{any} is no address that a peer could answer to; name one, or set advertise");
+                let text = format!("{any} is not an address that a peer can respond to; name one, or set advertise");
                 return Err((key, text));
             }
         }

@@ -63,7 +63,7 @@ fn the_documented_file_is_read_whole_and_says_what_is_not_done_yet() {
     let secure = EXAMPLE.replace("tls = [\"127.0.1.1:5061\"]\n", "").replace("[media]", &format!("{tls}\n[media]"));
     assert_eq!(parse(&secure).expect("valid").not_yet(), Vec::<String>::new());
     let twice = parse(&secure.replace(":5061", ":5060")).expect_err("TCP has it").what;
-    assert!(twice.contains("127.0.1.1:5060 is that of [sip] tcp already"), "{twice}");
+    assert!(twice.contains("127.0.1.1:5060 is already used by [sip] tcp"), "{twice}");
     assert_eq!(config.ladder.options(), switch::trace::Options::default());
     assert!(!format!("{config:?}").contains("a-secret"));
     let otlp = config.otlp.as_ref().expect("there").options();
@@ -123,14 +123,14 @@ fn every_mistake_names_its_line() {
         ("messages = 96", "messages = 5", 28, "16 to 256"),
         ("minutes = 60", "minutes = 60000", 30, "a week"),
         ("minutes = 60", "hours = 1", 30, "has no key `hours`"),
-        ("homer.example:9060", "homer.example", 33, "no host:port"),
-        ("homer.example:9060", "2001:db8::1:9060", 33, "no host:port"),
+        ("homer.example:9060", "homer.example", 33, "not a valid host:port"),
+        ("homer.example:9060", "2001:db8::1:9060", 33, "not a valid host:port"),
         ("percent = 100", "percent = 0", 36, "1 to 100"),
         ("percent = 100", "share = 5", 36, "has no key `share`"),
-        ("http://otel.example:4317", "https://otel.example:4317", 39, "by http://"),
-        ("http://otel.example:4317", "otel.example:4317", 39, "no http://host:port"),
-        ("http://otel.example:4317", "http://otel.example", 39, "no http://host:port"),
-        ("http://otel.example:4317", "http://otel.example:4317/v1", 39, "no http://host:port"),
+        ("http://otel.example:4317", "https://otel.example:4317", 39, "send to a local collector"),
+        ("http://otel.example:4317", "otel.example:4317", 39, "not a valid http://host:port"),
+        ("http://otel.example:4317", "http://otel.example", 39, "not a valid http://host:port"),
+        ("http://otel.example:4317", "http://otel.example:4317/v1", 39, "not a valid http://host:port"),
         ("percent = 1\n", "percent = 101\n", 40, "1 to 100"),
         ("percent = 1\n", "sample = 1\n", 40, "has no key `sample`"),
         ("file_seconds = 0.5", "file_seconds = 0", 43, "0.1 to 60"),
@@ -164,7 +164,7 @@ fn values_of_another_kind_are_told_with_what_is_wanted() {
     const UDP: &str = "udp = [\"127.0.0.1:5060\"]";
     const ADDRESS: &str = "address = \"127.0.0.1\"";
     let wrong = [
-        (UDP, "udp = [\"fra-1.example:5060\"]", 6, "is a name, and names are not looked up here"),
+        (UDP, "udp = [\"fra-1.example:5060\"]", 6, "is a host name, which is not resolved here"),
         (UDP, "udp = [\":5060\"]", 6, "has no address"),
         (UDP, "udp = [\"localhost:5070\"]", 6, "write \"127.0.0.1:5070\""),
         (UDP, "udp = [\"*:5060\"]", 6, "write \"0.0.0.0:5060\""),
@@ -172,11 +172,11 @@ fn values_of_another_kind_are_told_with_what_is_wanted() {
         (ADDRESS, "address = \"127.0.0.1\"\nport_min = 20000", 9, "did you mean `ports`?"),
         (UDP, "udp = [\"2001:db8::1\"]", 6, "write it in brackets"),
         (UDP, "udp = [\"127.0.0.1:70000\"]", 6, "there is no port 70000"),
-        (UDP, "udp = [\"127.0.0.300:5060\"]", 6, "is no IP address"),
+        (UDP, "udp = [\"127.0.0.300:5060\"]", 6, "is not an IP address"),
         (UDP, "udp = [\"sip:127.0.0.1\"]", 6, "is a SIP address"),
         (UDP, "udp = [5060]", 6, "it is a number; write address and port in quotes"),
         (UDP, "udp = \"127.0.0.1:5060, 127.0.0.2:5060\"", 6, "write each in quotes of its own"),
-        (UDP, "udp = [\"127.0.0.1:5060\"]\nadvertise = \"pbx.example\"", 7, "is a name"),
+        (UDP, "udp = [\"127.0.0.1:5060\"]\nadvertise = \"pbx.example\"", 7, "is a host name"),
         (UDP, "udp = [\"127.0.0.1:5060\"]\ntls = true", 7, "a list of addresses, or the section [sip.tls]"),
         (ADDRESS, "address = \"127.0.0.1/24\"", 8, "is a network"),
         (ADDRESS, "address = \"127.0.0.1:99\"", 8, "has a port"),
@@ -240,7 +240,7 @@ fn all_mistakes_are_told_at_once() {
 fn two_listeners_of_one_port_are_refused_and_what_nobody_means_is_doubted() {
     let with = |more: &str| parse(&format!("{}{more}", least("[media]", "tcp = [\"127.0.0.1:5060\"]\n[media]")));
     let clash = with("[http]\nlisten = \"127.0.0.1:5060\"\n").expect_err("one port");
-    assert!(clash.line == Some(11) && clash.what.contains("that of [sip] tcp already"), "{clash}");
+    assert!(clash.line == Some(11) && clash.what.contains("already used by [sip] tcp"), "{clash}");
     assert!(with("[http]\nlisten = \"127.0.0.2:5060\"\n").is_ok());
     let closed = "wss = [\"0.0.0.0:8443\", \"0.0.0.0:8443\"]\n[media]";
     let closed = format!("{}[http]\nlisten = \"127.0.0.1:8443\"\n", least("[media]", closed));
@@ -253,9 +253,11 @@ fn two_listeners_of_one_port_are_refused_and_what_nobody_means_is_doubted() {
     assert_eq!(doubts("[cluster]\nlisten = \"127.0.0.1:7060\"\njoin = [\"127.0.0.1:7060\"]\n"), ["cluster.join"]);
     assert_eq!(doubts("[cluster]\nlisten = \"127.0.0.1:7060\"\njoin = [\"127.0.0.2:8060\"]\n"), ["cluster.join"]);
     assert_eq!(doubts("ports = [5000, 5999]\nadvertise = \"0.0.0.0\"\n"), ["media.advertise", "media.ports"]);
-    for (folder, said) in
-        [("~/tandem", "write the whole path"), ("data", "wherever the node is started"), ("/a ", "a blank")]
-    {
+    for (folder, said) in [
+        ("~/tandem", "write the absolute path"),
+        ("data", "relative to the node's working directory"),
+        ("/a ", "trailing space"),
+    ] {
         let doubts = parse(&least("/a", folder)).expect("a node starts with it").doubted();
         assert!(doubts.len() == 1 && doubts[0].1.contains(said), "{folder}: {doubts:?}");
     }
@@ -277,7 +279,7 @@ fn other_nodes_connect_to_the_advertised_address() {
         assert_eq!(clustered(keys).expect(keys).cluster.advertised(), expected.parse().ok(), "{keys}");
     }
     let own = clustered("listen = '10.1.2.3:7060'\nadvertise = '198.51.100.7'\njoin = '198.51.100.7:7060'");
-    assert!(own.expect("valid").doubted()[0].1.contains("names this node itself"));
+    assert!(own.expect("valid").doubted()[0].1.contains("names this node"));
 }
 
 #[test]
@@ -289,7 +291,7 @@ fn a_cluster_address_that_cannot_be_connected_to_is_refused() {
         ("listen = '10.1.2.3:7060'\nadvertise = '0.0.0.0'", 11, "cannot connect to 0.0.0.0"),
         ("listen = '10.1.2.3:7060'\nadvertise = '198.51.100.7:0'", 11, "cannot connect to"),
         ("listen = '10.1.2.3:7060'\nadvertise = 'witness.example'", 11, "names are not resolved"),
-        ("listen = '10.1.2.3:7060'\nadvertise = 7060", 11, "a text in quotes"),
+        ("listen = '10.1.2.3:7060'\nadvertise = 7060", 11, "a quoted string"),
     ] {
         let problem = clustered(keys).expect_err(keys);
         assert!(problem.line == Some(line) && problem.what.contains(words), "{keys}: {problem}");

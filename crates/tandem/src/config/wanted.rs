@@ -21,7 +21,7 @@ pub(super) const fn article(value: &DeValue<'_>) -> &'static str {
     match value {
         DeValue::String(_) => "a text",
         DeValue::Integer(_) => "a number",
-        DeValue::Float(_) => "a number with a point",
+        DeValue::Float(_) => "a floating-point number",
         DeValue::Boolean(_) => "true or false",
         DeValue::Datetime(_) => "a date",
         DeValue::Array(_) => "a list",
@@ -60,7 +60,7 @@ fn form(wanted: &str) -> String {
         "u8" | "u16" | "u32" | "u64" | "usize" => "a whole number without quotes",
         "f64" => "a number without quotes",
         "a boolean" => "true or false, without quotes",
-        "a string" | "path string" => "a text in quotes",
+        "a string" | "path string" => "a quoted string",
         "a sequence" => "one value in quotes, or a list of them: [\"…\", \"…\"]",
         "an array of length 2" => "the first and the last, such as [20000, 29999]",
         wanted if wanted.starts_with("struct ") => "a table: { key = … }",
@@ -97,8 +97,8 @@ fn socket(text: &str) -> String {
         }
         // What other programs take for an address.
         Err(_) => match bare {
-            "localhost" => format!("names are not looked up here; write \"127.0.0.1:{port}\""),
-            "*" => format!("`*` is no address; write \"0.0.0.0:{port}\" for all of this machine"),
+            "localhost" => format!("host names are not resolved here; write \"127.0.0.1:{port}\""),
+            "*" => format!("`*` is not an address; write \"0.0.0.0:{port}\" for all interfaces"),
             _ => no_address(bare, &example),
         },
     }
@@ -118,7 +118,7 @@ fn ip(text: &str) -> String {
 
 fn no_address(host: &str, example: &str) -> String {
     if host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
-        return format!("{host:?} is no IP address; write four numbers from 0 to 255, such as {example}");
+        return format!("{host:?} is not an IP address; write four numbers from 0 to 255, such as {example}");
     }
-    format!("{host:?} is a name, and names are not looked up here; write the IP address, such as {example}")
+    format!("{host:?} is a host name, which is not resolved here; write the IP address, such as {example}")
 }

@@ -55,18 +55,18 @@ pub(super) fn of(facts: &Facts) -> Vec<Promise> {
     promises.extend(survival(facts));
     promises.extend(records(facts));
     promises.extend(audio(facts));
-    promises.push(promise(facts.idle, "every channel was given back, at every site".to_owned()));
+    promises.push(promise(facts.idle, "every channel was released, at every site".to_owned()));
     promises
 }
 
 fn visible(facts: &Facts) -> Promise {
-    let text = format!("a change made at one site was in force at all within 1 s: {} ms", facts.visible.as_millis());
+    let text = format!("a change made at one site was active at all within 1 s: {} ms", facts.visible.as_millis());
     promise(facts.visible < VISIBLE, text)
 }
 
 fn as_meant(facts: &Facts) -> Promise {
     let Report { offered, failed, .. } = facts.usual;
-    let text = format!("every call did what it was meant to, wherever it entered: {offered} placed, {failed} failed");
+    let text = format!("every call had its expected outcome at every site: {offered} placed, {failed} failed");
     promise(failed == 0 && offered == facts.calls, text)
 }
 
@@ -80,7 +80,9 @@ fn survival(facts: &Facts) -> [Promise; 2] {
     [
         promise(
             *calls > 0 && callers > 0 && callees > 0,
-            format!("{node} was killed with {calls} calls; elsewhere {callers} callers and {callees} callees went on"),
+            format!(
+                "{node} was killed with {calls} calls; {callers} callers and {callees} callees continued on other nodes"
+            ),
         ),
         promise(
             u128::from(gap.p50) <= median && u128::from(gap.p99) <= most && gap.max > 0,
@@ -108,11 +110,11 @@ fn records(facts: &Facts) -> [Promise; 2] {
     [
         promise(
             once == offered && facts.finals.len() as u64 == offered,
-            format!("every call has exactly one final record in the cluster: {once} of {offered}"),
+            format!("every call has exactly one final CDR in the cluster: {once} of {offered}"),
         ),
         promise(
             answered == heard,
-            format!("the records know the answered calls: {answered} recorded, {heard} answered"),
+            format!("every answered call has an answered CDR: {answered} recorded, {heard} answered"),
         ),
     ]
 }
@@ -135,7 +137,7 @@ fn audio(facts: &Facts) -> [Promise; 2] {
         promise(
             wrong == 0 && lost == 0,
             format!(
-                "the audio is the one sent: {received} packets, {lost} lost at living sites, {wrong} wrong samples"
+                "the audio arrived unchanged: {received} packets, {lost} lost at surviving sites, {wrong} wrong samples"
             ),
         ),
     ]
@@ -194,7 +196,7 @@ mod tests {
         assert!(first(broken(|facts| facts.visible = Duration::from_millis(1_500))).contains("1500 ms"));
         assert!(first(broken(|facts| facts.usual.failed = 1)).contains("1 failed"));
         assert!(first(broken(|facts| facts.calls = 31)).contains("30 placed"));
-        assert!(first(broken(|facts| facts.idle = false)).contains("given back"));
+        assert!(first(broken(|facts| facts.idle = false)).contains("was released"));
         let eleven = |facts: &mut Facts| facts.burst.failures = BTreeMap::from([("503".to_owned(), 49)]);
         assert!(first(broken(eleven)).contains("49 refused"));
         assert!(first(broken(|facts| facts.limit = 11)).contains("10 admitted"));
@@ -217,9 +219,6 @@ mod tests {
             facts.finals.entry("c0".to_owned()).or_default().push(Final { node: "ams-1".to_owned(), ..row });
         };
         let texts = broken(twice);
-        assert!(
-            texts.iter().any(|text| text.contains("exactly one final record in the cluster: 89 of 90")),
-            "{texts:?}"
-        );
+        assert!(texts.iter().any(|text| text.contains("exactly one final CDR in the cluster: 89 of 90")), "{texts:?}");
     }
 }

@@ -42,7 +42,7 @@ impl Stage {
     pub(super) fn start() -> anyhow::Result<Self> {
         let began = Instant::now();
         let folder = std::env::temp_dir().join(format!("tandem-demo-{}", std::process::id()));
-        std::fs::create_dir_all(&folder).with_context(|| format!("{}: cannot be made", folder.display()))?;
+        std::fs::create_dir_all(&folder).with_context(|| format!("{}: cannot be created", folder.display()))?;
         let topology = topology::bundled::three_sites()?.with_data_dir(&folder.join("data").display().to_string());
         let mut stage = Self { sites: Vec::new(), topology, folder, began };
         for node in &stage.topology.nodes {
@@ -101,7 +101,7 @@ impl Stage {
                 self.sites.iter().find(|site| site.cluster().is_none_or(|cluster| cluster.revision < revision));
             let Some(behind) = behind else { return Ok(asked.elapsed()) };
             if asked.elapsed() > SPREAD {
-                bail!("revision {revision} has not come to {} within {} s", behind.node.name, SPREAD.as_secs());
+                bail!("revision {revision} did not reach {} within {} s", behind.node.name, SPREAD.as_secs());
             }
             std::thread::sleep(LOOK);
         }

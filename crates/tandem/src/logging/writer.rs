@@ -65,7 +65,7 @@ pub(crate) async fn watch() {
         let now = lost.dropped_lines();
         counter.absolute(now as u64);
         if now > told && now == last {
-            tracing::warn!(lines = now - told, "the reader of the log stood still: lines were lost");
+            tracing::warn!(lines = now - told, "log: the consumer of the log stalled; lines were dropped");
             // This one may have been lost as well.
             told = if lost.dropped_lines() == now { now } else { told };
         }

@@ -100,7 +100,7 @@ impl Board {
         let others = cluster.members().values().filter(|other| other.id != member.id && other.carries());
         if asked.draining && others.count() == 0 {
             let what = format!("no other node could take the calls of `{}`", asked.node);
-            return Err(Problem::new(409, what).mend("start another one first, or end the draining of one"));
+            return Err(Problem::new(409, what).mend("start or undrain another node first"));
         }
         let change = ClusterChange::Drain { node: member.id, draining: asked.draining };
         let changed = match tables.change_cluster(change.clone()).await {
@@ -128,14 +128,13 @@ impl Board {
             return Err(no_node(name));
         };
         if *name == *self.local.name {
-            let what = format!("`{name}` is the node that was asked, and takes part");
+            let what = format!("`{name}` is the node that you are querying, and it is active");
             return Err(Problem::new(409, what).mend("stop it, then ask another node"));
         }
         let owned = tables.cluster().shards().iter().filter(|shard| shard.owner == Some(id)).count();
         if owned > 0 && self.parts.cluster.is_alone() {
-            let what =
-                format!("`{name}` still acts for {owned} shards, and most nodes are away: nobody can take them over");
-            let mend = "bring one of those nodes back; if all others are lost for good, go on without them: `tandem cluster rescue`";
+            let what = format!("`{name}` still owns {owned} shards, and without a quorum no node can take them over");
+            let mend = "restore the quorum; if all other nodes are permanently lost, run `tandem cluster rescue`";
             return Err(Problem::new(409, what).mend(mend));
         }
         if owned > 0 {
@@ -145,9 +144,8 @@ impl Board {
         if let Some(mesh) = self.parts.cluster.mesh()
             && !mesh.give_vote_on(id).await?
         {
-            let what =
-                format!("without `{name}` nobody could decide anything: no other node that is up can vote for it");
-            return Err(Problem::new(409, what).mend("start another node first, or end the draining of one"));
+            let what = format!("without `{name}` there would be no quorum: no other running node can take its vote");
+            return Err(Problem::new(409, what).mend("start or undrain another node first"));
         }
         match tables.change_cluster(ClusterChange::Remove(id)).await? {
             Outcome::Done { .. } => Ok(()),
@@ -158,7 +156,7 @@ impl Board {
     /// Goes on without all others, which are lost.
     pub(super) async fn go_on_alone(&self, lost: &[String]) -> Result<(), Problem> {
         let Some(mesh) = self.parts.cluster.mesh() else {
-            return Err(Problem::new(409, "this node stands alone as it is"));
+            return Err(Problem::new(409, "this node is already standalone"));
         };
         mesh.rescue(lost).await.map_err(|why| Problem::new(409, why.to_string()))
     }
@@ -172,7 +170,10 @@ impl Board {
         let answer = cluster.question(id, Question::Leave.encode().into(), LEAVE).await;
         let is_ready = answer.is_ok_and(|bytes| Answer::decode(&bytes) == Some(Answer::Leave { ready: true }));
         if !is_ready {
-            tracing::warn!(node = id, "removes a node that has not said that another one has all of its records");
+            tracing::warn!(
+                node = id,
+                "cluster: removing a node that has not confirmed that all its CDRs are replicated"
+            );
         }
     }
 }
@@ -187,8 +188,8 @@ fn no_node(name: &str) -> Problem {
 
 fn not_removed(name: &str, stale: &Stale) -> Problem {
     let Stale::Owns(_, shards) = stale else { return Problem::new(409, stale.to_string()) };
-    Problem::new(409, format!("`{name}` still acts for {shards} shards"))
-        .mend("stop it, and ask again when its shards are with the others: within seconds")
+    Problem::new(409, format!("`{name}` still owns {shards} shards"))
+        .mend("stop it and retry in a few seconds, when other nodes have taken over its shards")
 }
 
 /// The members by name.
@@ -323,7 +324,7 @@ mod tests {
     fn who_still_acts_is_not_removed_and_it_is_said_what_to_do() {
         let Outcome::Stale(stale) = cluster().apply(&ClusterChange::Remove(2)) else { panic!("it owns a shard") };
         let problem = not_removed("lon-1", &stale);
-        assert_eq!((problem.status, problem.error.as_str()), (409, "`lon-1` still acts for 1 shards"));
+        assert_eq!((problem.status, problem.error.as_str()), (409, "`lon-1` still owns 1 shards"));
         assert!(problem.mend.is_some());
     }
 }

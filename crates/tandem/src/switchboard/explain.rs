@@ -246,9 +246,9 @@ fn words(note: &Note) -> (String, &'static str, String) {
             };
             ("a".to_owned(), "source", format!("from {}, known {by}", party(from)))
         }
-        Note::TurnedAway { code: 401 } => ("a".to_owned(), "source", "asked for its digest".to_owned()),
-        Note::TurnedAway { code: 0 } => ("a".to_owned(), "source", "not known, and left without an answer".to_owned()),
-        Note::TurnedAway { code } => ("a".to_owned(), "source", format!("not known, or not allowed: {code}")),
+        Note::TurnedAway { code: 401 } => ("a".to_owned(), "source", "challenged for digest credentials".to_owned()),
+        Note::TurnedAway { code: 0 } => ("a".to_owned(), "source", "unknown source, not answered".to_owned()),
+        Note::TurnedAway { code } => ("a".to_owned(), "source", format!("unknown source or not allowed: {code}")),
         Note::Planned { attempts, lrn, emergency } => {
             let mut text = format!("{attempts} {} planned", if *attempts == 1 { "attempt is" } else { "attempts are" });
             if !lrn.is_empty() {
@@ -272,7 +272,7 @@ fn words(note: &Note) -> (String, &'static str, String) {
             (format!("b{number}"), "attempt", text)
         }
         Note::PutOff { attempt } => {
-            let text = "known to take no call now; the others are tried first".to_owned();
+            let text = "currently unavailable; the others are tried first".to_owned();
             (format!("b{attempt}"), "attempt", text)
         }
         Note::Calling { attempt, gateway } => {
@@ -317,9 +317,9 @@ fn fault_words(fault: Fault) -> String {
 const fn reply_words(reply: Reply) -> &'static str {
     match reply {
         Reply::Follows => "follows",
-        Reply::Busy => "does not follow now",
+        Reply::Busy => "cannot move to this node yet",
         Reply::Silent => "says nothing",
-        Reply::Refuses => "does not know the call any more, or will not follow",
+        Reply::Refuses => "no longer knows the call, or refuses to move",
     }
 }
 

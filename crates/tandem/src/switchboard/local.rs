@@ -61,7 +61,7 @@ impl Local {
             Question::Node => Answer::Node { node: Box::new(self.node().await) },
             Question::Calls { trunk, after, limit } => match after.map(|id| parse(&id).ok_or(id)).transpose() {
                 Ok(after) => Answer::Calls(self.calls(trunk.as_deref(), after, limit).await),
-                Err(_) => Answer::refused("does not know such an id"),
+                Err(_) => Answer::refused("does not know this ID"),
             },
             Question::Call { id, messages } => Answer::Call { call: self.call(&id, messages).await.map(Box::new) },
             Question::Hangup { id } => Answer::Hangup { found: self.hangup(&id) },
@@ -164,7 +164,7 @@ impl Local {
         let folder = self.parts.cdr.folder();
         let Records { after, since, until, trunk, account, payer, carrier, number, failed } = which;
         let after = after.map(|text| text.parse::<Place>()).transpose();
-        let after = after.map_err(|()| "does not know such a place in its call records".to_owned())?;
+        let after = after.map_err(|()| "does not know this CDR cursor".to_owned())?;
         let filter = read::Filter { since, until, trunk, account, payer, carrier, number, failed, limit };
         let records = self.parts.cdr.clone();
         let look = move || {
@@ -175,8 +175,7 @@ impl Local {
             };
             Ok::<_, std::io::Error>((read::after(&folder, &from, &filter, PAGE_BYTES)?, records.collected_before()))
         };
-        let (part, collected) =
-            blocking(look).await.map_err(|error| format!("cannot read its call records: {error}"))?;
+        let (part, collected) = blocking(look).await.map_err(|error| format!("failed to read its CDRs: {error}"))?;
         let told = |(row, at): (api::Cdr, Place)| Recorded { at: at.to_string(), row: Some(row), collected: None };
         let (end, mut rows) = (part.end.to_string(), part.rows.into_iter().map(told).collect::<Vec<_>>());
         if rows.last().is_none_or(|last| last.at != end) {

@@ -92,7 +92,7 @@ pub(super) fn call(parts: impl IntoIterator<Item = api::Call>, silent: &[api::Mi
             continue;
         }
         let nothing =
-            || api::Missing { node: node.clone(), why: "keeps nothing of it".to_owned(), ..Default::default() };
+            || api::Missing { node: node.clone(), why: "has no data for it".to_owned(), ..Default::default() };
         let why = silent.iter().find(|one| one.node == *node).cloned();
         whole.missing.push(why.unwrap_or_else(nothing));
     }

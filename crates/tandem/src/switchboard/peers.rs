@@ -120,7 +120,7 @@ impl Peers {
         let answer = self.parts.cluster.question(member.id, body, PATIENCE).await.map_err(|error| words(&error))?;
         match Answer::decode(&answer) {
             Some(Answer::Refused { why }) => Err(why),
-            answer => answer.and_then(read).ok_or_else(|| "its answer is not understood".to_owned()),
+            answer => answer.and_then(read).ok_or_else(|| "its response cannot be decoded".to_owned()),
         }
     }
 
@@ -153,8 +153,8 @@ pub(super) fn missing(member: &Member, why: String) -> Missing {
 fn words(error: &mesh::Error) -> String {
     match error {
         mesh::Error::TimedOut(_) => format!("silent for {} s", PATIENCE.as_secs()),
-        mesh::Error::Refused(_) => "takes no questions yet".to_owned(),
-        mesh::Error::Full(_) => "too much waits for it".to_owned(),
+        mesh::Error::Refused(_) => "is not accepting queries yet".to_owned(),
+        mesh::Error::Full(_) => "its send queue is full".to_owned(),
         mesh::Error::Unreachable(_)
         | mesh::Error::TooLarge { .. }
         | mesh::Error::Listen { .. }
@@ -192,7 +192,7 @@ where
             Err(why) => return (all, Some(why)),
         }
         if Instant::now() > until {
-            return (all, Some(format!("told only a part within {} s", PATIENCE_ALL.as_secs())));
+            return (all, Some(format!("sent only a partial response within {} s", PATIENCE_ALL.as_secs())));
         }
     }
 }

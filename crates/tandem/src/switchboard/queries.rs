@@ -36,7 +36,7 @@ impl<K: Knows> Answering<K> {
     fn take(&self, question: Bytes, send: impl FnOnce(Answer) + Send + 'static) {
         let Ok(seat) = Arc::clone(&self.seats).try_acquire_owned() else {
             metrics::counter!("tandem_queue_full_total", "queue" => "questions").increment(1);
-            return send(Answer::refused("is asked too much"));
+            return send(Answer::refused("has too many pending queries"));
         };
         let knows = Arc::clone(&self.knows);
         tokio::spawn(async move {
@@ -85,12 +85,12 @@ mod tests {
         };
         (0..=ANSWERING).for_each(|_| ask(Question::Node.encode()));
         let first = tokio::time::timeout(Duration::from_secs(5), answers.recv()).await;
-        assert_eq!(first, Ok(Some(Answer::refused("is asked too much"))), "the last one, before all others");
+        assert_eq!(first, Ok(Some(Answer::refused("has too many pending queries"))), "the last one, before all others");
         answering.knows.0.add_permits(ANSWERING);
         for _ in 0..ANSWERING {
             assert_eq!(answers.recv().await, Some(Answer::Hangup { found: true }));
         }
         ask(b"rubbish".to_vec());
-        assert_eq!(answers.recv().await, Some(Answer::refused("does not know the question")));
+        assert_eq!(answers.recv().await, Some(Answer::refused("does not support the query")));
     }
 }

@@ -210,7 +210,7 @@ impl Question {
     /// # Errors
     /// Why it cannot be answered, for the one who asks.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
-        decode(bytes).ok_or("does not know the question")
+        decode(bytes).ok_or("does not support the query")
     }
 }
 

@@ -47,8 +47,8 @@ impl Board {
     pub(super) async fn records(&self, filter: api::CdrFilter) -> Result<api::Cdrs, Problem> {
         let limit = filter.limit.unwrap_or(api::LIMIT_DEFAULT);
         let known = filter.after.as_deref().map(Cursor::from_str).transpose().map_err(|()| {
-            let what = Problem::new(400, "this is no place in the call records").at("after");
-            what.mend("take `next` of the answer before as it is")
+            let what = Problem::new(400, "this is not a valid CDR cursor").at("after");
+            what.mend("use `next` from the previous response unchanged")
         })?;
         let is_newest = known.is_none() && filter.since.is_none();
         let begun = || Place::since(&filter.since.clone().unwrap_or_else(|| show_time(supervise::now().wall)));

@@ -47,7 +47,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     };
     let (change, mut answer, head) = match tokio::task::spawn_blocking(job).await {
         Ok(read) => read?,
-        Err(error) => return Err(Problem::new(500, format!("a fault in the software: {error}"))),
+        Err(error) => return Err(Problem::new(500, format!("internal error: {error}"))),
     };
     answer.dry_run = dry_run;
     answer.revision = tables.revision();
@@ -85,8 +85,8 @@ async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) ->
         Ok::<_, tables::Error>(())
     };
     entered.await.map_err(|error| {
-        let what = format!("the tables are restored, and the balances of the accounts are not: {error}");
-        Problem::new(503, what).mend("restore the same file again: nothing counts twice")
+        let what = format!("the tables are restored, but the account balances are not: {error}");
+        Problem::new(503, what).mend("restore the same file again; nothing is posted twice")
     })?;
     answer.summary.push_str(&format!("; balances of {} accounts", head.ledger.accounts.len()));
     Ok(answer)
@@ -95,7 +95,7 @@ async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) ->
 fn damaged(file: &str, why: &str) -> Problem {
     let (at, what) = why.strip_prefix("line ").and_then(|rest| rest.split_once(": ")).unwrap_or(("", why));
     let at = if at.is_empty() { file.to_owned() } else { format!("{file}:{at}") };
-    Problem::new(422, what).at(at).mend("take another backup; nothing has changed")
+    Problem::new(422, what).at(at).mend("use another backup; nothing has changed")
 }
 
 fn batches(rows: Vec<Row>) -> impl Iterator<Item = Vec<Row>> + Send {

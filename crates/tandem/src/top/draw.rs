@@ -90,7 +90,7 @@ fn footer(view: &View, now: Instant, width: usize, room: usize) -> Line<'static>
     }
     let missing: Vec<&str> = view.answer.cluster.missing.iter().map(|one| one.node.as_str()).collect();
     if !missing.is_empty() {
-        return Line::from(format!(" no answer from {}: what it has is not shown", missing.join(", "))).yellow();
+        return Line::from(format!(" no answer from {}: its data is not shown", missing.join(", "))).yellow();
     }
     let keys = match view.screen {
         _ if view.help => " any key goes back",
@@ -225,7 +225,7 @@ fn of_trunk(view: &View, name: &str, width: usize, room: usize) -> Vec<Line<'sta
         return of_calls(view, name, Vec::new(), (width, room));
     }
     let Some(trunk) = view.trunk_named(name) else {
-        return vec![Line::default(), Line::from(format!(" {name} is not in the tables any more"))];
+        return vec![Line::default(), Line::from(format!(" {name} is no longer in the tables"))];
     };
     let columns = name_width(width);
     let mut lines = vec![head(&format!(" {:<columns$} {TRUNKS}", "TRUNK")), trunk_line(view, trunk, columns)];

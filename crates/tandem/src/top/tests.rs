@@ -301,7 +301,7 @@ fn why_a_ladder_is_not_told_is_said_and_what_was_known_of_it_stays() {
     hear_call(&mut view, Ok(told(5)));
     let lines = shown(&view, 80, 40);
     assert!(!lines.iter().any(|line| line.contains("lacks")) && lines.iter().any(|line| line.contains("INFO-04")));
-    let gone = "there is no call `1a.2.00000000`, and no node keeps one of that name that has ended; see the records";
+    let gone = "there is no call `1a.2.00000000`, either active or recently ended; see the records";
     hear_call(&mut view, Err(gone.into()));
     let lines = shown(&view, 80, 40);
     assert_eq!(lines[3..5].join(" "), gone, "on as many lines as it takes: {lines:#?}");
@@ -311,10 +311,10 @@ fn why_a_ladder_is_not_told_is_said_and_what_was_known_of_it_stays() {
     assert!(!shown(&view, 80, 40).iter().any(|line| line.contains("INFO-08")), "that is another call");
     let forgotten = api::Call { ladder: Vec::new(), ..told(0) };
     hear_call(&mut view, Ok(forgotten));
-    assert!(shown(&view, 80, 40).iter().any(|line| line.starts_with("no ladder is kept of it")));
+    assert!(shown(&view, 80, 40).iter().any(|line| line.starts_with("no SIP trace is stored for it")));
     let missing = api::Missing { node: "lon-1".into(), site: "lon".into(), why: "down".into() };
     hear_call(&mut view, Ok(api::Call { missing: vec![missing], ..told(2) }));
-    assert!(shown(&view, 80, 40).iter().any(|line| line.contains("lon-1 had it too and is not heard: down")));
+    assert!(shown(&view, 80, 40).iter().any(|line| line.contains("lon-1 also carried it but does not respond: down")));
     let _ = view.press(Key::Back);
     assert_eq!(view.wanted(), Wanted::Trunk("trunk-00".into()), "nobody asks for it any more");
     into_call(&mut view);

@@ -116,7 +116,11 @@ fn action(written: Written, place: &Place<'_>) -> Result<Action, Error> {
     match heal {
         Some(Ends::All(word)) if word == "all" => actions.push(Action::Heal(None)),
         Some(Ends::All(word)) => {
-            return Err(place.wrong("heal", format!("`{word}` is no link"), "write \"all\", or the two ends of one"));
+            return Err(place.wrong(
+                "heal",
+                format!("`{word}` is not a link"),
+                "write \"all\", or the two ends of one",
+            ));
         }
         Some(Ends::Two(ends)) => actions.push(Action::Heal(Some(place.link("heal", &ends)?))),
         None => {}
@@ -124,7 +128,7 @@ fn action(written: Written, place: &Place<'_>) -> Result<Action, Error> {
     match (actions.pop(), actions.is_empty()) {
         (Some(action), true) => Ok(action),
         (None, _) => Err(place.wrong("at_ms", "nothing happens", "add kill, stop, continue, restart, cut or heal")),
-        (Some(_), false) => Err(place.wrong("at_ms", "two things happen", "write a [[step]] for each")),
+        (Some(_), false) => Err(place.wrong("at_ms", "it has two actions", "write a [[step]] for each")),
     }
 }
 

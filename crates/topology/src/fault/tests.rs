@@ -50,7 +50,7 @@ fn every_mistake_says_where_it_is() {
     for (from, to, said) in [
         ("kill = \"leader\"", "kill = \"boss\"", "p: step 1: kill: `boss` is nobody"),
         ("kill = \"leader\"", "kil = \"leader\"", "p:5: unknown field"),
-        ("kill = \"leader\"", "kill = \"leader\"\nstop = \"all\"", "p: step 1: at_ms: two things happen"),
+        ("kill = \"leader\"", "kill = \"leader\"\nstop = \"all\"", "p: step 1: at_ms: it has two actions"),
         ("kill = \"leader\"\n", "", "p: step 1: at_ms: nothing happens"),
         ("at_ms = 2000", "at_ms = 900", "p: step 2: at_ms: 900 ms is before"),
         ("\"node:lon-1\"]", "\"leader\"]", "p: step 2: cut: nothing can be cut"),
@@ -59,7 +59,7 @@ fn every_mistake_says_where_it_is() {
         ("ends_ms = 9000", "ends_ms = 3999", "p: ends_ms: 3999 ms is before"),
         ("restart = \"affected\"", "kill = \"all\"", "p: restart: is missing at the end"),
         ("heal = \"all\"", "heal = [\"site:ams\", \"site:fra\"]", "p: heal: is missing at the end"),
-        ("heal = \"all\"", "heal = \"some\"", "p: step 3: heal: `some` is no link"),
+        ("heal = \"all\"", "heal = \"some\"", "p: step 3: heal: `some` is not a link"),
     ] {
         assert!(PLAN.contains(from), "{from}");
         let error = Plan::parse("p", &PLAN.replacen(from, to, 1)).expect_err(to).to_string();

@@ -143,10 +143,10 @@ impl Dns {
             Some(News::Answered) => tracing::info!(%name, %kind, "DNS answers again"),
             Some(News::Failed) => {
                 let is_known = self.memory.last(question, now).is_some();
-                tracing::warn!(%name, %kind, is_known, "no name server can say; what is known of the name is used meanwhile");
+                tracing::warn!(%name, %kind, is_known, "dns: no name server responds; using cached records");
             }
             Some(News::Denied) => {
-                tracing::warn!(%name, %kind, "the name servers say that these records are gone; they are used for an hour more");
+                tracing::warn!(%name, %kind, "dns: these records no longer exist; using the cached ones for one more hour");
             }
             None => {}
         }

@@ -89,7 +89,7 @@ impl Servers {
         {
             known.looked = Instant::now();
             if known.marks != system.marks() {
-                tracing::info!("resolv.conf or hosts has changed and was read again");
+                tracing::info!("dns: reloaded resolv.conf and hosts after a change");
                 *known = system.read();
             }
         }
@@ -144,13 +144,13 @@ impl System {
         let (servers, options) = match named {
             Ok((config, options)) => (config.name_servers, options),
             Err(error) => {
-                tracing::debug!(%error, "no name servers are named: the one on this machine is asked");
+                tracing::debug!(%error, "dns: no name servers are configured; using localhost");
                 (vec![NameServerConfig::udp_and_tcp(Ipv4Addr::LOCALHOST.into())], ResolverOpts::default())
             }
         };
         let mut hosts = Hosts::default();
         if let Err(error) = std::fs::File::open(&self.hosts).and_then(|file| hosts.read_hosts_conf(file)) {
-            tracing::debug!(%error, "no table of hosts");
+            tracing::debug!(%error, "dns: failed to read the hosts file");
         }
         let pools = servers.into_iter().filter_map(|server| pool(server, options.clone())).collect();
         Known { looked: Instant::now(), marks, pools, hosts: Arc::new(hosts) }
@@ -236,7 +236,7 @@ async fn one(pool: Pool, query: Query) -> Option<Said> {
             Some(Said::Nothing(ttl.clamp(NEGATIVE.0, NEGATIVE.1)))
         }
         Err(error) => {
-            tracing::debug!(%error, "a name server does not answer the question");
+            tracing::debug!(%error, "dns: a name server failed to answer");
             None
         }
     }

@@ -172,7 +172,7 @@ fn people_in_latin_1() {
     assert_eq!(message.from().map(|from| (from.display, from.tag())), Some(("\"M\u{fc}ller\"", Some("1"))));
     assert_eq!(message.to().map(|to| to.display), Some("Ren\u{e9}"));
     assert_eq!(message.get(Name::PAssertedIdentity), Some("\"M\u{fc}ller\" <tel:+4930>"));
-    assert_eq!(&message.body()[..], b"\xfc\xff", "a body is no text");
+    assert_eq!(&message.body()[..], b"\xfc\xff", "a body is not a string");
     let answer = sip::Builder::response(&message, 180, None, "2").finish();
     let holds = |wanted: &[u8]| answer.windows(wanted.len()).any(|part| part == wanted);
     assert!(holds(b"\r\nFrom: \"M\xfcller\" <sip:ann@example.net>;tag=1\r\n"), "{answer:?}");

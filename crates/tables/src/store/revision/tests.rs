@@ -129,7 +129,7 @@ fn a_revision_whose_writing_ended_early_is_taken_back_and_can_be_made_again() {
     let (before, after) = (before(), after());
     for (engine, _folder) in stores() {
         write(&engine, 2, &before, &after, false);
-        assert!(keys(&engine, Family::Rows, &[]) != before.rows().count(), "rows are there");
+        assert!(keys(&engine, Family::Rows, &[]) != before.rows().count(), "rows arrived");
         let loaded = load(&engine).expect("it reads");
         assert_eq!((loaded.revision, loaded.rows), (1, count(&before)));
         assert_eq!(loaded.tables, before);
@@ -151,7 +151,7 @@ fn a_revision_that_ended_with_its_machine_is_taken_back_too() {
     write(&engine, 2, &before, &after, false);
     drop(engine);
     let engine = open();
-    assert!(keys(&engine, Family::Rows, &[]) != before.rows().count(), "rows are there");
+    assert!(keys(&engine, Family::Rows, &[]) != before.rows().count(), "rows arrived");
     let loaded = load(&engine).expect("it reads");
     assert_eq!((loaded.revision, loaded.rows), (1, count(&before)));
     assert_eq!(loaded.tables, before);
@@ -178,7 +178,7 @@ fn a_revision_that_cannot_be_taken_back_is_reported() {
         batch.put(Family::Meta, PENDING_KEY, encode(&2).expect("JSON"));
         engine.write(batch, false).expect("it is written");
         let error = load(&engine).expect_err("it cannot be");
-        assert!(matches!(&error, Error::Broken { what, .. } if what.contains("its way back is missing")), "{error}");
+        assert!(matches!(&error, Error::Broken { what, .. } if what.contains("its undo data is missing")), "{error}");
     }
 }
 

@@ -45,7 +45,9 @@ impl<'a> Drawing<'a> {
     pub(crate) fn rows(&self) -> Vec<Row> {
         let mut rows = self.summary();
         if self.call.ladder.is_empty() {
-            rows.push("no ladder is kept of it: [ladder] messages = 0, or the node forgot it".to_owned().into());
+            rows.push(
+                "no SIP trace is stored for it: [ladder] messages = 0, or the trace has expired".to_owned().into(),
+            );
         } else {
             self.rungs(&mut rows);
         }
@@ -191,7 +193,7 @@ impl<'a> Drawing<'a> {
     fn arrow(&self, step: &Step) -> Row {
         let Some(lane) = self.lane_of(&step.leg) else {
             let (what, way, peer) = (harmless(&step.what), &step.way, step.remote.as_deref().unwrap_or("?"));
-            return format!("{}{what} {way} {peer}, of no leg that is known", self.time(step)).into();
+            return format!("{}{what} {way} {peer}, on an unknown leg", self.time(step)).into();
         };
         let node = &self.lanes[1];
         let (left, right) = (lane.column.min(node.column), lane.column.max(node.column));
@@ -247,10 +249,10 @@ impl<'a> Drawing<'a> {
     fn not_shown(&self) -> Vec<String> {
         let mut lines = Vec::new();
         if let Some(count) = self.call.left_out {
-            lines.push(format!("{count} rungs between the first and the newest are not kept"));
+            lines.push(format!("{count} steps between the first and the newest were not stored"));
         }
         let missing = self.call.missing.iter();
-        lines.extend(missing.map(|one| format!("{} had it too and is not heard: {}", one.node, one.why)));
+        lines.extend(missing.map(|one| format!("{} also carried it but does not respond: {}", one.node, one.why)));
         lines
     }
 }
@@ -480,7 +482,7 @@ mod tests {
         assert!(order.is_sorted(), "{order:?}:\n{text}");
         assert!(
             text.contains("7 rungs")
-                && text.contains("ams-1 had it too")
+                && text.contains("ams-1 also carried it")
                 && text.contains("99 packets, 1 lost (1.0 %)")
         );
     }

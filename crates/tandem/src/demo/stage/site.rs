@@ -75,7 +75,7 @@ impl Site {
     pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
         match self.child.try_wait()? {
             None => Ok(()),
-            Some(status) => bail!("{} ended ({status}); it said: {}", self.node.name, self.log()),
+            Some(status) => bail!("{} exited ({status}) with: {}", self.node.name, self.log()),
         }
     }
 
