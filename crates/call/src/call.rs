@@ -1,4 +1,4 @@
-//! A call from outside: inputs and time go in, effects come out.
+//! The public sans-I/O interface of a call: inputs and time go in, effects come out.
 
 use crate::context::{Context, Env};
 use crate::core::Core;
@@ -23,44 +23,44 @@ use clock::{Instant, Now};
 use smallvec::SmallVec;
 use std::time::Duration;
 
-/// One call.
+/// The state machine of one call.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub(crate) core: Core,
     pub(crate) state: State,
-    /// Both legs are on their way to this node, beside a state that is [`State::Connected`].
+    /// Progress of moving both legs to this node after a takeover. Only set in [`State::Connected`].
     pub(crate) moving: Option<Box<Moving>>,
-    /// What a restored call still has to take back.
+    /// In-flight operations that a restored call still has to roll back.
     pub(crate) undone: Option<Box<Undone>>,
 }
 
 impl Call {
-    /// A call to which nothing has happened yet. `seed` decides every random value that it will ever draw.
+    /// Creates a call in its initial state. `seed` determines all its random values.
     #[must_use]
     pub fn new(id: CallId, seed: u64, _now: Now) -> Self {
         Self { core: Core::new(id, seed), state: State::Arriving, moving: None, undone: None }
     }
 
-    /// The call that [`Self::checkpoint`] wrote. Transactions are not carried: what was under way is repeated by whoever
-    /// waits for it. The flows are those of the old node until [`Self::take_over`].
+    /// Restores a call from the output of [`Self::checkpoint`]. Transactions are not restored: the side waiting for a
+    /// result retransmits. The flows are those of the old node until [`Self::take_over`].
     ///
-    /// `age` is how old the checkpoint is: every duration in it (talk time, session timers, the duration limit) has run on
-    /// for so long.
+    /// `age` is the checkpoint's age. All durations in it (talk time, session timers, the duration limit) advance by
+    /// that much.
     ///
     /// # Errors
-    /// The bytes are no checkpoint, or one of another version.
+    /// Fails if the bytes are not a checkpoint, or are one of another version.
     pub fn restore(bytes: &[u8], age: Duration, cx: &Context<'_>, now: Now) -> Result<Self, Error> {
         let Parts { core, state, undone } = restore(Snapshot::read(bytes)?, age, &Env::new(cx, now));
         Ok(Self { core, state, moving: None, undone })
     }
 
-    /// Its name.
+    /// The call's ID.
     #[must_use]
     pub const fn id(&self) -> CallId {
         self.core.id
     }
 
-    /// Something happened.
+    /// Processes one input.
     pub fn handle_input(&mut self, cx: &Context<'_>, now: Now, input: Input) {
         let env = Env::new(cx, now);
         self.core.take_room();
@@ -82,7 +82,7 @@ impl Call {
             Input::Reserved { attempt, total } => {
                 let call = self.state.answered_mut();
                 if call.is_some_and(|call| call.reserved(now.mono, attempt, total)) {
-                    // Whoever takes the call over has as much reserved for it.
+                    // Replicate the reservation, so that a node that takes over reserves the same amount.
                     core.out.push_back(Effect::Checkpoint(Point::C4));
                 }
                 None
@@ -145,7 +145,7 @@ impl Call {
         (!is_emergency).then_some(Event::Hangup { reason: UNREADABLE })
     }
 
-    /// Time has come. Harmless when nothing is due.
+    /// Processes expired timers. Does nothing if none is due.
     pub fn handle_timeout(&mut self, cx: &Context<'_>, now: Now) {
         let env = Env::new(cx, now);
         self.core.take_room();
@@ -155,8 +155,8 @@ impl Call {
         self.run(&env, Some(event));
     }
 
-    /// Reserves more money where it is time. Whether nothing is left: the audio ends before anything else then, and the record says when. A node that
-    /// has no lease may do no more than that, and what the call costs has ended all the same.
+    /// Reserves more credit when due, and returns whether credit is exhausted. In that case media stops first and the
+    /// CDR records the time. A node without a lease can do no more than that, but charging has still ended.
     fn pay(&mut self, env: &Env<'_>) -> bool {
         let (core, state) = (&mut self.core, &mut self.state);
         let Some(call) = state.answered_mut().filter(|_| !core.has_run_dry) else { return false };
@@ -169,9 +169,9 @@ impl Call {
         core.has_run_dry
     }
 
-    /// Takes the call over on this node: once, right after [`Self::restore`], before any input. The channels of
-    /// [`Self::channels`] must be taken here already. `silent_for` is how long ago the former owner was last known to carry
-    /// the media of the call.
+    /// Takes the call over on this node. Call it once, right after [`Self::restore`] and before any input. The channels
+    /// in [`Self::channels`] must already be acquired here. `silent_for` is the time since the previous owner was last
+    /// known to relay the call's media.
     pub fn take_over(&mut self, cx: &Context<'_>, now: Now, silent_for: Duration) {
         let env = Env::new(cx, now);
         self.core.takeovers += 1;
@@ -192,24 +192,24 @@ impl Call {
         self.run(&env, None);
     }
 
-    /// Ends a call that another node has taken over. Unlike [`Input::Hangup`] it waits for no ACK, so the messages that end
-    /// both legs are among the next effects.
+    /// Ends a call that another node has taken over. Unlike [`Input::Hangup`] it waits for no ACK, so the messages that
+    /// end both legs are among the next effects.
     pub fn give_up(&mut self, cx: &Context<'_>, now: Now) {
         self.core.tx.answers.clear();
         self.handle_input(cx, now, Input::Hangup { reason: "ended elsewhere" });
     }
 
-    /// A party wants other keys than those of another node: it is told our certificate.
+    /// A party wants to replace the keys negotiated by another node: sends it our certificate in a re-INVITE.
     fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<Event> {
         let core = &mut self.core;
-        // It asks again where somebody has to be told something else first.
+        // If another re-INVITE is pending, skip this one: the request will be repeated.
         let is_free = core.reinvite.is_none() && self.moving.is_none();
         let is_told = is_free && core.media.forget_keys(side);
         core.reinvite = core.reinvite.or_else(|| is_told.then(|| TransferReinvite::news(side, now.mono)));
         is_told.then_some(Event::Alarm)
     }
 
-    /// Counts the legs of which nothing was heard since the answer.
+    /// Counts the legs from which no media has been received since the answer.
     fn count_unheard(&mut self, heard: Option<MediaSide>) {
         let Some(call) = self.state.connected() else { return };
         let unheard = answered_legs(&self.core, call).filter(|(side, ..)| Some(*side) != heard);
@@ -218,16 +218,16 @@ impl Call {
         self.core.out.extend(events);
     }
 
-    /// A call that goes on where it was written down takes back what was under way.
+    /// Rolls back in-flight operations of a call that resumes on the node that checkpointed it.
     fn take_back(&mut self, env: &Env<'_>) {
         if let Some(undone) = self.undone.take() {
             undone.take_back(&mut self.core, env, Restored::Here);
         }
     }
 
-    /// Lets the state hear what has come, and `last` behind it, with all that follows.
+    /// Feeds the queued events to the state, then `last`, then any events that they produce.
     fn run(&mut self, env: &Env<'_>, last: Option<Event>) {
-        // Nearly always there is only the last, which needs no queue.
+        // Fast path: usually `last` is the only event and needs no queue.
         let mut next = last;
         if !self.core.events.is_empty() {
             self.core.events.extend(next.take());
@@ -244,7 +244,7 @@ impl Call {
             let is_connected = matches!(self.state, State::Connected(_));
             self.moving.take_if(|moving| !is_connected || moving.is_done());
         }
-        // Where an outcome has become certain without an event of its own, the state looks once more.
+        // Clearing can complete without an event of its own, so poll the state once more.
         if let State::Clearing(_) = &self.state {
             let state = std::mem::replace(&mut self.state, State::Over);
             self.state = state.on_event(&mut self.core, env, Event::Alarm);
@@ -266,7 +266,7 @@ impl Call {
         self.core.tx.poll_timeout().into_iter().chain(undone).chain(own).chain(pays).min()
     }
 
-    /// The next thing to do, in order.
+    /// Returns the next effect to execute, in order.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         let mut effect = self.core.out.pop_front().or_else(|| self.core.media.poll_early());
         if let Some(Effect::Steer(steer)) = &mut effect {
@@ -274,11 +274,11 @@ impl Call {
         }
         if effect.is_none() {
             self.core.leave_room();
-            // While ports are asked for, the offer that waits for them is kept.
+            // While a port allocation is pending, keep the offer that is waiting for it.
             if self.core.delayed.is_none() {
                 self.core.media.put_away();
             }
-            // A call that is held must not keep the room of its busiest moment.
+            // A long-lived call must not retain its peak buffer capacity.
             if matches!(self.state, State::Answering(_) | State::Connected(_) | State::Clearing(_)) {
                 self.core.shrink();
             }
@@ -286,33 +286,33 @@ impl Call {
         effect
     }
 
-    /// The call as bytes; empty before there is anything worth protecting, and once only the clearing is left.
+    /// Serialises the call. Empty before there is anything worth replicating, and once the call is clearing.
     #[must_use]
     pub fn checkpoint(&self, now: Now) -> Vec<u8> {
         self.snapshot(now).map_or_else(Vec::new, |checkpoint| checkpoint.encode())
     }
 
-    /// The same before it is written down; `None` where that would be empty.
+    /// The checkpoint before encoding; `None` where [`Self::checkpoint`] would be empty.
     #[must_use]
     pub fn snapshot(&self, now: Now) -> Option<Checkpoint> {
         checkpoint::of(&self.core, &self.state, self.moving.as_deref(), now)
     }
 
-    /// Whether nothing is left of it but to answer what comes again: it holds nothing, and nobody waits for it or owes it
-    /// an answer. Whoever drives it may then keep it in a cheaper place.
+    /// Whether the call only remains to answer retransmissions: it holds no resources and no response is outstanding in
+    /// either direction. The driver may then move it to cheaper storage.
     #[must_use]
     pub fn is_lingering(&self) -> bool {
         matches!(&self.state, State::Clearing(clearing) if !clearing.waits(&self.core))
             && self.core.resources.is_balanced()
     }
 
-    /// Whether its parties have ended it, or it was ended for them.
+    /// Whether the call was ended, by a party or by the switch.
     #[must_use]
     pub const fn has_ended(&self) -> bool {
         matches!(self.state, State::Clearing(_) | State::Over)
     }
 
-    /// Whether it is answered, or never will be: what the tables decide of it is decided by then.
+    /// Whether the call is answered or has failed, so that all decisions that depend on the tables have been made.
     #[must_use]
     pub const fn is_set_up(&self) -> bool {
         match self.state {

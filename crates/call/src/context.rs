@@ -1,4 +1,4 @@
-//! What a call sees of its node while it handles something: tables, settings, its own addresses and the time. Read only.
+//! A call's read-only view of its node while it processes an input: tables, settings, local addresses and the time.
 
 use crate::settings::Settings;
 use clock::Now;
@@ -7,36 +7,37 @@ use sip::{Flow, Transport};
 use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
-/// One of our listeners.
+/// A local SIP listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Local {
-    /// The transport that it speaks.
+    /// The listener's transport.
     pub transport: Transport,
-    /// The address that it is bound to, as [`sip::Flow::local`] says it.
+    /// The bound address, as in [`sip::Flow::local`].
     pub bound: SocketAddr,
-    /// Host and port that others reach it by: what our Via and Contact say. IPv6 in brackets.
+    /// The advertised host and port, used in our Via and Contact. IPv6 addresses are in brackets.
     pub advertised: Box<str>,
 }
 
 impl Local {
-    /// Whether others know it by a name: that is the same on both sides of a NAT, and stands in its certificate.
+    /// Whether a host name is advertised. A name is valid on both sides of a NAT and appears in the certificate.
     fn is_named(&self) -> bool {
         self.advertised.parse::<SocketAddr>().is_err()
     }
 }
 
-/// Our listeners.
+/// The node's SIP listeners.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Locals {
     /// In the order of preference.
     pub sip: Vec<Local>,
-    /// Networks on our side of a NAT, or one of two that we stand between: partners there reach the addresses that we listen on.
+    /// Local networks: those on our side of a NAT, or one of two networks that we bridge. Peers there reach our bound
+    /// addresses directly.
     pub networks: Vec<Cidr>,
 }
 
 impl Locals {
-    /// The listener from which `remote` is reached: of those of the transport and address family the first that is in a local
-    /// network if `remote` is in one, and in none if it is not; else the first.
+    /// Picks the listener for reaching `remote`, among those with the same transport and address family. Prefers the
+    /// first that is in a local network exactly when `remote` is, and falls back to the first.
     #[must_use]
     pub fn pick(&self, transport: Transport, remote: SocketAddr) -> Option<&Local> {
         let is_local = self.is_local(remote.ip());
@@ -46,11 +47,11 @@ impl Locals {
         beside.or_else(|| fitting.next())
     }
 
-    /// Host and port by which the other end of a flow reaches ours.
+    /// The host and port to advertise to the remote end of a flow.
     #[must_use]
     pub fn told(&self, flow: &Flow) -> Cow<'_, str> {
         let is_itself = self.is_local(flow.remote.ip()) && !flow.local.ip().is_unspecified();
-        // The way between calls has no listener of its own: any address of ours is a name there.
+        // The internal flow between calls has no listener, so any of our addresses serves as its name.
         let any = || self.sip.first().filter(|_| flow.is_between_calls());
         match self.at(flow.transport, flow.local).or_else(any).filter(|local| !is_itself || local.is_named()) {
             Some(local) => Cow::Borrowed(&*local.advertised),
@@ -62,7 +63,8 @@ impl Locals {
         self.networks.iter().any(|network| network.holds(address))
     }
 
-    /// The listener that is bound to `bound`, or to all addresses with its port; failing that, one of the transport and family.
+    /// The listener bound to `bound`, or to the wildcard address with that port. Falls back to one with the same
+    /// transport and address family.
     #[must_use]
     pub fn at(&self, transport: Transport, bound: SocketAddr) -> Option<&Local> {
         let exact = self.sip.iter().find(|local| local.transport == transport && local.bound == bound);
@@ -74,7 +76,7 @@ impl Locals {
     }
 }
 
-/// Beside every input.
+/// The node's state, passed with every input.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The tables.

@@ -1,4 +1,4 @@
-//! What all states of a call share: its name, its transactions, its paths, its media, and the way out for effects.
+//! State shared by all call states: ID, transactions, paths, media and the effect queue.
 
 pub(crate) mod attempt;
 pub(crate) mod caller;
@@ -41,69 +41,69 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Most numbers that the age of a checkpoint lays aside: numbers end at 2^31 (RFC 3261 §8.1.1.5).
+/// Upper limit on the numbers skipped for a checkpoint's age, because sequence numbers end at 2^31 (RFC 3261 §8.1.1.5).
 const MOST_SPARE: u32 = 1_000_000;
 
-/// How many numbers a node that takes over leaves to the former one.
+/// How many numbers a takeover skips, because the previous owner may have used them.
 const NUMBER_GAP: u32 = 1_000;
 
-/// For how many effects there is room at most that outlives a turn.
+/// The largest effect buffer that is kept for reuse after a turn.
 const USUAL_EFFECTS: usize = 64;
 
 thread_local! {
-    /// Room for effects, which a call has for as long as its turn lasts: it stays in the caches, and none has to be moved while it grows.
+    /// The effect buffer, which a call borrows for one turn. Reuse keeps it in the CPU cache and avoids reallocation.
     static ROOM: Cell<VecDeque<Effect>> = const { Cell::new(VecDeque::new()) };
 }
 
-/// What all states share.
+/// State shared by all call states.
 #[derive(Clone, Debug)]
 pub(crate) struct Core {
     pub(crate) id: CallId,
-    /// The same as text: it stands in everything that we send.
+    /// The ID as text, cached because every message that we send contains it.
     name: Box<str>,
     pub(crate) chance: Chance,
     pub(crate) out: VecDeque<Effect>,
-    /// What states still have to hear in this turn, beside the input itself.
+    /// Events still to be processed in this turn, in addition to the input.
     pub(crate) events: VecDeque<Event>,
-    /// Numbers of branches and transactions.
+    /// The last number used for a branch or transaction.
     last_number: u32,
     pub(crate) tx: Transactions,
     pub(crate) resources: Resources,
     pub(crate) caller: Option<Box<Caller>>,
     /// The caller's INVITE, until its final response.
     pub(crate) invite: Option<Arc<Message>>,
-    /// What it offers, once somebody has read it: every attempt needs that.
+    /// The SDP offer of that INVITE, parsed on first use and cached because every attempt needs it.
     offer: Option<Arc<Session>>,
-    /// What is left of the plan, until the answer.
+    /// The remaining routes, until the answer.
     pub(crate) route: Option<Box<Route>>,
-    /// Attempts so far: they are numbered through, those of transfers too.
+    /// The number of attempts so far. Numbering is continuous and includes transfers.
     pub(crate) attempts: u32,
     /// Early dialogs; after the answer just the one.
     pub(crate) paths: SmallVec<[Box<Path>; 1]>,
     pub(crate) media: Media,
     /// The codecs that may be offered to each side.
     pub(crate) codecs_to: [Codecs; 2],
-    /// Why nobody could be called whose media fits.
+    /// Why no destination with compatible media could be called.
     pub(crate) unfit: Option<Unfit>,
-    /// Times that another node took the call over.
+    /// The number of takeovers by another node.
     pub(crate) takeovers: u32,
-    /// How old its checkpoint was when it was restored, in tenths of a second.
+    /// The checkpoint's age at restore, in tenths of a second.
     staleness: u32,
-    /// One who transferred the call, until its dialog is ended.
+    /// The transferor's leg, until its dialog ends.
     pub(crate) transferor: Option<Box<Transferor>>,
-    /// The leg that still has to hear whom it was joined with.
+    /// The pending re-INVITE that sends a leg its new peer's SDP.
     pub(crate) reinvite: Option<TransferReinvite>,
-    /// Another call that is asked for a party of its own.
+    /// The attended transfer in progress, which asks another call for one of its parties.
     pub(crate) attended: Option<Box<AttendedTransfer>>,
-    /// A leg whose place was taken in this turn, and its side.
+    /// The leg that was replaced in this turn, and its side.
     pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
-    /// What brings an offer for which ports are being taken.
+    /// The event whose SDP offer is waiting for a port allocation.
     pub(crate) delayed: Option<Box<Event>>,
-    /// What a party has asked for before the other one has acknowledged an answer.
+    /// A party's request, deferred until the other party has acknowledged an answer.
     pub(crate) held: Option<Box<Event>>,
-    /// Nothing is left of it but to answer what comes again.
+    /// The call only remains to answer retransmissions.
     pub(crate) rests: bool,
-    /// The call was ended since whoever pays has nothing left.
+    /// The call was ended because credit ran out.
     pub(crate) has_run_dry: bool,
     /// A party has ended the call by BYE or CANCEL, or knows it no more.
     pub(crate) is_ended_by_party: bool,
@@ -148,18 +148,19 @@ impl Core {
         }
     }
 
-    /// The next branch, mark and transaction number; 0 is nobody's.
+    /// Returns the next number for a branch, send mark and transaction. Never returns 0.
     pub(crate) fn number(&mut self) -> u32 {
         self.last_number = self.last_number.wrapping_add(1).max(1);
         self.last_number
     }
 
-    /// After a restore: numbers go on behind those that were given.
+    /// Continues numbering after `last`, following a restore.
     pub(crate) fn continue_numbers(&mut self, last: u32) {
         self.last_number = last;
     }
 
-    /// Another node goes on: numbers and chance do not meet those that the former one may have used since its checkpoint.
+    /// After a takeover, avoids the numbers and random values that the previous owner may have used since its
+    /// checkpoint.
     pub(crate) fn diverge(&mut self, env: &Env<'_>) {
         self.last_number = self.last_number.saturating_add(NUMBER_GAP).saturating_add(self.staleness);
         self.chance.diverge(env.now.wall.0.rotate_left(20) ^ env.now.mono.as_micros());
@@ -170,19 +171,20 @@ impl Core {
         }
     }
 
-    /// The call was restored from a checkpoint so old.
+    /// Records the age of the checkpoint that the call was restored from.
     pub(crate) fn note_age(&mut self, age: Duration) {
         self.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MOST_SPARE);
     }
 
-    /// How many numbers and versions a takeover leaves to one in between, of which this checkpoint does not know: the later
-    /// one finds the checkpoint older by at least the time in which the earlier one was found dead.
+    /// How many sequence numbers and SDP versions to skip for an intermediate takeover that this checkpoint does not
+    /// reflect. The later takeover sees a checkpoint that is older by at least the time it took to detect the earlier
+    /// node's failure.
     pub(crate) const fn spare(&self) -> u32 {
         self.staleness
     }
 
-    /// The same over all takeovers, for a dialog that no checkpoint has: each node has left a gap as large to the numbers of the one before
-    /// it, and has counted on from there.
+    /// Like [`Self::spare`], but summed over all takeovers, for a dialog that is in no checkpoint. Each node skipped
+    /// that many of its predecessor's numbers and continued from there.
     pub(crate) const fn spare_of_all(&self) -> u32 {
         self.last_number.saturating_sub(NUMBER_GAP)
     }
@@ -191,7 +193,7 @@ impl Core {
         self.last_number
     }
 
-    /// A new tag of ours for a leg.
+    /// Generates a local tag for a leg.
     pub(crate) fn tag(&mut self, side: MediaSide) -> Arc<str> {
         let leg = match side {
             MediaSide::A => "-a",
@@ -209,7 +211,7 @@ impl Core {
         let token = flow.transport.via_token();
         let rport = if flow.transport.is_reliable() { "" } else { ";rport" };
         let here = advertised(env, flow);
-        // Pieces, not a format: this is written for every request.
+        // Concatenate instead of formatting: this runs for every request.
         let mut via = String::with_capacity(64 + here.len() + self.name.len());
         for piece in ["SIP/2.0/", token, " ", &here, ";branch=", MAGIC_COOKIE, &self.name, "-"] {
             via.push_str(piece);
@@ -219,7 +221,8 @@ impl Core {
         via
     }
 
-    /// Our Contact on the leg of a side. Who has called us by `sips:`, or is called so, wants it in there too (RFC 3261 §8.1.1.8, §12.1.1).
+    /// Our Contact on one side's leg. A dialog set up with `sips:`, in either direction, needs a `sips:` Contact (RFC
+    /// 3261 §8.1.1.8, §12.1.1).
     pub(crate) fn contact(&self, env: &Env<'_>, flow: &Flow, side: MediaSide) -> String {
         let is_sips = match (self.paths.first(), &self.invite) {
             (Some(path), _) => path.leg(side).dialog.is_secure(),
@@ -229,7 +232,7 @@ impl Core {
         self.contact_as(env, flow, is_sips)
     }
 
-    /// Our Contact where there is no leg yet.
+    /// Our Contact when the leg does not exist yet.
     pub(crate) fn contact_as(&self, env: &Env<'_>, flow: &Flow, is_sips: bool) -> String {
         let here = advertised(env, flow);
         let is_sips = is_sips && flow.transport.is_secure();
@@ -237,7 +240,7 @@ impl Core {
         for piece in [if is_sips { "<sips:" } else { "<sip:" }, &self.name, "@", &here] {
             contact.push_str(piece);
         }
-        // With `sips:` there is no other than TLS (RFC 3261 §26.2.2).
+        // `sips:` implies TLS, so it needs no transport parameter (RFC 3261 §26.2.2).
         if flow.transport != sip::Transport::Udp && !(is_sips && flow.transport == sip::Transport::Tls) {
             contact.push_str(";transport=");
             contact.push_str(flow.transport.param());
@@ -246,10 +249,10 @@ impl Core {
         contact
     }
 
-    /// What the caller offers in its INVITE.
+    /// The SDP offer in the caller's INVITE.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Fails if the SDP cannot be parsed.
     pub(crate) fn callers_offer(&mut self) -> Result<Option<Arc<Session>>, sip::sdp::Error> {
         if self.offer.is_none()
             && let Some(body) = self.invite.as_ref().and_then(|invite| invite.sdp())
@@ -259,27 +262,27 @@ impl Core {
         Ok(self.offer.clone())
     }
 
-    /// The caller has its final response.
+    /// Drops the INVITE once the caller has its final response.
     pub(crate) fn forget_invite(&mut self) {
         self.invite = None;
         self.offer = None;
     }
 
-    /// Gives back the room that only a busy moment needs: the queues at once, since transactions outlive the answer by half
-    /// a minute and most calls are in just that; theirs once they are over.
+    /// Releases spare capacity. The queues are released at once, because transactions outlive the answer by half a
+    /// minute and most calls are in that phase. Transaction storage is released when they end.
     pub(crate) fn shrink(&mut self) {
         self.events = VecDeque::new();
         self.tx.shrink();
     }
 
-    /// Takes the room for effects that the last turn on this thread has left, whoever's that was.
+    /// Borrows the effect buffer left by the previous turn on this thread, of any call.
     pub(crate) fn take_room(&mut self) {
         if self.out.capacity() == 0 {
             self.out = ROOM.take();
         }
     }
 
-    /// Leaves it to the next turn, once all effects are performed.
+    /// Returns the effect buffer for the next turn, once all effects are executed.
     pub(crate) fn leave_room(&mut self) {
         let room = std::mem::take(&mut self.out);
         if (1..=USUAL_EFFECTS).contains(&room.capacity()) {
@@ -287,7 +290,7 @@ impl Core {
         }
     }
 
-    /// A call that ends needs neither its INVITE nor its descriptions any more.
+    /// Frees the INVITE and SDP state of a call that is ending.
     pub(crate) fn shed(&mut self) {
         self.forget_invite();
         self.route = None;
@@ -296,8 +299,8 @@ impl Core {
         self.media = Media::new([0, 0]);
     }
 
-    /// Only what comes again is still answered, and transactions know how. There are ten thousand such calls at a thousand a second: what they
-    /// do not need is taken by the next ones while it is still warm.
+    /// Frees everything except the transactions, which answer retransmissions. At 1,000 CPS there are 10,000 such
+    /// calls, and new calls reuse the freed memory while it is still cached.
     pub(crate) fn rest(&mut self) {
         if !std::mem::replace(&mut self.rests, true) {
             self.caller = None;
@@ -307,7 +310,7 @@ impl Core {
         }
     }
 
-    /// Says what was decided, for whoever asks afterwards.
+    /// Records a decision for the SIP trace.
     pub(crate) fn note(&mut self, note: Note) {
         self.out.push_back(Effect::Note(note));
     }
@@ -323,7 +326,7 @@ impl Core {
         self.send(outline, bytes, to, id);
     }
 
-    /// Performs what a transaction says about sending.
+    /// Sends the message that a transaction's action contains, if any.
     pub(crate) fn perform(&mut self, action: Action, outline: Outline, to: Flow) {
         match action {
             Action::Send(bytes) | Action::SendAndDeliver(bytes) => self.send(outline, bytes, to, 0),
@@ -331,7 +334,7 @@ impl Core {
         }
     }
 
-    /// Takes a request in for the first time; answers the number of its transaction.
+    /// Creates the server transaction for a new request and returns its number.
     pub(crate) fn serve(&mut self, env: &Env<'_>, side: MediaSide, flow: &Flow, request: &Arc<Message>) -> u32 {
         let id = self.number();
         let to = response_flow(flow, request);
@@ -339,23 +342,23 @@ impl Core {
         id
     }
 
-    /// Begins a response to a request; nothing once the final one has gone.
+    /// Starts building a response. Returns `None` once the final response has been sent.
     pub(crate) fn reply(&mut self, server: u32, code: u16, tag: &str) -> Option<Builder> {
         self.reply_as(server, code, b"", tag)
     }
 
-    /// Begins a response with a reason phrase of its own; an empty one is the usual one.
+    /// Starts building a response with a custom reason phrase. An empty phrase selects the default.
     pub(crate) fn reply_as(&mut self, server: u32, code: u16, phrase: &[u8], tag: &str) -> Option<Builder> {
         let request = self.tx.server(server)?.request.as_ref()?;
         let phrase = std::str::from_utf8(phrase).ok().filter(|phrase| !phrase.is_empty());
         if tag.is_empty() && code > 100 && request.to_tag().is_none() {
-            // The tag leads its ACK back to this call.
+            // The tag routes the ACK back to this call.
             return Some(Builder::response(request, code, phrase, &format!("{}-r", self.name)));
         }
         Some(Builder::response(request, code, phrase, tag))
     }
 
-    /// Sends a response that is written.
+    /// Sends a serialised response.
     pub(crate) fn respond(&mut self, env: &Env<'_>, server: u32, code: u16, bytes: Bytes) {
         let Some(server) = self.tx.server(server) else { return };
         let action = server.respond(env.now.mono, code, bytes);
@@ -363,13 +366,13 @@ impl Core {
         self.perform(action, outline, to);
     }
 
-    /// Sends a response without a body or anything special.
+    /// Sends a response without a body or extra headers.
     pub(crate) fn refuse(&mut self, env: &Env<'_>, server: u32, code: u16) {
         let Some(reply) = self.reply(server, code, "") else { return };
         self.respond(env, server, code, reply.finish());
     }
 
-    /// Writes a request within the dialog of a leg: `fill` adds what is special, `body` may be empty.
+    /// Builds and sends an in-dialog request on a leg. `fill` adds extra headers; the body may be empty.
     pub(crate) fn request(
         &mut self,
         env: &Env<'_>,
@@ -408,18 +411,18 @@ impl Core {
         client.outline = client.outline.within();
         let outline = client.outline;
         self.tx.clients.push(Box::new(client));
-        // Whoever takes the call over must number its requests behind this one.
+        // A node that takes over must use higher CSeq numbers than this one.
         if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::Farewell {
             self.out.push_back(Effect::Checkpoint(Point::C4));
         }
-        // To try all the same would take seconds, and tell of a handshake that nobody has refused.
+        // Connecting anyway would take seconds and report a misleading handshake failure.
         if !is_away || !self.seek(env.now.mono, number) {
             self.send(outline, bytes, flow, number);
         }
         Some(number)
     }
 
-    /// Who is on a side of an answered call.
+    /// The party on one side of an answered call.
     pub(crate) fn party(&self, side: MediaSide) -> Option<Source> {
         let attempt = self.paths.first()?.leg(side).attempt;
         if attempt == 0 {
@@ -428,7 +431,7 @@ impl Core {
         self.resources.seized_target(attempt).map(Source::at)
     }
 
-    /// `User-Agent` or `Server`.
+    /// Adds the `User-Agent` or `Server` header.
     pub(crate) fn sign(env: &Env<'_>, builder: &mut Builder, name: Name) {
         if !env.settings.user_agent.is_empty() {
             builder.add(name, &env.settings.user_agent);
@@ -436,7 +439,7 @@ impl Core {
     }
 }
 
-/// A request of ours within a dialog.
+/// An outgoing in-dialog request.
 pub(crate) struct Request<'a> {
     pub(crate) path: usize,
     pub(crate) method: &'a str,
@@ -446,7 +449,7 @@ pub(crate) struct Request<'a> {
     pub(crate) body: &'a [u8],
 }
 
-/// Whether a URI wants TLS on the way to it.
+/// Whether a URI has the `sips:` scheme, which requires TLS.
 pub(crate) fn is_sips(uri: &str) -> bool {
     uri.get(..5).is_some_and(|scheme| scheme.eq_ignore_ascii_case("sips:"))
 }
@@ -456,7 +459,7 @@ pub(crate) fn push_hex(out: &mut String, number: u64) {
     out.extend(hex(number).map(char::from));
 }
 
-/// Host and port of ours on a flow.
+/// Our advertised host and port on a flow.
 pub(crate) fn advertised<'a>(env: &Env<'a>, flow: &Flow) -> Cow<'a, str> {
     env.locals.told(flow)
 }
@@ -474,7 +477,7 @@ pub(crate) fn response_flow(flow: &Flow, request: &Message) -> Flow {
 }
 
 impl Core {
-    /// What answers the challenges of whoever is behind a leg.
+    /// The credentials for answering digest challenges from a leg's peer.
     pub(crate) fn credentials_for(&self, leg: &Leg) -> Option<Box<Credentials>> {
         match leg.attempt {
             0 => Credentials::of(self.caller.as_ref().and_then(|caller| caller.source.trunk())),

@@ -1,5 +1,5 @@
-//! Within the dialogs of both legs (RFC 3261 §12–§15): requests that pass from one to the other, those that are answered here, ACK and
-//! CANCEL of our own INVITEs, session timers.
+//! In-dialog signalling on both legs (RFC 3261 §12–§15): forwarded requests, locally answered requests, ACK and CANCEL
+//! of our own INVITEs, and session timers.
 
 pub(crate) mod abandoned_invite;
 pub(crate) mod ack;

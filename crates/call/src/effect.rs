@@ -1,4 +1,4 @@
-//! Everything that a call asks its shell to do, in order. The whole vocabulary is on this page.
+//! All effects that a call can ask its driver to execute, in order.
 
 use crate::note::Note;
 use crate::record::Record;
@@ -15,25 +15,25 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// One thing to do. Effects are performed in the order in which they come out; what answers is said with each.
+/// An action for the driver. Effects are executed in order; each variant names the input that answers it.
 #[derive(Clone, Debug)]
 pub enum Effect {
     /// Send a message. `to.connection == 0` on a stream transport means: open or re-use a connection to `to.remote`.
     /// May be answered by [`crate::Input::Unreachable`] with the same mark.
     Send {
-        /// The whole message.
+        /// The serialised message.
         bytes: Bytes,
-        /// How.
+        /// The flow to send it on.
         to: Flow,
-        /// Chosen by the call.
+        /// An ID chosen by the call, to match a send failure.
         mark: u32,
-        /// What it is.
+        /// Summary of the message.
         outline: Outline,
     },
-    /// Take a channel of the ingress trunk, within its rate, or one of the line that calls. Answered by
+    /// Acquire a channel of the ingress trunk, within its CPS limit, or of the calling SIP user. Answered by
     /// [`crate::Input::Admitted`].
     Admit {
-        /// The trunk or the line.
+        /// The trunk or SIP user.
         from: Target,
     },
     /// Remember that a call was offered to a customer's PBX, which may forward it.
@@ -41,78 +41,79 @@ pub enum Effect {
     /// Find out whether any node recently reported this [`Effect::Delivered`]. Answered by
     /// [`crate::Input::DeliveryChecked`].
     CheckDelivery(Delivery),
-    /// Take a channel at the target of an attempt and say where it can be sent. Answered by [`crate::Input::Seized`].
+    /// Acquire an egress channel for an attempt and resolve its next hops. Answered by [`crate::Input::Seized`].
     Seize {
-        /// Which attempt.
+        /// The attempt number.
         attempt: u32,
         /// Trunk, registered trunk or user.
         target: Target,
-        /// For shuffling by weight.
+        /// Seed for the weighted shuffle.
         seed: u64,
-        /// How it stands to others.
+        /// How the attempt relates to the call's other attempts.
         urge: Urge,
-        /// What its payer has to have left for it: else it is refused with [`crate::input::Refused::Credit`].
+        /// The credit that the paying account must have. Otherwise the result is [`crate::input::Refused::Credit`].
         wants: Option<Reservation>,
     },
-    /// Reserve more money for an answered leg. Answered by [`crate::Input::Reserved`]. The record of the leg gives back what it has not cost.
+    /// Reserve more credit for an answered leg. Answered by [`crate::Input::Reserved`]. The leg's CDR releases the
+    /// unused part.
     Reserve {
-        /// The attempt that has called it.
+        /// The attempt that created the leg.
         attempt: u32,
-        /// All that is to be reserved.
+        /// The total amount to reserve.
         wants: Reservation,
     },
     /// Watch the registrations of a party that does not respond, at any node. [`crate::Input::Returned`] reports a flow
     /// that was not tried yet. Nothing is reported if there is none within [`Absent::patience`].
     Seek(Box<Absent>),
-    /// Give the channel of the caller back.
+    /// Release the ingress channel.
     Leave {
-        /// The trunk or the line.
+        /// The trunk or SIP user.
         from: Target,
     },
-    /// Give the channel of an attempt back.
+    /// Release an attempt's egress channel.
     Surrender {
-        /// Where it was seized.
+        /// The target on which it was acquired.
         target: Target,
     },
-    /// What became of a request to a gateway: feeds its health.
+    /// Report the outcome of a request to a gateway, for health tracking.
     Outcome {
         /// The trunk's name.
         trunk: Arc<str>,
-        /// The gateway as the tables name it.
+        /// The gateway's name in the tables.
         gateway: Arc<str>,
-        /// What happened.
+        /// The outcome.
         outcome: Outcome,
     },
-    /// Reserve relay ports for each stream towards leg A and leg B, where none are held that fit. Answered by
+    /// Allocate relay ports for each stream towards leg A and leg B, unless suitable ones are already held. Answered by
     /// [`crate::Input::Anchored`].
     Anchor {
-        /// One a m= line.
+        /// One entry per m= line.
         ports: Wanted,
     },
-    /// Steer one side of one stream.
+    /// Configure the relay for one side of one stream.
     Steer(Box<Steer>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
-    /// A record. [`Record::Open`] must be durable against the death of the process before the next effect is performed.
+    /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
     Record(Record),
-    /// State worth protecting has changed; the shell asks [`crate::Call::checkpoint`] if it has a backup.
+    /// Replicated state has changed. The driver calls [`crate::Call::checkpoint`] if it has a standby.
     Checkpoint(Point),
-    /// For metrics.
+    /// Update metrics.
     Event(Event),
-    /// For whoever asks afterwards how the call went.
+    /// Record a decision in the SIP trace.
     Note(Note),
-    /// Nothing more will come; every channel and port was given back.
+    /// The last effect. All channels and ports have been released.
     Ended,
 }
 
 /// A registered party that an in-dialog request does not reach.
 #[derive(Clone, Debug)]
 pub struct Absent {
-    /// That of the request's [`Effect::Send`].
+    /// The mark of the request's [`Effect::Send`].
     pub mark: u32,
-    /// The line or registered trunk.
+    /// The SIP user or registered trunk.
     pub party: Target,
-    /// Its Contact in the call, by which it registers too.
+    /// The party's Contact in the call, which it also registers.
     pub contact: Box<str>,
     /// The flows that the request was sent over, starting with that of the leg.
     pub tried: Vec<Flow>,
@@ -122,40 +123,40 @@ pub struct Absent {
     pub patience: Duration,
 }
 
-/// What is to be reserved of an account's money for an attempt, all in all.
+/// The total credit to reserve from an account for an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reservation {
-    /// Whose.
+    /// The paying account.
     pub account: Arc<str>,
-    /// With less the call cannot go on.
+    /// The minimum that the call needs to continue.
     pub least: Money,
-    /// So much if it is there.
+    /// The amount to reserve if it is available.
     pub most: Money,
 }
 
-/// How an attempt stands to the others of its call.
+/// Flags that describe how an attempt relates to the other attempts of its call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Urge {
-    /// Others are left: a trunk that is known to take no call now is refused with [`crate::input::Refused::Down`].
+    /// Other attempts remain, so a trunk known to be unavailable is skipped with [`crate::input::Refused::Down`].
     pub has_others: bool,
-    /// An emergency call: no limit of the trunk holds it up, and gateways that are thought to be dead are tried as well.
+    /// An emergency call: trunk limits do not apply, and gateways marked as down are tried too.
     pub is_emergency: bool,
 }
 
-/// The relay's ports that a call wants, for each stream towards leg A and leg B.
+/// The relay ports that a call requests, for each stream towards leg A and leg B.
 pub type Wanted = SmallVec<[[Port; 2]; 1]>;
 
-/// The port that one side of one stream wants.
+/// The port request for one side of one stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Port {
-    /// Where its party is: of several addresses of ours it gets one that it can send to.
+    /// The party's address. It selects a local address that the party can reach.
     pub peer: IpAddr,
-    /// What the party was told already; it stays if it still can.
+    /// The address already advertised to the party. It is kept if it is still suitable.
     pub held: Option<SocketAddr>,
 }
 
 impl Port {
-    /// Whether the party can send to what it was told, as far as that is known here.
+    /// Whether the party can reach the address already advertised, as far as the call can determine.
     #[must_use]
     pub fn fits(&self) -> bool {
         self.held
@@ -192,78 +193,79 @@ impl MediaSide {
     }
 }
 
-/// What one side of one stream does from now on.
+/// The new relay configuration for one side of one stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Steer {
     /// Index of the m= line.
     pub stream: usize,
     /// Which side.
     pub side: MediaSide,
-    /// How far its description has come.
+    /// The offer/answer stage of the side's SDP.
     pub stage: Stage,
-    /// Where its SIP comes from: behind a NAT its media does too, as a rule. `None` while several might answer.
+    /// The side's SIP source address. Behind NAT, its media usually comes from there too. `None` while several forks
+    /// might answer.
     pub host: Option<IpAddr>,
-    /// Where its RTP goes, as its SDP says; `None` when unknown or rejected.
+    /// The RTP destination from the side's SDP; `None` if it is unknown or the stream is rejected.
     pub remote: Option<SocketAddr>,
-    /// In place of that: a host that its SDP does not name by its address.
+    /// Set instead of `remote` if the SDP does not give an IP address.
     pub unknown: Option<Unknown>,
-    /// Where its RTCP goes; `None` for the port after RTP's.
+    /// The RTCP destination; `None` for the RTP port plus one.
     pub rtcp: Option<SocketAddr>,
     /// RTP and RTCP on one port (RFC 5761).
     pub rtcp_mux: bool,
     /// Media may be sent to this side.
     pub receives: bool,
-    /// Media is taken from this side.
+    /// Media is accepted from this side.
     pub sends: bool,
-    /// How its packets are to be taken.
+    /// The media transport protocol.
     pub protocol: Protocol,
-    /// How they are encrypted.
+    /// How the packets are encrypted.
     pub protection: Protection,
-    /// The handshake that gives its keys, which goes on to say where it is: none where they come otherwise.
+    /// The DTLS-SRTP parameters. The handshake supplies the keys and then the peer's address. `None` without DTLS-SRTP.
     pub handshake: Option<Arc<Terms>>,
-    /// Right after a takeover, of a call that was answered before.
+    /// Set right after the takeover of an answered call.
     pub resumes: bool,
-    /// Then: how far the former node had come with what it sealed for the side, and with what it opened.
+    /// After a takeover: the previous node's SRTP state for packets protected for this side, and unprotected from it.
     pub progress: Option<Arc<[Progress; 2]>>,
-    /// What was negotiated; empty: any.
+    /// The negotiated payload types; empty allows any.
     pub payloads: SmallVec<[Payload; 8]>,
 }
 
 /// How the packets of a stream are encrypted between us and a side.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Protection {
-    /// Not at all.
+    /// Unencrypted.
     Clear,
-    /// With keys that the ends of the call share (RFC 4568).
+    /// End-to-end SRTP with keys that the two parties share (RFC 4568).
     Passed,
-    /// They have to be, and there are no keys yet: nothing is taken or sent.
+    /// SRTP is required but there are no keys yet, so no packets are accepted or sent.
     Awaited,
-    /// With these keys.
+    /// SRTP terminated by the relay.
     Keys {
-        /// What is sent to the side is sealed with them.
+        /// The keys that protect packets sent to the side.
         ours: Keys,
-        /// What comes from it is.
+        /// The keys that protect packets received from it.
         theirs: Keys,
     },
 }
 
-/// How far the description of a side has come.
+/// The offer/answer stage of a side's SDP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Stage {
     /// Offer and answer agree.
     #[default]
     Agreed,
-    /// It has offered, and takes media from now on (RFC 3264 §5.1).
+    /// The side has made an offer and must now be able to receive media (RFC 3264 §5.1).
     Offered {
-        /// The other side is a party that has not been described; else it was only on hold.
+        /// The other side is a new party without SDP yet. Otherwise it was only on hold.
         to_new: bool,
     },
 }
 
-/// A host that somebody has to look up, or that can only be learnt from what it sends.
+/// A media host that must be resolved by DNS, or found by latching.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unknown {
-    /// Its name; `None` where the description has no address at all.
+    /// The host name; `None` if the SDP has no address at all.
     pub host: Option<Arc<str>>,
     /// Its RTP port.
     pub port: u16,
@@ -272,11 +274,12 @@ pub struct Unknown {
 /// One negotiated payload type.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Payload {
-    /// As the side sends it, 0–127.
+    /// The payload type that the side sends, 0–127.
     pub number: u8,
-    /// As the other side knows it: another one where the sender uses a number of its own (against RFC 3264 §5.1).
+    /// The payload type that the other side expects. It differs if the sender uses its own numbering, contrary to RFC
+    /// 3264 §5.1.
     pub forward_as: u8,
-    /// Ticks a second.
+    /// The clock rate in Hz.
     pub clock_rate: u32,
     /// RFC 4733 events rather than audio.
     pub is_event: bool,
@@ -287,35 +290,36 @@ pub struct Payload {
 pub struct Delivery {
     /// The called account.
     pub account: Arc<str>,
-    /// The caller ID that it was shown.
+    /// The caller ID presented to the account.
     pub caller: model::E164,
 }
 
-/// What became of a request to a gateway.
+/// The outcome of a request to a gateway.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// It answered, with anything that does not say it is down.
+    /// Any response that does not indicate that the gateway is down.
     Alive,
-    /// It answered 503, perhaps with Retry-After in seconds.
+    /// A 503, with its Retry-After in seconds if present.
     Unavailable(Option<u32>),
-    /// Silence.
+    /// No response.
     Timeout,
-    /// The network refused.
+    /// A transport error.
     Unreachable,
     /// TLS failed.
     Tls(sip::TlsFault),
 }
 
-/// The moments at which the state of a call is worth protecting.
+/// The points at which a call is checkpointed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Point {
-    /// An INVITE of leg B is about to leave.
+    /// An INVITE is about to be sent on leg B.
     C0,
-    /// A provisional response with a tag or a description went on, or an attempt gave way to the next one.
+    /// A provisional response with a tag or SDP was forwarded, or the call failed over to the next attempt.
     C1,
     /// The answer is about to go to the caller.
     C2,
-    /// The caller's ACK came and brought nothing: beside the state before it, its 2xx waits no more ([`Checkpoint::acknowledged`]).
+    /// The caller's ACK arrived and carried nothing new. The only change is that the 2xx is no longer pending
+    /// ([`Checkpoint::acknowledged`]).
     ///
     /// [`Checkpoint::acknowledged`]: crate::Checkpoint::acknowledged
     C3,
@@ -326,37 +330,37 @@ pub enum Point {
 }
 
 impl Point {
-    /// Whether the call will soon come to another point: it is being set up.
+    /// Whether the call is still being set up, so that another checkpoint will follow soon.
     #[must_use]
     pub const fn is_passing(self) -> bool {
         matches!(self, Self::C0 | Self::C1 | Self::C2)
     }
 }
 
-/// Which way a call passes a trunk.
+/// The direction of a call on a trunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Direction {
-    /// From it.
+    /// From the trunk.
     Ingress,
-    /// To it.
+    /// To the trunk.
     Egress,
 }
 
-/// What metrics count. Trunk names only: never a number or a Call-ID.
+/// An event for metrics. Labels are trunk names only, never phone numbers or Call-IDs.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Event {
     /// A call was offered by, or an attempt was sent to, a trunk (or `user` for phones).
     Attempt {
         /// The trunk's name.
         trunk: Arc<str>,
-        /// Which way.
+        /// Ingress or egress.
         direction: Direction,
     },
-    /// It was answered.
+    /// A leg was answered.
     Answered {
         /// The trunk's name.
         trunk: Arc<str>,
-        /// Which way.
+        /// Ingress or egress.
         direction: Direction,
     },
     /// The far end rang: from the INVITE to the first 180 or 183, or to the answer.
@@ -366,11 +370,11 @@ pub enum Event {
         /// Post-dial delay.
         delay: Duration,
     },
-    /// It failed.
+    /// A call or attempt failed.
     Failed {
         /// The trunk's name.
         trunk: Arc<str>,
-        /// Which way.
+        /// Ingress or egress.
         direction: Direction,
         /// The final status, 0 for none.
         code: u16,
@@ -379,61 +383,61 @@ pub enum Event {
     Ended {
         /// The trunk's name.
         trunk: Arc<str>,
-        /// Which way.
+        /// Ingress or egress.
         direction: Direction,
         /// From answer to end.
         duration: Duration,
     },
-    /// How what came from a side sounded, over the whole call.
+    /// The quality of the audio received from a side over the whole call.
     Heard {
         /// The trunk's name.
         trunk: Arc<str>,
-        /// Which way.
+        /// Ingress or egress.
         direction: Direction,
         /// Listening quality, 1.0–4.5 (ITU-T G.107).
         mos: f32,
     },
-    /// Nothing was heard of an answered leg since the answer, though nobody was on hold.
+    /// No media was received from a leg since the answer, although neither party was on hold.
     Unheard {
         /// The trunk's name.
         trunk: Arc<str>,
-        /// Which way.
+        /// Ingress or egress.
         direction: Direction,
-        /// Nothing of the other leg either.
+        /// No media was received from the other leg either.
         both: bool,
     },
-    /// An answered leg goes on here, after it was on another node; or goes on there.
+    /// An answered leg moved to or from this node.
     Carried {
         /// The trunk's name.
         trunk: Arc<str>,
-        /// Which way.
+        /// Ingress or egress.
         direction: Direction,
-        /// Whether it came.
+        /// `true` if it moved to this node.
         here: bool,
     },
-    /// Somebody who is not known has given a wrong password.
+    /// An unauthenticated sender used a wrong password.
     Guessed {
-        /// Where from.
+        /// The source address.
         source: IpAddr,
     },
-    /// A party was asked to follow the call to this node.
+    /// A party was sent a takeover re-INVITE.
     Moved {
-        /// Where it was asked.
+        /// The party's address.
         remote: SocketAddr,
-        /// What it said.
+        /// The party's response.
         outcome: Moved,
     },
 }
 
-/// What a party says to the node that takes its call over: the pace of further takeovers goes by it.
+/// A party's response to a takeover re-INVITE. It controls the pace of further takeovers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Moved {
-    /// It has followed.
+    /// The party accepted.
     Answered,
-    /// Not now: 503.
+    /// The party responded with 503.
     Busy,
-    /// Nothing.
+    /// No response.
     Silent,
-    /// It does not know the call any more (408, 481), or will not follow.
+    /// The party no longer knows the call (408, 481), or rejects the move.
     Gone,
 }

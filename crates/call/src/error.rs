@@ -1,4 +1,4 @@
-//! What can go wrong with a call as an object. What can go wrong *in* a call is a SIP status, not an error.
+//! Errors of the call API. Failures *within* a call are SIP statuses, not errors.
 
 /// Why a checkpoint or a stored CDR cannot be decoded.
 #[derive(Debug, thiserror::Error)]

@@ -1,14 +1,13 @@
-//! The name of a call, and how it rides in everything that we send.
+//! The call ID, and how it is embedded in every message that we send.
 //!
-//! `shard.epoch.call` stands in our tags, in the branch of our Vias and in the user part of our Contacts, so that any node
-//! can tell whose message a stray one is without a look-up. The call part is random, and each tag adds 64
-//! random bits of its own.
+//! `shard.epoch.call` appears in our tags, Via branches and Contact user parts, so any node can map a message to its
+//! call without a lookup. The call part is random, and each tag adds 64 random bits of its own.
 
 use serde::{Deserialize, Serialize};
 use sip::via::MAGIC_COOKIE;
 use std::fmt;
 
-/// Names one call in the whole cluster.
+/// Identifies a call across the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CallId {
     /// The shard that owns it, 0–1023.
@@ -20,13 +19,13 @@ pub struct CallId {
 }
 
 impl CallId {
-    /// As one number, for who has to give it back and knows no calls.
+    /// Packs the ID into one integer, as an opaque token for code that does not depend on calls.
     #[must_use]
     pub fn to_bits(self) -> u128 {
         u128::from(self.shard) << 96 | u128::from(self.epoch) << 64 | u128::from(self.call)
     }
 
-    /// What [`Self::to_bits`] made a number of.
+    /// The inverse of [`Self::to_bits`].
     #[must_use]
     pub fn of_bits(bits: u128) -> Self {
         Self { shard: (bits >> 96) as u16, epoch: (bits >> 64) as u32, call: bits as u64 }
@@ -56,11 +55,11 @@ impl CallId {
     }
 }
 
-/// A number in hexadecimal, and what follows it.
+/// Parses a hexadecimal number and returns it with the remaining input.
 fn number(text: &[u8]) -> Option<(u64, &[u8])> {
     let (mut number, mut digits) = (0_u64, 0);
     while let Some(digit) = text.get(digits).and_then(|byte| char::from(*byte).to_digit(16)) {
-        // A digit more than there is room for.
+        // Another digit would overflow.
         if number >> 60 != 0 {
             return None;
         }
@@ -70,7 +69,7 @@ fn number(text: &[u8]) -> Option<(u64, &[u8])> {
     (digits > 0).then(|| (number, &text[digits..]))
 }
 
-/// The longest name: 4, 8 and 16 digits.
+/// A buffer for the longest ID: 4, 8 and 16 digits.
 #[derive(Default)]
 struct Text {
     bytes: [u8; 30],

@@ -1,4 +1,5 @@
-//! Who sends a message, by its address or its digest, what number it may show, and how numbers and people are written to each partner.
+//! Caller identity: authentication by address or digest, caller ID policy, and the format of numbers and addresses for
+//! each peer.
 
 pub(crate) mod asserted;
 pub(crate) mod authentication;

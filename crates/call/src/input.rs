@@ -1,4 +1,4 @@
-//! Everything that can happen to a call. Time and context come beside it, never in it.
+//! All inputs to a call. The time and the context are passed separately.
 
 use crate::effect::MediaSide;
 use crate::record::UNREADABLE;
@@ -10,14 +10,15 @@ use srtp::{Keys, Progress};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// One event.
+/// One input to a call.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// A checked SIP message of this call.
+    /// A validated SIP message for this call.
     Message {
-        /// The message: [`sip::Message::check`] has passed, and a request knows its source ([`sip::Message::from_source`]).
+        /// The message: [`sip::Message::check`] has passed, and a request knows its source
+        /// ([`sip::Message::from_source`]).
         message: Message,
-        /// How it came.
+        /// The flow on which it arrived.
         flow: Flow,
     },
     /// Answers [`crate::Effect::Admit`].
@@ -26,68 +27,70 @@ pub enum Input {
     DeliveryChecked(Option<model::E164>),
     /// Answers [`crate::Effect::Seize`].
     Seized {
-        /// Which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// Where to send it, best first (never empty), or why not.
+        /// The next hops, best first and never empty, or the reason for refusal.
         result: Result<SmallVec<[Hop; 1]>, Refused>,
     },
     /// Answers [`crate::Effect::Reserve`].
     Reserved {
-        /// Which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// All that is reserved for it.
+        /// The total credit reserved for the attempt.
         total: Money,
     },
-    /// Answers [`crate::Effect::Anchor`]: our media address for each stream towards leg A and leg B, or no port was left.
+    /// Answers [`crate::Effect::Anchor`]: our media address for each stream towards leg A and leg B, or `None` if no
+    /// ports were free.
     Anchored(Option<SmallVec<[[SocketAddr; 2]; 1]>>),
-    /// Media of a side was heard for the first time.
+    /// The first media packet from a side was received.
     MediaHeard(MediaSide),
-    /// Both sides should have sent since the answer, and only this one was heard, or neither.
+    /// Both sides should have sent media since the answer, but at most one did.
     MediaUnheard {
-        /// Who was heard.
+        /// The side that sent media, if any.
         heard: Option<MediaSide>,
     },
-    /// Instead of [`Input::MediaUnheard`]: this side sends, and what it sends cannot be decrypted.
+    /// Sent instead of [`Input::MediaUnheard`] if this side sends media that cannot be decrypted.
     MediaUnreadable(MediaSide),
-    /// No media on any side that should send, for the relay's limit.
+    /// RTP timeout: no side that should send has done so within the relay's limit.
     MediaSilent {
         /// Time since the last packet. It is not billed.
         quiet: std::time::Duration,
     },
-    /// Answers [`crate::Effect::FreeMedia`]: the last figures.
+    /// Answers [`crate::Effect::FreeMedia`] with the final statistics.
     MediaFreed(Box<MediaStats>),
-    /// A handshake has given the keys of a stream.
+    /// A DTLS handshake has produced the keys for a stream.
     MediaSecured {
-        /// Whose.
+        /// The side of the handshake.
         side: MediaSide,
         /// Index of the m= line.
         stream: usize,
-        /// What we send is sealed with them.
+        /// The keys for packets that we send.
         ours: Keys,
-        /// What comes is.
+        /// The keys for packets that we receive.
         theirs: Keys,
     },
-    /// A party gives up the keys that another node has made with it, and begins another handshake: it has to be told our certificate.
+    /// A party discards the keys negotiated with another node and starts a new DTLS handshake, so it needs this node's
+    /// certificate fingerprint.
     MediaRenews {
-        /// Whose.
+        /// The party's side.
         side: MediaSide,
         /// Index of the m= line.
         stream: usize,
     },
-    /// A handshake has failed: the call cannot be heard.
+    /// A DTLS handshake failed, so the call has no audio.
     MediaInsecure {
-        /// Whose.
+        /// The side of the handshake.
         side: MediaSide,
-        /// For the record.
+        /// The reason for the CDR.
         reason: &'static str,
     },
-    /// How far the encrypted streams of a side have come, sealed by us and opened from it: whoever takes the call over goes on from there.
+    /// The SRTP state of a side's outgoing and incoming streams. A node that takes over continues from it.
     MediaProgress {
         /// Which side.
         side: MediaSide,
         /// Index of the m= line.
         stream: usize,
-        /// Of what we send, and of what comes.
+        /// The state for sending and for receiving.
         progress: Box<[Progress; 2]>,
     },
     /// A message could not be handed to the network (ICMP, connection refused or broken).
@@ -99,47 +102,47 @@ pub enum Input {
     },
     /// Answers [`crate::Effect::Seek`].
     Returned {
-        /// The mark of the request that waits.
+        /// The mark of the waiting request.
         mark: u32,
-        /// How the party is reached now.
+        /// The party's new flow.
         flow: Flow,
     },
     /// An operator, a drain or a shutdown ends the call.
     Hangup {
-        /// For the record, such as `operator` or `shutdown`.
+        /// The reason for the CDR, such as `operator` or `shutdown`.
         reason: &'static str,
     },
 }
 
-/// Why a trunk does not take a call now.
+/// Why a channel request was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Refused {
     /// All channels are in use.
     Channels,
-    /// Too many calls in this second.
+    /// The CPS limit is reached.
     Rate,
-    /// Whoever leads the trunk's limits in the cluster cannot be asked.
+    /// The node that coordinates the trunk's cluster-wide limits is unreachable.
     NoLeader,
-    /// Nothing is registered there.
+    /// The target has no registration.
     NotRegistered,
-    /// Its name does not resolve.
+    /// The target's host name does not resolve.
     Unresolvable,
-    /// The trunk or user is not there any more.
+    /// The trunk or user no longer exists.
     Gone,
-    /// No name server says where it is.
+    /// No DNS server responds.
     Unanswered,
-    /// Its gateways are known to be dead or to want a pause, and there are others to try.
+    /// The trunk's gateways are down or have requested a pause, and other routes remain.
     Down,
-    /// Whoever pays has too little left.
+    /// The paying account has insufficient credit.
     Credit,
-    /// What whoever pays has left is not known here now.
+    /// The paying account's credit is currently unknown on this node.
     NoBooks,
 }
 
-/// One place where an attempt can be sent.
+/// One next hop to which an attempt can be sent.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hop {
-    /// The gateway as the tables name it, for its health; `None` for a registered contact.
+    /// The gateway's name in the tables, for health tracking; `None` for a registered contact.
     pub gateway: Option<Arc<str>>,
     /// The host part of the Request-URI, with its port if one was written.
     pub host: Arc<str>,
@@ -153,28 +156,28 @@ pub struct Hop {
     pub remote: SocketAddr,
     /// The flow of a registration, to be used instead of a new one.
     pub flow: Option<Flow>,
-    /// How much a registered contact is preferred, in thousandths: equal ones are called together (RFC 3261 §16.6). Whoever takes
-    /// a call over asks for its contacts anew.
+    /// A registered contact's q-value, in thousandths. Contacts with equal values are called in parallel (RFC 3261
+    /// §16.6). A node that takes over looks the contacts up again.
     #[serde(skip)]
     pub q: u16,
 }
 
 impl Hop {
-    /// How it is reached.
+    /// The transport actually used to reach the hop.
     pub(crate) fn carrier(&self) -> Transport {
         self.flow.map_or(self.transport, |flow| flow.transport)
     }
 
-    /// Whether it is reached over WebSocket, as browsers are.
+    /// Whether the hop is reached over WebSocket, like a WebRTC client.
     pub(crate) fn is_web(&self) -> bool {
         self.carrier().is_web()
     }
 }
 
-/// Media figures of one side of a call (of its first audio stream).
+/// Media statistics for the first audio stream of one side.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct SideStats {
-    /// Packets taken from this side.
+    /// Packets received from this side.
     pub packets: u64,
     /// Bytes of their payload.
     pub bytes: u64,
@@ -188,7 +191,7 @@ pub struct SideStats {
     pub payload_type: Option<u8>,
 }
 
-/// Media figures of a call.
+/// Media statistics of a call.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct MediaStats {
     /// From leg A.
@@ -198,7 +201,7 @@ pub struct MediaStats {
 }
 
 impl Input {
-    /// Whose audio cannot be decrypted, and why, if it says that.
+    /// The side whose audio cannot be decrypted and the reason, if this input reports that.
     #[must_use]
     pub const fn undecipherable(&self) -> Option<(MediaSide, &'static str)> {
         if let Self::MediaInsecure { side, reason } = self {

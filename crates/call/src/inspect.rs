@@ -1,4 +1,4 @@
-//! What the node of a call asks of it, and nothing changes by.
+//! Read-only queries that the node makes on a call.
 
 use crate::call::Call;
 use crate::effect::Event;
@@ -14,12 +14,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 impl Call {
-    /// The trunks of which the call holds a channel, one entry a channel: that of its caller and those that were seized.
+    /// The trunks on which the call holds channels, ingress and egress, with one entry per channel.
     pub fn channels(&self) -> impl Iterator<Item = &Arc<Trunk>> {
         self.core.resources.channels()
     }
 
-    /// Who takes part: the caller, and whoever was called and holds a channel.
+    /// The caller, and every callee that holds a channel.
     #[must_use]
     pub fn parties(&self) -> Vec<Target> {
         let caller = self.core.caller.as_ref().map(|caller| match &caller.source {
@@ -32,7 +32,7 @@ impl Call {
             .collect()
     }
 
-    /// What is reserved for its legs: by which attempt they were called, whose it is, and how much.
+    /// The credit reserved for each leg: attempt number, paying account and amount.
     #[must_use]
     pub fn reservations(&self) -> Vec<(u32, Arc<str>, Money)> {
         let callees = self.state.answered().into_iter().flat_map(Connected::callees);
@@ -42,25 +42,25 @@ impl Call {
         callees.filter_map(reserved).collect()
     }
 
-    /// The caller's INVITE, while it waits for its final response: what comes of its transaction belongs to this call.
+    /// The caller's INVITE, until its final response. Messages of its transaction belong to this call.
     #[must_use]
     pub fn invite(&self) -> Option<&[u8]> {
         self.core.invite.as_ref().map(|invite| &**invite.bytes())
     }
 
-    /// Whether it calls for help.
+    /// Whether this is an emergency call.
     #[must_use]
     pub fn is_emergency(&self) -> bool {
         self.core.caller.as_ref().is_some_and(|caller| caller.emergency)
     }
 
-    /// Whether the call is answered and nothing is under way: its checkpoint then says everything.
+    /// Whether the call is established with nothing in progress, so that its checkpoint is complete.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.is_connected() && self.core.tx.is_empty() && self.core.reinvite.is_none()
     }
 
-    /// Whether it is answered, and neither party nor we wait for an answer: it can move to another node at this moment.
+    /// Whether the call is answered and no response is outstanding, so that it can move to another node now.
     #[must_use]
     pub fn is_quiet(&self) -> bool {
         let core = &self.core;
@@ -90,25 +90,25 @@ impl Call {
         self.core.is_ended_by_party
     }
 
-    /// Whether both parties talk, and neither is asked to follow the call to this node.
+    /// Whether the call is connected and no takeover is in progress.
     const fn is_connected(&self) -> bool {
         matches!(self.state, State::Connected(_)) && self.moving.is_none()
     }
 
-    /// Whether somebody has answered it and it goes on.
+    /// Whether the call is answered and has not ended.
     #[must_use]
     pub const fn is_answered(&self) -> bool {
         matches!(self.state, State::Answering(_) | State::Connected(_) | State::Transferring(_))
     }
 
-    /// One event for each answered leg that is up: the call has come to this node, or has left it.
+    /// One metrics event per active answered leg, for a call that moved to or from this node.
     pub fn carried(&self, here: bool) -> SmallVec<[Event; 2]> {
         let core = &self.core;
         let legs = self.state.connected().into_iter().flat_map(move |call| answered_legs(core, call));
         legs.map(|(_, trunk, direction)| Event::Carried { trunk, direction, here }).collect()
     }
 
-    /// Whom [`Self::take_over`] will write to.
+    /// The addresses that [`Self::take_over`] will send to.
     #[must_use]
     pub fn peers(&self) -> SmallVec<[SocketAddr; 2]> {
         match self.core.paths.first() {

@@ -1,11 +1,12 @@
-//! One call as a pure state machine of two legs: a back-to-back user agent.
+//! One call as a pure two-leg state machine: a back-to-back user agent (B2BUA).
 //!
-//! [`Call`] owns its transactions, dialogs and timers. What happens comes in as [`Input`], what is to be done comes out as
-//! [`Effect`], in order. It never opens a socket, reads a clock, draws a random number or asks for anything but by effects.
+//! [`Call`] owns its transactions, dialogs and timers. It consumes [`Input`]s and produces ordered [`Effect`]s. It
+//! never opens a socket, reads a clock or obtains randomness, and it interacts with the outside only through effects.
 //!
-//! `state` has the states and what leads from one to the next. What they do stands in a folder for each part of a call's life:
-//! `setup` (up to the answer), `dialog` (requests, ACK, session timers of an answered call), `transfer`, `takeover` (by another
-//! node), `records`; `media`, `identity` and `message` say what passes of descriptions, callers and headers; `core` is what all share.
+//! `state` has the states and their transitions. Their actions are in one directory per phase: `setup` (up to the
+//! answer), `dialog` (requests, ACK and session timers of an answered call), `transfer`, `takeover` (by another node)
+//! and `records` (CDRs). `media`, `identity` and `message` decide how SDP, caller identity and headers are forwarded.
+//! `core` is the state that they all share.
 
 mod edge;
 pub mod effect;

@@ -1,4 +1,4 @@
-//! Which lines take part in a call, and how: for the lamps of their colleagues. It is made on demand and never kept.
+//! The SIP users in a call and their states, for the busy lamp field (BLF). Computed on demand and never stored.
 
 use crate::call::Call;
 use crate::core::attempt::Try;
@@ -10,22 +10,22 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// What a line does in a call. Of several calls the greatest tells most.
+/// A SIP user's state in a call. With several calls, the greatest value takes precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub enum Engaged {
-    /// It calls somebody who has not answered.
+    /// Calling, and not yet answered.
     Calls,
-    /// It rings.
+    /// Ringing.
     Rings,
-    /// It talks, or holds its party.
+    /// In an answered call, including on hold.
     Talks,
 }
 
-/// Names of lines, each with what it does.
+/// SIP user names, each with its state.
 pub type Lines = SmallVec<[(Arc<str>, Engaged); 2]>;
 
 impl Call {
-    /// The lines in this call; a trunk is none.
+    /// The SIP users in this call. Trunks are not included.
     #[must_use]
     pub fn lines(&self) -> Lines {
         match &self.state {
@@ -41,7 +41,7 @@ impl Call {
         }
     }
 
-    /// Whoever calls, and whoever rings for it.
+    /// The calling SIP user, and the one that is ringing.
     fn calling(&self, attempt: Option<&Try>) -> Lines {
         let caller = self.core.caller.as_ref().and_then(|caller| line(&caller.source));
         let rings =

@@ -1,7 +1,7 @@
-//! The media of a call: what each side described, what we described to each, and where the relay stands between.
+//! A call's media state: the SDP received from and sent to each side, and the relay between them.
 //!
-//! One offer is open at a time. Its bytes pass from the leg that made it to the other one, rewritten so that both sides
-//! send to the relay, or as they are where the media bypasses us.
+//! Only one offer is open at a time. It is forwarded to the other leg, rewritten so that both sides send to the relay,
+//! or unchanged if the media bypasses the relay.
 
 mod agreement;
 mod early;
@@ -30,28 +30,28 @@ use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// The codecs that a trunk allows, in order; absent: all pass.
+/// The codecs that a trunk allows, in order. `None` allows all.
 pub(crate) type Codecs = Option<Arc<[Arc<str>]>>;
 
 /// Our addresses towards leg A and leg B, for each stream.
 pub(crate) type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
 
-/// Streams of a call that the relay carries; those behind them are refused.
+/// The most streams relayed per call. Further streams are rejected.
 const MAX_STREAMS: usize = 8;
 
 /// An offer that may still be answered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Offer {
     from: MediaSide,
-    /// As it came, read once for all who answer it.
+    /// The offer as received, parsed once for all forks that answer it.
     session: Arc<Session>,
     /// A reliable answer came: UPDATE may follow, while other forks may still answer (RFC 3262 §5).
     settled: bool,
-    /// What the other side had been told before, which holds again if it refuses. A node that takes the call over describes
-    /// everything anew.
+    /// The SDP previously sent to the other side, which applies again if it rejects the offer. Not checkpointed: a
+    /// takeover sends new SDP anyway.
     #[serde(skip)]
     former: Option<Bytes>,
-    /// An answer has been taken: the relay knows it, should it come again.
+    /// An answer was already applied to the relay, so a repetition needs no update.
     #[serde(skip)]
     answered: bool,
     /// It has just come from its sender, and is not an earlier SDP that we repeat.
@@ -68,50 +68,50 @@ impl Offer {
 /// The media of a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Media {
-    /// Empty where the media bypasses us.
+    /// Empty if the media bypasses the relay.
     ports: Ports,
-    /// What we said last to each side.
+    /// The last SDP sent to each side.
     local: [LocalDescription; 2],
-    /// What each side said last that is agreed.
+    /// The last negotiated SDP received from each side.
     remote: [Option<Bytes>; 2],
     offer: Option<Offer>,
-    /// Who made the offer that was agreed last.
+    /// The side that made the last negotiated offer.
     offerer: MediaSide,
     /// The codec in use, of the audio if there is any.
     codec: Arc<str>,
-    /// A description that was looked into before anybody offers it.
+    /// Cache of an SDP body that was parsed before being processed as an offer.
     #[serde(skip)]
     read: Option<Arc<Session>>,
-    /// What the relay is still to be told of an offer.
+    /// Pending relay updates for an unanswered offer.
     #[serde(skip)]
     early: Vec<Steer>,
     /// The call was taken over, and the relay of this node has had no agreed update yet.
     #[serde(skip)]
     resumes: bool,
-    /// Absent where keys pass from end to end. In a checkpoint it stands behind everything else.
+    /// `None` if keys pass end to end. Stored separately, at the end of a checkpoint.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
 }
 
-/// The media of a leg that may take over one side of the call: what it is told, apart from the call as it is until it
+/// The media state of a leg that may replace one side of the call. Kept separate from the call's media until the leg
 /// answers.
 #[derive(Clone, Debug)]
 pub(crate) struct Handover {
     side: MediaSide,
     ports: Ports,
     local: LocalDescription,
-    /// What the party that stays said last, willing to talk.
+    /// The remaining party's last SDP, taken off hold.
     offered: Session,
     security: Option<Box<Security>>,
 }
 
 impl Handover {
-    /// The relay's ports, where the call had none so far.
+    /// Sets the relay ports, for a call that had none.
     pub(crate) fn anchor(&mut self, ports: Ports) {
         self.ports = ports;
     }
 
-    /// Another one for the next attempt, with the ports that were taken for this one.
+    /// Replaces this handover with the next attempt's, keeping the ports already allocated.
     pub(crate) fn renew(&mut self, mut next: Self) {
         if next.ports.is_empty() {
             next.ports = std::mem::take(&mut self.ports);
@@ -119,7 +119,7 @@ impl Handover {
         *self = next;
     }
 
-    /// The ports that the relay has to give, for parties at these addresses.
+    /// The relay ports needed for parties at these addresses.
     pub(crate) fn wanted(&self, peers: [IpAddr; 2]) -> Wanted {
         room::wanted(&self.ports, self.offered.media_count(), peers)
     }
@@ -132,7 +132,7 @@ impl Handover {
     }
 }
 
-/// A body without the buffer of the datagram that it came in.
+/// Copies a body, so that it does not keep its datagram's buffer alive.
 fn compact(body: &Bytes) -> Bytes {
     Bytes::copy_from_slice(body)
 }
@@ -153,17 +153,17 @@ impl Media {
         }
     }
 
-    /// The relay's ports.
+    /// Sets the relay ports.
     pub(crate) fn anchor(&mut self, ports: Ports) {
         self.ports = ports;
     }
 
-    /// Whether the media goes from side to side without us.
+    /// Whether the media bypasses the relay.
     pub(crate) fn bypasses(&self) -> bool {
         self.ports.is_empty()
     }
 
-    /// Whether a description names other addresses than the last one of its side.
+    /// Whether an SDP body has different addresses from that side's previous one.
     pub(crate) fn moves(&self, side: MediaSide, body: &Bytes) -> bool {
         let addresses = |body: &Bytes| -> SmallVec<[Option<SocketAddr>; 2]> {
             let session = Session::from_bytes(body.clone());
@@ -177,7 +177,7 @@ impl Media {
         &self.codec
     }
 
-    /// A new dialog with the callee begins: what we said to an earlier one counts no more.
+    /// Resets the SDP state for a new dialog with the callee.
     pub(crate) fn renew_callee(&mut self, seed: u64) {
         self.local[MediaSide::B.index()] = LocalDescription::new(seed);
         self.remote[MediaSide::B.index()] = None;
@@ -189,14 +189,14 @@ impl Media {
         }
     }
 
-    /// Prepares to hand `side` over to a new leg; `None` where the party that stays has never described itself.
+    /// Prepares to hand `side` over to a new leg. `None` if the remaining party has never sent SDP.
     pub(crate) fn hand_over(&self, side: MediaSide, seed: u64) -> Option<Handover> {
         let offered = resumed(self.said(side.other())?);
         let (ports, security) = (self.ports.clone(), self.security.clone());
         Some(Handover { side, ports, local: LocalDescription::new(seed), offered, security })
     }
 
-    /// The new leg has answered: from now on the relay joins it with the party that stays. Nothing changes on an error.
+    /// Applies the new leg's answer, so that the relay connects it to the remaining party. Changes nothing on error.
     pub(crate) fn adopt(
         &mut self,
         out: &mut VecDeque<Effect>,
@@ -218,24 +218,24 @@ impl Media {
         Ok(())
     }
 
-    /// What one side said last, offered to the other one anew; `None` where it said nothing.
+    /// Offers one side's last SDP to the other again. `None` if it has sent none.
     pub(crate) fn offer_again(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
         let said = self.said(from)?;
         self.offer_read(from, Arc::new(said), codecs).ok()
     }
 
-    /// Whose offer waits for its answer.
+    /// The side whose offer is waiting for an answer.
     pub(crate) fn open_offer(&self) -> Option<MediaSide> {
         self.offer.as_ref().filter(|offer| !offer.settled).map(|offer| offer.from)
     }
 
-    /// The last description that we gave a side.
+    /// The last SDP sent to a side.
     pub(crate) fn last(&self, side: MediaSide) -> Option<Bytes> {
         let told = self.local[side.index()].last().cloned();
         told.or_else(|| Some(self.passing().pass(self.remote[side.other().index()].as_ref()?)))
     }
 
-    /// Reads a description. It is not read again should it be the next one that is offered.
+    /// Parses SDP and caches the result, in case it is the next offer.
     pub(crate) fn read(&mut self, body: Bytes) -> Result<Arc<Session>, Error> {
         let known = self.read.take().filter(|read| *read.body() == body);
         let session = known.map_or_else(|| Session::from_bytes(body).map(Arc::new), Ok)?;
@@ -243,12 +243,12 @@ impl Media {
         Ok(session)
     }
 
-    /// What was looked into is offered by nobody: it would keep the whole datagram that it came in.
+    /// Clears the parse cache, which would otherwise keep a whole datagram alive.
     pub(crate) fn put_away(&mut self) {
         self.read = None;
     }
 
-    /// `from` offers: what the other side is told.
+    /// Processes an offer from `from` and returns the SDP for the other side.
     pub(crate) fn offer(&mut self, from: MediaSide, body: &Bytes, codecs: &Codecs) -> Result<Bytes, Error> {
         let session = self.read(body.clone())?;
         self.put_away();
@@ -274,7 +274,8 @@ impl Media {
         Ok(out)
     }
 
-    /// `from` answers: what the offerer is told. `is_final` closes the offer; `reliable` lets the next one come.
+    /// Processes an answer from `from` and returns the SDP for the offerer. `is_final` closes the offer; `reliable`
+    /// allows the next offer.
     pub(crate) fn answer(
         &mut self,
         out: &mut VecDeque<Effect>,
@@ -285,7 +286,8 @@ impl Media {
     ) -> Result<Bytes, Error> {
         let offer = self.offer.as_ref().filter(|offer| offer.from != from).ok_or(Error::NoOffer)?;
         let (offerer, offered, answered) = (offer.from, offer.session.clone(), offer.answered);
-        // A new offer steers the relay also where it repeats the last: its sender may be behind another NAT by now.
+        // A new offer updates the relay even if it repeats the last one, because its sender may now be behind another
+        // NAT.
         let is_repeated = answered
             && self.remote[from.index()].as_ref() == Some(body)
             && self.remote[offerer.index()].as_ref() == Some(offered.body());
@@ -324,7 +326,8 @@ impl Media {
         Ok(description)
     }
 
-    /// The offer is closed by a final response without a body: what early answers said stands, or else what held before.
+    /// Closes the offer after a final response without SDP. An early answer stays in effect, or else the previous
+    /// session does.
     pub(crate) fn close_offer(&mut self) {
         if let Some(Offer { from, settled: false, former: Some(former), .. }) = self.take_offer() {
             self.local[from.other().index()].take_back(&former);
@@ -343,17 +346,17 @@ impl Media {
         self.offer.as_ref().is_some_and(|offer| offer.from == from && offer.session.body() == session.body())
     }
 
-    /// Opens an offer of `from` again, after others were answered by one fork: another one has only heard this.
+    /// Reopens an offer from `from` for a fork that has seen only this offer, after another fork answered later ones.
     pub(crate) fn reopen(&mut self, from: MediaSide, session: Arc<Session>) {
         self.offer = Some(Offer::new(from, session, None));
     }
 
-    /// Whether both sides are described.
+    /// Whether SDP has been negotiated with both sides.
     pub(crate) fn is_agreed(&self) -> bool {
         self.remote.iter().all(Option::is_some)
     }
 
-    /// Makes one side's answer the one for the other side, which made this offer.
+    /// Rewrites one side's answer for the side that made `offer`.
     fn write_answer(&mut self, to: MediaSide, offer: &Session, answer: &Session) -> Result<Bytes, Error> {
         let plan = Rewrite { offer: Some(offer), ..Rewrite::default() };
         let mut keyed = self.key_answer(to, offer, answer);
@@ -365,7 +368,7 @@ impl Media {
         write(&mut self.local[to.index()], &self.ports, to, answer, &plan, &keyed)
     }
 
-    /// Makes one side's offer the one for the other side, which loses no stream that it had (RFC 3264 §8).
+    /// Rewrites one side's offer for the other side, keeping all of that side's existing m= lines (RFC 3264 §8).
     fn write_offer(&mut self, to: MediaSide, session: &Session, codecs: &Codecs) -> Result<Bytes, Error> {
         let keyed = self.key_offer(to, session)?;
         let local = &mut self.local[to.index()];
@@ -378,7 +381,7 @@ impl Media {
     }
 }
 
-/// Makes a description the one for the leg on `to`.
+/// Rewrites SDP for the leg on side `to`.
 fn write(
     local: &mut LocalDescription,
     ports: &[[SocketAddr; 2]],
@@ -388,7 +391,7 @@ fn write(
     keyed: &Keyed,
 ) -> Result<Bytes, Error> {
     let Some(first) = ports.first() else {
-        // The media bypasses us: the description goes on as it is.
+        // The media bypasses the relay, so the SDP is forwarded as it is.
         return Ok(compact(&keyed.pass(session.body())));
     };
     let targets: SmallVec<[Target; 4]> = session
@@ -398,7 +401,7 @@ fn write(
             _ if keyed.refuses(index) => Target::Reject,
             (Protocol::Connection, _) => Target::Pass,
             (_, None) => Target::Reject,
-            // Its handshake needs an end here.
+            // DTLS-SRTP must terminate on this node.
             (Protocol::DtlsSrtp, _) if !keyed.is_own(index) => Target::Reject,
             (Protocol::Rtp | Protocol::Srtp | Protocol::DtlsSrtp | Protocol::Datagrams, Some(ports)) => {
                 Target::Relay(MediaAddress { rtp: ports[to.index()], rtcp: None })

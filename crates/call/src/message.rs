@@ -1,4 +1,4 @@
-//! What passes of a message from leg to leg: its headers, without the names of the other side's network, and its body.
+//! Forwarding of message contents between legs: headers, with topology hiding, and bodies.
 
 pub(crate) mod body;
 pub(crate) mod headers;

@@ -1,72 +1,72 @@
-//! What a call has decided, and why: for whoever asks afterwards how it went. Nothing follows from a note.
+//! A call's decisions and their reasons, for the SIP trace. Notes have no effect on the call.
 
 use routing::{Attempt, Target};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// One decision. Names of trunks, lines and plans are those of the tables as they were then.
+/// One decision. Trunk, user and plan names are as they were in the tables at the time.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Note {
-    /// It is known who sends the call.
+    /// The sender of the call was identified.
     Recognised {
-        /// Who.
+        /// The sender.
         from: Party,
-        /// By what.
+        /// How it was identified.
         by: By,
     },
-    /// Nobody knows who sends it, or it may not: the caller hears this code.
+    /// The sender is unknown or not allowed to call.
     TurnedAway {
-        /// The final status; 401 asks for a digest, 0 is silence.
+        /// The final status: 401 is a digest challenge, and 0 means no response.
         code: u16,
     },
-    /// The plan: what may be tried.
+    /// Routes were selected.
     Planned {
-        /// How many attempts stand in it.
+        /// The number of planned attempts.
         attempts: u32,
-        /// The routing number of a ported one; empty if there is none.
+        /// The LRN of a ported number; otherwise empty.
         lrn: Arc<str>,
-        /// It passes whatever limits there are.
+        /// An emergency call, which is exempt from limits.
         emergency: bool,
     },
-    /// An attempt begins: a channel is asked for.
+    /// An attempt starts by requesting a channel.
     Attempt {
-        /// From 1.
+        /// The attempt number, starting at 1.
         number: u32,
-        /// Where to.
+        /// The destination.
         to: Party,
-        /// The plan that chose it; absent when a number leads there itself.
+        /// The routing plan that selected it; `None` if a DID leads there directly.
         plan: Option<Arc<str>>,
         /// The prefix of that plan that matched.
         prefix: Box<str>,
-        /// The number of ours whose `on_failure`, or whose destination, leads there; empty if none does.
+        /// The DID whose destination or `on_failure` leads there; otherwise empty.
         forwarded_by: Box<str>,
     },
-    /// The trunk of an attempt is known to take no call now: the others come first, and the next one has its number.
+    /// The attempt is deferred because its trunk is known to be unavailable. The next attempt reuses its number.
     PutOff {
-        /// Which attempt.
+        /// The attempt number.
         attempt: u32,
     },
-    /// An INVITE of an attempt goes out.
+    /// An INVITE is sent for an attempt.
     Calling {
-        /// Which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// The gateway as the tables name it; absent for a registered contact.
+        /// The gateway's name in the tables; `None` for a registered contact.
         gateway: Option<Arc<str>>,
     },
 }
 
-/// Who sends a call or takes it.
+/// The source or destination of a call.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Party {
     /// A trunk, at its gateways.
     Trunk(Arc<str>),
-    /// A trunk, where it has registered with us.
+    /// A trunk, at the contact that it registered with us.
     Registered(Arc<str>),
-    /// A line.
+    /// A SIP user.
     Line(Arc<str>),
 }
 
-/// By what the sender of a call was recognised.
+/// How the sender of a call was identified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum By {
     /// Its source address.

@@ -1,4 +1,4 @@
-//! From a message to an event: its transaction is found, retransmissions are answered, what cannot be right is refused.
+//! Turns messages into events: matches transactions, answers retransmissions and rejects invalid requests.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -10,12 +10,12 @@ use sip::transaction::Action;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::sync::Arc;
 
-/// Takes in a message; answers what a state has to hear of it.
+/// Processes a message and returns the event for the state machine, if any.
 pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
     if message.is_request() { request(core, env, message, flow) } else { response(core, env, message, flow) }
 }
 
-/// The end of one of our branches, `z9hG4bKshard.epoch.call-number`.
+/// The number at the end of one of our branches, `z9hG4bKshard.epoch.call-number`.
 fn number_in(branch: &str) -> Option<u32> {
     u32::from_str_radix(branch.rsplit_once('-')?.1, 16).ok()
 }
@@ -53,16 +53,16 @@ fn response(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Op
     Some(Event::Response { about, message: Box::new(message) })
 }
 
-/// A 2xx after the first: its ACK got lost, or another fork answered as well. One that goes on coming says that nobody is met where its
-/// Contact leads, such as an address behind NAT: from then on requests go to where the INVITE went, or if that was no use to where the answer
-/// comes from, since a phone may have changed its network while it rang.
+/// Handles a 2xx after the first: either the ACK was lost or another fork answered too. Continued retransmissions mean
+/// that the Contact is unreachable, for example behind NAT. Requests then go to the INVITE's destination or, if that
+/// fails too, to the response's source, because a phone may have changed networks while ringing.
 fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, flow: &Flow) {
     let tag = message.to_tag().unwrap_or("");
     let Some(client) = core.tx.client(id) else { return };
     let (called, side) = (client.to, client.side);
     if let Some(acked) = client.acked.iter_mut().find(|acked| &*acked.tag == tag) {
         acked.repeated = acked.repeated.saturating_add(1);
-        // Not a few send from another port than where they listen, so that comes last.
+        // Many peers send from a port that they do not listen on, so the source address is the last resort.
         let (heard, most) = if acked.to.remote == called.remote { (*flow, 2) } else { (called, 1) };
         let misses = acked.repeated > most && acked.to.remote != heard.remote;
         if misses {
@@ -117,10 +117,10 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         if replaces::is_meant(core, &message) {
             return replaces::receive(core, env, message, flow);
         }
-        // RFC 3261 §8.2.2.2: the same request by two ways. Anything else without a tag is not for a call.
+        // RFC 3261 §8.2.2.2: a merged request. Any other request without a tag does not belong to a call.
         let code = if message.method() == Method::Invite { 482 } else { 481 };
         let server = core.serve(env, MediaSide::A, flow, &message);
-        // The tag leads its ACK back to this call.
+        // The tag routes the ACK back to this call.
         let tag = core.tag(MediaSide::A);
         if let Some(reply) = core.reply(server, code, &tag) {
             core.respond(env, server, code, reply.finish());
@@ -188,7 +188,7 @@ fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> O
     open.then_some(Event::Cancelled { server: target, reason })
 }
 
-/// Looks at the clock on behalf of every transaction.
+/// Processes the timers of all transactions.
 pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
     let mut dues = Vec::new();
     core.tx.handle_timeout(env.now.mono, |due| dues.push(due));
@@ -203,9 +203,9 @@ pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
     core.tx.sweep();
 }
 
-/// A message of ours could not be sent.
+/// Handles a transport failure for an outgoing message.
 pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32, tls: Option<sip::TlsFault>) {
-    // After a response the peer is there; the transaction's own timers then decide.
+    // A peer that has responded is reachable, so leave it to the transaction's timers.
     if core.tx.client(mark).is_none_or(|client| !client.is_calling()) || core.recover_unsent(env.now.mono, mark) {
         return;
     }

@@ -1,4 +1,4 @@
-//! Call records: one row an attempt, exactly one row of a call with `is_final`.
+//! Call detail records (CDRs): one row per attempt, and exactly one row per call with `is_final`.
 
 mod extension;
 
@@ -12,21 +12,23 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
 
-/// The reason in the record of a call that was refused, or has ended, since whoever pays had nothing left.
+/// The CDR reason for a call that was rejected or ended because credit ran out.
 pub const NO_CREDIT: &str = "no credit left";
 
-/// The reason in the record of a call that has ended since nothing of what a party sends could be decrypted.
+/// The CDR reason for a call that ended because none of a party's media could be decrypted.
 pub const UNREADABLE: &str = "media cannot be decrypted";
 
-/// What happens to the records of a call.
+/// An operation on a call's CDRs.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Record {
-    /// The call was answered, or transferred: if nobody closes this row, it is closed as it is with `ended_by = switch`. With
-    /// `is_final` it takes the place of the one that was opened before; without, it is a further leg of that call, beside it.
+    /// Opens a row when the call is answered or transferred. If it is never closed, it is finalised as it is, with
+    /// `ended_by = switch`. With `is_final` it replaces the previously opened row; otherwise it is an additional leg of
+    /// the call.
     Open(Box<Row>),
-    /// The call has ended, or a leg of it, and only how it sounded is not known yet. If nobody closes the open row, it is closed as this one.
+    /// The call or one of its legs has ended, and only the media statistics are missing. If the open row is never
+    /// closed, this row is used.
     End(Box<Row>),
-    /// One finished row: of a failed attempt, or, with `is_final`, of the call; the latter closes the open row.
+    /// A finished row: of a failed attempt or, with `is_final`, of the call. The latter closes the open row.
     Close(Box<Row>),
 }
 
@@ -39,7 +41,7 @@ pub enum EndedBy {
     Switch,
 }
 
-/// One row; the columns of the CSV in their order. Empty text where nothing is known.
+/// One CDR row, with fields in CSV column order. Unknown text fields are empty.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Row {
     /// The call.
@@ -48,7 +50,7 @@ pub struct Row {
     pub attempt: u32,
     /// Whether this row closes the call.
     pub is_final: bool,
-    /// INVITE received (of a later attempt: sent).
+    /// When the INVITE was received or, for a later attempt, sent.
     pub started: Wall,
     /// First 180 or 183.
     pub ringing: Option<Wall>,
@@ -58,16 +60,16 @@ pub struct Row {
     pub ended: Wall,
     /// From answer to end, by the monotonic clock, in milliseconds.
     pub duration_ms: u64,
-    /// Trunk (or empty for a phone) it came from.
+    /// The ingress trunk; empty for a SIP user.
     #[serde(deserialize_with = "text")]
     pub ingress_trunk: Arc<str>,
-    /// Trunk (or empty for a phone) it was sent to.
+    /// The egress trunk; empty for a SIP user.
     #[serde(deserialize_with = "text")]
     pub egress_trunk: Arc<str>,
-    /// Whose ingress trunk or phone.
+    /// The account of the ingress trunk or SIP user.
     #[serde(deserialize_with = "text")]
     pub ingress_account: Arc<str>,
-    /// Whose egress trunk or phone.
+    /// The account of the egress trunk or SIP user.
     #[serde(deserialize_with = "text")]
     pub egress_account: Arc<str>,
     /// As received.
@@ -82,10 +84,10 @@ pub struct Row {
     /// As sent.
     #[serde(deserialize_with = "text")]
     pub called_out: Arc<str>,
-    /// Routing number of a ported one.
+    /// The LRN of a ported number.
     #[serde(deserialize_with = "text")]
     pub lrn: Arc<str>,
-    /// The prefix that routed.
+    /// The prefix of the matching route.
     #[serde(deserialize_with = "text")]
     pub prefix: Arc<str>,
     /// From INVITE to the first 180 or 183.
@@ -94,9 +96,9 @@ pub struct Row {
     pub sip_code: u16,
     /// Q.850 cause.
     pub q850: u16,
-    /// Who ended it.
+    /// Which side ended the call.
     pub ended_by: EndedBy,
-    /// Why, in a word.
+    /// A short reason.
     #[serde(deserialize_with = "text")]
     pub reason: Arc<str>,
     /// Encoding name of the audio, such as `PCMA`.
@@ -108,7 +110,7 @@ pub struct Row {
     pub jitter_ms: f32,
     /// Higher of both sides.
     pub loss_percent: f32,
-    /// Times that another node took the call over.
+    /// The number of takeovers by another node.
     pub takeovers: u32,
     /// Call-ID of leg A.
     #[serde(deserialize_with = "text")]
@@ -116,8 +118,8 @@ pub struct Row {
     /// Call-ID of leg B.
     #[serde(deserialize_with = "text")]
     pub egress_call_id: Arc<str>,
-    /// What it is sold and bought for; absent where nobody answered, and where neither side has a price. Rows are read by position, so
-    /// whoever keeps one keeps this behind it.
+    /// The sell and buy rates; `None` if the call was not answered or neither side has a rate. The row format is
+    /// positional, so code that stores a row appends this after it.
     #[serde(skip)]
     pub deal: Option<Arc<Deal>>,
     /// Fields added since the positional layout was frozen. Stored last, after `deal`.
@@ -126,14 +128,14 @@ pub struct Row {
 }
 
 impl Row {
-    /// The columns of money, and the seconds that are billed.
+    /// The amount columns and the billed seconds.
     #[must_use]
     pub fn bill(&self) -> Bill {
         Bill::of(self.deal.as_deref(), self.duration_ms)
     }
 }
 
-/// Reads a text with one allocation, or with none if it is empty: rows are read as often as they are written.
+/// Deserialises a string with one allocation, or none if it is empty. Rows are read as often as they are written.
 fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
     struct Text;
 

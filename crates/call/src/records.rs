@@ -1,5 +1,5 @@
-//! Call records ([`crate::record`]): who is charged for an attempt and for the call, whether that one has the money, and what
-//! counts as what for the metrics.
+//! Produces CDRs ([`crate::record`]): the paying account of each attempt and of the call, credit control, and metrics
+//! events.
 
 pub(crate) mod answered;
 pub(crate) mod charging;

@@ -1,4 +1,4 @@
-//! What an operator can set about every call of a node. Nothing here belongs to one trunk: that is in the tables.
+//! Node-wide call settings. Per-trunk settings are in the tables.
 
 use routing::Quality;
 use sip::digest::Challenger;
@@ -7,22 +7,22 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How an INVITE from nobody that the tables know is met.
+/// The response to an INVITE from an unknown source.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum UnknownSource {
-    /// With 403.
+    /// Respond with 403.
     #[default]
     Forbidden,
-    /// Not at all: a scanner learns nothing.
+    /// Do not respond, so that a scanner learns nothing.
     Silent,
 }
 
-/// What a node makes the keys of encrypted media from.
+/// The secret from which a node derives SRTP keys.
 #[derive(Clone)]
 pub struct KeySecret([u8; 32]);
 
 impl KeySecret {
-    /// From bytes of the node's random source, which nobody else knows.
+    /// Wraps secret bytes from the node's random source.
     #[must_use]
     pub const fn new(random: [u8; 32]) -> Self {
         Self(random)
@@ -43,7 +43,7 @@ impl fmt::Debug for KeySecret {
 /// Settings of all calls of a node.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// T1 and its kin (RFC 3261 §17).
+    /// T1 and the other SIP timers (RFC 3261 §17).
     pub timers: Timers,
     /// Longest time from the INVITE of an attempt to its answer.
     pub max_ring: Duration,
@@ -51,7 +51,7 @@ pub struct Settings {
     pub max_call: Duration,
     /// Longest wait for a trunk's channel, an address or ports before the attempt counts as failed.
     pub max_wait: Duration,
-    /// Longest wait for the last media figures before the record is written without them.
+    /// Longest wait for the final media statistics before the CDR is written without them.
     pub max_figures: Duration,
     /// Smallest session interval that we accept, in seconds (RFC 4028 §5).
     pub min_se: u32,
@@ -59,23 +59,23 @@ pub struct Settings {
     pub session_expires: u32,
     /// `User-Agent` and `Server`; empty writes neither.
     pub user_agent: Box<str>,
-    /// Asks callers for their digest. The default has a secret that everybody knows: a node sets its own.
+    /// Issues digest challenges. The default has a publicly known secret, so a node must set its own.
     pub challenger: Challenger,
-    /// Where the keys of encrypted media come from; without it keys pass from end to end, and calls that need ours are refused.
+    /// The source of our SRTP keys. Without it keys pass end to end, and calls that need ours are rejected.
     pub key_secret: Option<KeySecret>,
-    /// Whether such keys may stand in messages that anybody on the way can read; encrypted media is refused there if not.
+    /// Whether SDES keys may be sent over unencrypted signalling. If not, SDES is rejected on such transports.
     pub clear_keys: bool,
-    /// The certificate that handshakes for media are made with, as `a=fingerprint` says it (RFC 8122 §5); without it none are.
+    /// The DTLS certificate's fingerprint, as in `a=fingerprint` (RFC 8122 §5). Without it DTLS-SRTP is disabled.
     pub fingerprint: Option<Arc<str>>,
-    /// What strangers get.
+    /// The response to unknown sources.
     pub unknown_source: UnknownSource,
-    /// Max-Forwards of what we send on our own account, and of what came without one.
+    /// Max-Forwards for requests that we originate, and for those received without one.
     pub max_forwards: u8,
     /// Most attempts of one call, followed redirections included.
     pub max_attempts: u32,
     /// Most redirections followed by one call.
     pub max_redirects: u32,
-    /// How trunks have carried calls of late, as all nodes have counted it.
+    /// Recent call quality per trunk, aggregated over all nodes.
     pub quality: Arc<Quality>,
 }
 

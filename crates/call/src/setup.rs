@@ -1,4 +1,5 @@
-//! Up to the answer: the INVITE to the callee, its responses, forks and redirections, and what the caller hears of them.
+//! Call setup up to the answer: the INVITE to the callee, its responses, forks and redirections, and the responses to
+//! the caller.
 
 pub(crate) mod attempts;
 pub(crate) mod final_response;

@@ -1,5 +1,5 @@
-//! The states of a call, one file each. A state consumes itself and an event and answers the state that follows, so that
-//! nothing stale survives a transition.
+//! The states of a call, one per file. Handling an event consumes the state and returns the next one, so no stale data
+//! survives a transition.
 
 mod admitting;
 mod anchoring;
@@ -28,30 +28,30 @@ use crate::input::Hop;
 use crate::records::answered::Connected;
 use clock::Instant;
 
-/// Where a call stands.
+/// The state of a call.
 #[derive(Clone, Debug)]
 pub(crate) enum State {
-    /// Nothing has come yet.
+    /// No request has been received yet.
     Arriving,
-    /// A text message is out, which makes no call.
+    /// An out-of-dialog MESSAGE is being forwarded. It does not create a call.
     Paging(Box<Paging>),
-    /// The trunk's channel is asked for.
+    /// Waiting for the ingress channel.
     Admitting(Admitting),
-    /// A channel for an attempt is asked for.
+    /// Waiting for an attempt's egress channel.
     Seizing(Box<Seizing>),
-    /// Ports are asked for.
+    /// Waiting for relay ports.
     Anchoring(Box<Anchoring>),
-    /// An INVITE is out.
+    /// An INVITE to the callee is outstanding.
     Trying(Box<Trying>),
-    /// The caller has its 200 and has not acknowledged it.
+    /// The 200 was sent to the caller and is waiting for its ACK.
     Answering(Answering),
-    /// Both sides talk.
+    /// The call is established.
     Connected(Box<Connected>),
-    /// Both sides talk, and one of them is being transferred.
+    /// The call is established and one party is being transferred.
     Transferring(Box<Transferring>),
-    /// The end is known; transactions and figures are waited for.
+    /// The call has ended and is waiting for transactions and media statistics.
     Clearing(Box<Clearing>),
-    /// Nothing is left.
+    /// The call is finished.
     Over,
 }
 
@@ -73,13 +73,13 @@ impl State {
         }
     }
 
-    /// The places that the attempt under way has left beside those of [`crate::core::attempt::Try`].
+    /// The current attempt's untried hops, in addition to those in [`crate::core::attempt::Try`].
     pub(crate) fn rest(&self) -> impl Iterator<Item = &Hop> {
         let trying = if let Self::Trying(state) = self { Some(state) } else { None };
         trying.into_iter().flat_map(|state| state.rest())
     }
 
-    /// The answered call whose caller has acknowledged that.
+    /// The answered call, once the caller has sent its ACK.
     pub(crate) fn connected(&self) -> Option<&Connected> {
         match self {
             Self::Connected(call) => Some(call),
@@ -96,12 +96,12 @@ impl State {
         }
     }
 
-    /// The answered call, be it that its caller has not acknowledged it.
+    /// The answered call, even before the caller's ACK.
     pub(crate) fn answered(&self) -> Option<&Connected> {
         if let Self::Answering(state) = self { Some(&state.call) } else { self.connected() }
     }
 
-    /// The same, to be changed.
+    /// Mutable version of [`Self::answered`].
     pub(crate) fn answered_mut(&mut self) -> Option<&mut Connected> {
         match self {
             Self::Answering(state) => Some(&mut state.call),
@@ -118,7 +118,7 @@ impl State {
         }
     }
 
-    /// When the state itself wants [`Event::Alarm`].
+    /// When the state's own timer needs [`Event::Alarm`].
     pub(crate) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         match self {
             Self::Arriving | Self::Over => None,

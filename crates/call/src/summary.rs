@@ -1,4 +1,4 @@
-//! One call at a glance, for lists of live calls. It is made on demand and never kept.
+//! A summary of one call, for lists of live calls. Computed on demand and never stored.
 
 use crate::call::Call;
 use crate::core::attempt::{Try, trunk_of};
@@ -7,10 +7,10 @@ use crate::state::State;
 use clock::{Now, Wall};
 use std::sync::Arc;
 
-/// What `tandem calls` shows of a call.
+/// The fields that `tandem calls` shows for a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Summary {
-    /// Its name.
+    /// The call's ID.
     pub id: CallId,
     /// The Call-ID of the caller's leg.
     pub ingress_call_id: Arc<str>,
@@ -20,11 +20,11 @@ pub struct Summary {
     pub caller: Arc<str>,
     /// The called number as received.
     pub called: Arc<str>,
-    /// The trunk that it came from; empty for a line.
+    /// The ingress trunk; empty for a SIP user.
     pub ingress_trunk: Arc<str>,
-    /// The trunk that it went or goes to; empty for a line, or before an attempt.
+    /// The egress trunk; empty for a SIP user, or before the first attempt.
     pub egress_trunk: Arc<str>,
-    /// When the INVITE came.
+    /// When the INVITE was received.
     pub started: Option<Wall>,
     /// When it was answered.
     pub answered: Option<Wall>,
@@ -37,7 +37,7 @@ pub struct Summary {
 }
 
 impl Call {
-    /// The call at a glance.
+    /// Returns a summary of the call.
     #[must_use]
     pub fn summary(&self, now: Now) -> Summary {
         let core = &self.core;

@@ -1,4 +1,4 @@
-//! Transfers (RFC 3515, RFC 5589): by the number of the new party (`blind`), or by another call with it (`attended`).
+//! Call transfer (RFC 3515, RFC 5589): to a number (`blind`), or to the party of another call (`attended`).
 
 pub(crate) mod attended;
 pub(crate) mod blind;

@@ -1,4 +1,4 @@
-//! One attempt to reach the called party, and what of the plan is left to try.
+//! One attempt to reach the callee, and the routes left to try.
 
 use crate::context::Env;
 use crate::core::credentials::{Credentials, Headers};
@@ -20,43 +20,43 @@ use std::sync::Arc;
 use std::time::Duration;
 use trunk::Failure;
 
-/// An emergency call waits so long for a word of a place, and so long for ringing after 100, before another one is tried: who
-/// lives says 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE has been repeated once by then.
+/// How long an emergency call waits for any response, and for ringing after 100, before failing over. A live peer sends
+/// 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE has been retransmitted once by then.
 const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
 
-/// What is left to try.
+/// The routes left to try.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) attempts: VecDeque<Attempt>,
-    /// How many of the last of them were put off: their turn comes when all others have failed, and then nothing spares them.
+    /// How many trailing attempts were deferred. They run after all others have failed, and are not deferred again.
     pub(crate) put_off: usize,
-    /// How many were begun.
+    /// The number of attempts started.
     pub(crate) made: u32,
     /// How many redirections were followed.
     pub(crate) redirects: u32,
-    /// What was called and led elsewhere.
+    /// Attempts that were redirected.
     pub(crate) redirected: Vec<Attempt>,
-    /// What others have signed on the way.
+    /// Identity headers obtained from signing services so far.
     pub(crate) signatures: Vec<Signature>,
-    /// The last refusal that spoke of the called person or number.
+    /// The last rejection that concerned the callee or the called number.
     pub(crate) refusal: Option<(Failure, Box<Message>)>,
-    /// Since when the caller waits.
+    /// When the caller started waiting.
     pub(crate) since: Instant,
     /// The party that asked for these attempts by REFER; absent if they are the caller's.
     pub(crate) transferor: Option<Source>,
 }
 
-/// An Identity (RFC 8224) that a signing service has made for a call to a number.
+/// An Identity header (RFC 8224) that a signing service created for a call to one number.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Signature {
-    /// The number as the switch writes it.
+    /// The called number in the switch's normalised form.
     pub(crate) called: Box<str>,
     /// The value of the header.
     pub(crate) identity: Box<str>,
 }
 
 impl Route {
-    /// Nothing of it was tried yet.
+    /// Creates a route list with no attempt started.
     pub(crate) fn new(attempts: impl IntoIterator<Item = Attempt>, since: Instant) -> Self {
         Self {
             attempts: attempts.into_iter().collect(),
@@ -71,13 +71,13 @@ impl Route {
         }
     }
 
-    /// Its turn comes after all others.
+    /// Defers an attempt until after all others.
     pub(crate) fn put_off(&mut self, attempt: Attempt) {
         self.attempts.push_back(attempt);
         self.put_off += 1;
     }
 
-    /// The next one to try, and whether others are left that were not put off before it.
+    /// Returns the next attempt, and whether it may be skipped: it was not deferred already and others remain.
     pub(crate) fn next(&mut self) -> Option<(Attempt, bool)> {
         let is_spared = self.attempts.len() > self.put_off;
         let next = self.attempts.pop_front()?;
@@ -86,24 +86,24 @@ impl Route {
     }
 }
 
-/// One attempt.
+/// The state of one attempt.
 #[derive(Clone, Debug)]
 pub(crate) struct Try {
-    /// From 1.
+    /// The attempt number, starting at 1.
     pub(crate) number: u32,
     pub(crate) plan: Attempt,
-    /// Where it can be sent, best first; the first is in use.
+    /// The next hops, best first. The first is in use.
     pub(crate) hops: VecDeque<Hop>,
-    /// When its INVITE went out, or for the first attempt when the caller's came.
+    /// When the INVITE was sent or, for the first attempt, when the caller's INVITE arrived.
     pub(crate) started: Now,
-    /// Since when the caller waits, whatever was tried before.
+    /// When the caller started waiting, across all attempts.
     pub(crate) since: Instant,
     pub(crate) ringing: Option<Now>,
-    /// The caller has heard it ring, or an announcement.
+    /// The caller has received ringing or an announcement.
     pub(crate) rang: bool,
-    /// How it stands to the attempts behind it.
+    /// Flags that relate this attempt to the remaining ones.
     pub(crate) urge: Urge,
-    /// Figures have it as an attempt.
+    /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
     pub(crate) caller_out: Arc<str>,
     pub(crate) called_out: Arc<str>,
@@ -116,28 +116,28 @@ pub(crate) struct Try {
     pub(crate) client: u32,
     /// The CSeq of its INVITE.
     pub(crate) seq: u32,
-    /// Our wishes for its session timer.
+    /// Our session timer policy for this attempt.
     pub(crate) session: Policy,
-    /// Whether we ask for a session timer on our own account.
+    /// Whether we request a session timer on our own initiative.
     pub(crate) asks_session: bool,
-    /// What this place has asked for, and the headers of its next INVITE that answer that.
+    /// The current hop's digest challenges, and the headers that answer them in the next INVITE.
     pub(crate) login: Option<Box<Credentials>>,
     pub(crate) credentials: Headers,
-    /// A 422 was heeded.
+    /// The session interval was raised after a 422.
     pub(crate) raised: bool,
-    /// Whether its media is to be encrypted, as its row says.
+    /// The target's configured SRTP policy.
     pub(crate) srtp: Srtp,
-    /// Its place refuses keys beside plain RTP: they are offered as encryption that cannot be left out.
+    /// The hop rejected keys offered with plain RTP, so SRTP is now offered as mandatory.
     pub(crate) insists: bool,
-    /// It refuses those too, and may want a handshake for them.
+    /// The hop rejected mandatory SDES too, so DTLS-SRTP is offered.
     pub(crate) offers_handshake: bool,
     /// It refuses the handshake with the feedback profile (SAVPF), and is offered it without.
     pub(crate) refuses_feedback: bool,
-    /// Its place came over WebSocket and refuses a handshake: it is no browser.
+    /// The hop is connected over WebSocket but rejected DTLS-SRTP, so it is not a WebRTC client.
     pub(crate) is_plain: bool,
 }
 
-/// The name of a target's trunk; empty for a line.
+/// The target's trunk; `None` for a SIP user.
 pub(crate) fn trunk_of(target: &Target) -> Option<&Arc<Trunk>> {
     match target {
         Target::Trunk(trunk) | Target::Registered(trunk) => Some(trunk),
@@ -145,7 +145,7 @@ pub(crate) fn trunk_of(target: &Target) -> Option<&Arc<Trunk>> {
     }
 }
 
-/// Whose the target is.
+/// The account that owns the target.
 pub(crate) fn account_of(target: &Target) -> Arc<str> {
     let account = match target {
         Target::Trunk(trunk) | Target::Registered(trunk) => trunk.account.clone(),
@@ -155,7 +155,7 @@ pub(crate) fn account_of(target: &Target) -> Arc<str> {
 }
 
 impl Try {
-    /// An attempt whose channel was not seized yet.
+    /// Creates an attempt that has no channel yet.
     pub(crate) fn new(number: u32, plan: Attempt, started: Now, since: Instant) -> Self {
         Self {
             number,
@@ -187,12 +187,12 @@ impl Try {
         }
     }
 
-    /// Whether its place is offered a handshake.
+    /// Whether the current hop is offered DTLS-SRTP.
     pub(crate) fn shakes(&self) -> bool {
         self.offers_handshake || (!self.is_plain && self.hops.front().is_some_and(Hop::is_web))
     }
 
-    /// How its place is reached.
+    /// The key exchange properties of the path to the current hop.
     pub(crate) fn way(&self, env: &Env<'_>) -> Way {
         let hop = self.hops.front();
         Way {
@@ -203,7 +203,7 @@ impl Try {
         }
     }
 
-    /// Why no keys can be agreed on with its place, which has to have some.
+    /// Why keys cannot be negotiated with a hop that requires SRTP.
     pub(crate) fn unfit(&self, env: &Env<'_>, is_secured: bool) -> Option<Unfit> {
         let way = self.way(env);
         let why = match is_secured {
@@ -214,40 +214,40 @@ impl Try {
         (self.srtp == Srtp::Required).then_some(why)
     }
 
-    /// How its next INVITE offers encryption.
+    /// The SRTP policy for the next INVITE.
     pub(crate) const fn wish(&self) -> Srtp {
         if self.insists { Srtp::Required } else { self.srtp }
     }
 
-    /// The name under which metrics count it.
+    /// The attempt's label in metrics.
     pub(crate) fn metric(&self) -> Arc<str> {
         trunk_of(&self.plan.target).map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
     }
 
-    /// How it treats calls, where it is a trunk.
+    /// The egress settings, if the target is a trunk.
     pub(crate) fn egress(&self) -> Option<&Egress> {
         trunk_of(&self.plan.target).and_then(|trunk| trunk.egress.as_ref())
     }
 
-    /// The gateway in use, for its health.
+    /// The gateway in use, for health tracking.
     pub(crate) fn gateway(&self) -> Option<Arc<str>> {
         self.hops.front().and_then(|hop| hop.gateway.clone())
     }
 
-    /// Takes the places where it can be sent.
+    /// Sets the next hops.
     pub(crate) fn set_hops(&mut self, hops: SmallVec<[Hop; 1]>) {
         self.hops = VecDeque::with_capacity(hops.len());
         self.hops.extend(hops);
     }
 
-    /// Whether a failure leads to the next attempt rather than to the caller.
+    /// Whether a failure causes failover to the next attempt instead of being returned to the caller.
     pub(crate) fn reroutes(&self, failure: Failure) -> bool {
         let usual: &[u16] = &Egress::REROUTE;
         failure.reroutes(self.egress().map_or(usual, |egress| &egress.reroute), self.rang)
     }
 
-    /// How long its place may say nothing, and how long nothing but 100. An emergency call does not wait so long where there is
-    /// somebody else.
+    /// The timeouts for any response and for progress after 100. They are shorter for an emergency call that has other
+    /// routes.
     pub(crate) fn patience(&self, env: &Env<'_>) -> [Duration; 2] {
         let seconds = |seconds: u32| Duration::from_secs(u64::from(seconds));
         let own = self.egress().map_or([env.settings.max_wait, seconds(Egress::PROGRESS_SECONDS)], |egress| {
@@ -260,7 +260,7 @@ impl Try {
     }
 }
 
-/// The failure that a refusal to take the call stands for.
+/// Maps a refused channel request to a failure.
 pub(crate) const fn failure_of(refused: Refused) -> Failure {
     match refused {
         Refused::Channels | Refused::Rate | Refused::NoLeader => Failure::Capacity,
@@ -271,7 +271,7 @@ pub(crate) const fn failure_of(refused: Refused) -> Failure {
     }
 }
 
-/// What the record says of it.
+/// The CDR reason for a refused channel request.
 pub(crate) const fn reason_of(refused: Refused) -> &'static str {
     match refused {
         Refused::Channels | Refused::Rate => Failure::Capacity.reject().reason,

@@ -1,4 +1,4 @@
-//! Who calls and whom, as admission found out. It stays with the call to its end, so it is small.
+//! The caller and the called number, as determined at admission. Kept for the whole call, so it must be small.
 
 use crate::capabilities::TRANSPARENT_OPTIONS;
 use crate::context::Env;
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use trunk::Identity;
 use trunk::translate::Unread;
 
-/// The codecs that a trunk allows, by their registered names: rows of former releases may have others.
+/// The codecs that a trunk allows, normalised to their registered names: rows from older releases may use other names.
 pub(crate) fn codecs_of(trunk: Option<&Trunk>) -> Codecs {
     let codecs = &trunk?.codecs;
     (!codecs.is_empty()).then(|| codecs.iter().map(|name| Arc::from(codec_name(name).unwrap_or(name))).collect())
@@ -27,37 +27,38 @@ pub(crate) struct Caller {
     pub(crate) source: Source,
     /// The INVITE's server transaction.
     pub(crate) server: u32,
-    /// How the INVITE came.
+    /// The flow on which the INVITE arrived.
     pub(crate) flow: Flow,
-    /// Known by a password, it may be anywhere, also behind NAT.
+    /// The caller is digest-authenticated, so it may be at any address, including behind NAT.
     pub(crate) roams: bool,
     pub(crate) started: Wall,
     pub(crate) caller_in: Arc<str>,
     pub(crate) called_in: Arc<str>,
-    /// The called number as the switch writes it.
+    /// The called number in the switch's normalised form.
     pub(crate) called: Box<str>,
-    /// What is shown onwards.
+    /// The caller ID presented to the callee.
     pub(crate) identity: Identity,
     pub(crate) lrn: Arc<str>,
     pub(crate) call_id: Arc<str>,
     /// Our tag towards the caller, unless a further fork needs one of its own.
     pub(crate) tag: Arc<str>,
-    /// Options that it supports and that work through us.
+    /// Option tags that the caller supports and that we pass through.
     pub(crate) options: SmallVec<[&'static str; 2]>,
-    /// Those that it requires.
+    /// Option tags that the caller requires.
     pub(crate) required: SmallVec<[&'static str; 1]>,
-    /// Our wishes for its session timer; absent: none, unless it asks.
+    /// Our session timer policy. `None`: no timer unless the caller requests one.
     pub(crate) session: Option<Policy>,
     pub(crate) codecs: Codecs,
     pub(crate) emergency: bool,
-    /// It asked for privacy, which holds for everybody that it is joined with later.
+    /// The caller requested privacy, which also applies to parties joined later.
     pub(crate) hidden: bool,
-    /// Tags of ours of early dialogs that it was told of and that are over for us: those of a former node, and of attempts that failed.
+    /// Our tags of early dialogs that the caller knows but we have ended: those of a previous owner and of failed
+    /// attempts.
     pub(crate) told: Box<[Box<str>]>,
 }
 
 impl Caller {
-    /// As its INVITE describes it.
+    /// Builds the caller from its INVITE.
     pub(crate) fn of_invite(
         env: &Env<'_>,
         source: Source,
@@ -67,7 +68,8 @@ impl Caller {
         tag: Arc<str>,
     ) -> Self {
         let dialled = numbers::wanted(env, &source, invite);
-        // Empty where it is no number to its caller; that is refused before anything is reserved.
+        // Empty if the dialled string is not a valid number for this caller. Such a call is rejected before anything is
+        // reserved.
         let called = numbers::called(env, &source, &dialled).unwrap_or_default();
         let (caller_in, identity) = numbers::identity(env, &source, invite);
         let seconds = source.trunk().map_or(env.settings.session_expires, |trunk| trunk.session_expires);
@@ -105,14 +107,14 @@ impl Caller {
         }
     }
 
-    /// It was told of early dialogs that are over for us.
+    /// Records the tags of early dialogs that the caller knows but we have ended.
     pub(crate) fn remember<'t>(&mut self, tags: impl Iterator<Item = &'t str>) {
         let mut told = std::mem::take(&mut self.told).into_vec();
         told.extend(tags.map(Box::from));
         self.told = told.into_boxed_slice();
     }
 
-    /// The call is answered: what only a further attempt needs goes.
+    /// Frees the data that only further attempts need, once the call is answered.
     pub(crate) fn forget_setup(&mut self) {
         self.called = Box::default();
         self.identity = Identity::default();
@@ -123,13 +125,13 @@ impl Caller {
     }
 }
 
-/// Why what a caller dialled is no number, if it is none.
+/// Why the dialled string is not a valid number, if it is not.
 pub(crate) fn unread(env: &Env<'_>, caller: &Caller) -> Option<Unread> {
     let is_unread = caller.called.is_empty() && !caller.called_in.is_empty();
     if is_unread { numbers::called(env, &caller.source, &caller.called_in).err() } else { None }
 }
 
-/// Whether a request belongs to an early dialog that the caller was told of and that is over for us.
+/// Whether a request belongs to an early dialog that the caller knows but we have ended.
 pub(crate) fn was_told(caller: &Caller, request: &Message) -> bool {
     let tag = request.to_tag().unwrap_or("");
     request.call_id() == &*caller.call_id && caller.told.iter().any(|told| **told == *tag)

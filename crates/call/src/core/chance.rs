@@ -13,7 +13,8 @@ impl Chance {
         Self(seed)
     }
 
-    /// Starts a new sequence after a takeover, so that values the previous owner drew since its checkpoint do not recur.
+    /// Starts a new sequence after a takeover, so that values the previous owner drew since its checkpoint do not
+    /// recur.
     pub(crate) fn diverge(&mut self, by: u64) {
         self.0 = SipHasher13::new_with_keys(self.0, by).hash(b"diverge");
     }

@@ -1,5 +1,5 @@
-//! Answers to the challenges of a carrier (RFC 3261 §22), with the password that its trunk registers with: for every request that
-//! goes there, in a dialog or outside.
+//! Answers a carrier's digest challenges (RFC 3261 §22) with the trunk's registration password, for requests both in
+//! and outside a dialog.
 
 use model::Trunk;
 use sip::digest::Challenge;
@@ -7,29 +7,30 @@ use sip::{Message, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Most challenges that one request answers: of a proxy and of the far end, and of each once more where its nonce was too old.
+/// The most challenges answered per request: one from a proxy and one from the far end, each repeated once for a stale
+/// nonce.
 const MOST: u8 = 4;
 
 /// Headers with credentials.
 pub(crate) type Headers = SmallVec<[(Name, String); 1]>;
 
-/// What one request was asked, and whose password answers.
+/// The challenges to one request, and the trunk whose password answers them.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     trunk: Arc<Trunk>,
-    /// The last of each realm.
+    /// The latest challenge per realm.
     challenges: SmallVec<[Challenge; 1]>,
     answered: u8,
 }
 
 impl Credentials {
-    /// For a request to this trunk; nothing where we have no password.
+    /// Credentials for a request to this trunk; `None` if it has no password.
     pub(crate) fn of(trunk: Option<&Arc<Trunk>>) -> Option<Box<Self>> {
         let trunk = trunk.filter(|trunk| trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some()))?;
         Some(Box::new(Self { trunk: Arc::clone(trunk), challenges: SmallVec::new(), answered: 0 }))
     }
 
-    /// For another request to the same trunk.
+    /// Fresh credentials for another request to the same trunk.
     pub(crate) fn renewed(&self) -> Option<Box<Self>> {
         Self::of(Some(&self.trunk))
     }
@@ -39,8 +40,8 @@ impl Credentials {
         self.answered > 0
     }
 
-    /// Takes in a 401 or 407; whether it makes sense to send the request again. A challenge with the nonce that was answered says
-    /// that the password is wrong; one with another nonce does not, though many forget to say `stale`.
+    /// Processes a 401 or 407 and returns whether to retry the request. A challenge that repeats the answered nonce
+    /// means a wrong password. A new nonce does not, even without `stale`, which many servers omit.
     pub(crate) fn accept(&mut self, response: &Message) -> bool {
         let asked = Challenge::all(response);
         let refused = |challenge: &Challenge| {
@@ -57,7 +58,7 @@ impl Credentials {
         true
     }
 
-    /// The headers of a request that answers all of them.
+    /// Builds the authorization headers that answer all challenges.
     pub(crate) fn headers(&mut self, method: &str, uri: &str, seed: u64) -> Headers {
         let Some(register) = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()) else {
             return Headers::new();

@@ -1,4 +1,4 @@
-//! What the rows of the parties say of encryption, and what somebody hears whose description does not do.
+//! Applies the parties' configured SRTP policies, and reports unacceptable SDP to its sender.
 
 use crate::context::Env;
 use crate::core::{Core, advertised};
@@ -10,19 +10,19 @@ use model::Srtp;
 use sip::sdp::Error;
 use sip::{Builder, Flow, Name, Sent, Transport};
 
-/// Why the media of two parties does not go together.
+/// Why the media of two parties is incompatible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unfit {
-    /// A description cannot be passed on.
+    /// An SDP body cannot be forwarded.
     Said(Error),
-    /// Whoever was called takes no encrypted media, and has to.
+    /// The callee rejects SRTP although it is required.
     Called,
-    /// Keys would stand in messages to it that anybody on the way can read.
+    /// SDES keys would be sent to the callee over an unencrypted transport.
     Read,
 }
 
 impl Unfit {
-    /// For the record.
+    /// The reason for the CDR.
     pub(crate) const fn reason(self) -> &'static str {
         match self {
             Self::Said(Error::NoKeys) => "no keys for encrypted media",
@@ -32,7 +32,7 @@ impl Unfit {
         }
     }
 
-    /// Writes it for whoever looks after the other side (RFC 3261 §20.43).
+    /// Adds a Warning header for the peer's operator (RFC 3261 §20.43).
     pub(crate) fn warn(self, env: &Env<'_>, builder: &mut Builder, to: &Flow) {
         let here = advertised(env, to);
         match self {
@@ -51,7 +51,7 @@ impl Unfit {
     }
 }
 
-/// What a party wants, as its row says. Nothing stands between a caller and help.
+/// A party's configured SRTP policy. SRTP is never mandatory for an emergency call.
 pub(crate) fn wish_of(party: &Source, is_emergency: bool) -> Srtp {
     match party.srtp() {
         Srtp::Required if is_emergency => Srtp::Optional,
@@ -59,16 +59,16 @@ pub(crate) fn wish_of(party: &Source, is_emergency: bool) -> Srtp {
     }
 }
 
-/// Whether keys must not stand in messages that go this way.
+/// Whether SDES keys must not be sent over this transport.
 pub(crate) const fn is_read(env: &Env<'_>, transport: Transport) -> bool {
     !env.settings.clear_keys && !transport.is_secure()
 }
 
 impl Core {
-    /// The parties of an attempt want their media encrypted so; those that are browsers by a handshake, whatever their rows say.
+    /// Sets the SRTP policies of an attempt's parties. WebRTC clients use DTLS-SRTP regardless of their configuration.
     pub(crate) fn secure(&mut self, env: &Env<'_>, wishes: [Srtp; 2], ways: [Way; 2]) {
         let shakes = ways.iter().any(|way| way.shakes) && env.settings.fingerprint.is_some();
-        // Keys that pass from end to end would be read as well.
+        // Keys passed through end to end would be exposed as well.
         let wants_keys = wishes != [Srtp::Off; 2] || shakes || !env.settings.clear_keys;
         let maker = if wants_keys { self.key_maker(env) } else { None };
         self.media.secure(wishes, maker);
@@ -76,16 +76,16 @@ impl Core {
         self.media.reach(MediaSide::B, ways[1]);
     }
 
-    /// Makes keys of ours, where this node has them.
+    /// Creates the generator of our SRTP keys, if this node has a key secret.
     pub(crate) fn key_maker(&mut self, env: &Env<'_>) -> Option<KeyMaker> {
         let secret = env.settings.key_secret.as_ref()?;
         let maker = KeyMaker::new(secret, self.id, self.chance.next(), env.now.wall);
         Some(maker.known_by(env.settings.fingerprint.clone()))
     }
 
-    /// Several INVITEs may be out, each with an offer of its own: this one is answered.
+    /// Restores the offer of the INVITE being answered. Several INVITEs may be outstanding, each with its own offer.
     pub(crate) fn recall_offer(&mut self, client: u32) {
-        // What has been agreed since counts more.
+        // A later negotiation takes precedence.
         if !self.media.is_secured() || self.media.open_offer() != Some(MediaSide::A) {
             return;
         }
@@ -94,12 +94,12 @@ impl Core {
         }
     }
 
-    /// The offer in a request of ours that waits for its answer.
+    /// The SDP offer in a pending request of ours.
     pub(crate) fn offered(&mut self, client: u32) -> Option<Bytes> {
         self.tx.client(client)?.request.as_ref().and_then(Sent::message)?.sdp()
     }
 
-    /// The party on a side wants what its row says: nobody has taken its place.
+    /// Restores the configured SRTP policy of the party on one side, which was not replaced after all.
     pub(crate) fn restore_wish(&mut self, side: MediaSide) {
         let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
         if let Some(party) = self.party(side) {
@@ -107,7 +107,7 @@ impl Core {
         }
     }
 
-    /// Refuses a request whose description does not do, and says why.
+    /// Rejects a request with unacceptable SDP, giving the reason in a Warning.
     pub(crate) fn refuse_description(&mut self, env: &Env<'_>, server: u32, error: Error) {
         let Some(to) = self.tx.server(server).map(|server| server.to) else { return };
         let Some(mut reply) = self.reply(server, 488, "") else { return };

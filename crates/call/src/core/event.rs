@@ -1,4 +1,4 @@
-//! What a state hears: an input with its transaction already found, or something that became due.
+//! Events that states handle: inputs already matched to their transactions, and expired timers.
 
 use crate::core::transactions::{Client, Purpose};
 use crate::effect::MediaSide;
@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// A request of ours that a response or a failure is about.
+/// Identifies the outgoing request that a response or failure belongs to.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct About {
     pub(crate) client: u32,
@@ -16,7 +16,7 @@ pub(crate) struct About {
     pub(crate) attempt: u32,
 }
 
-/// Why a request of ours got no answer.
+/// Why an outgoing request got no response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Loss {
     Timeout,
@@ -24,10 +24,10 @@ pub(crate) enum Loss {
     Unreachable(Option<sip::TlsFault>),
 }
 
-/// One thing that happened.
+/// An event for the state machine.
 #[derive(Clone, Debug)]
 pub(crate) enum Event {
-    /// The INVITE that makes the call, or a text message.
+    /// The initial INVITE, or an out-of-dialog MESSAGE.
     Invite {
         message: Arc<Message>,
         flow: Flow,
@@ -44,7 +44,7 @@ pub(crate) enum Event {
         about: About,
         message: Box<Message>,
     },
-    /// A request of ours was not answered.
+    /// An outgoing request got no response.
     Lost {
         about: About,
         loss: Loss,
@@ -59,7 +59,7 @@ pub(crate) enum Event {
     Unacknowledged {
         side: MediaSide,
     },
-    /// CANCEL for an INVITE that has no final response; the CANCEL is answered.
+    /// A CANCEL for an INVITE without a final response. The CANCEL itself has been answered.
     Cancelled {
         server: u32,
         reason: Option<Box<str>>,
@@ -77,12 +77,12 @@ pub(crate) enum Event {
     Hangup {
         reason: &'static str,
     },
-    /// Time has passed.
+    /// A timer may have expired.
     Alarm,
 }
 
 impl Client {
-    /// What an event says about it.
+    /// Identifies this transaction in an event.
     pub(crate) const fn about(&self) -> About {
         About { client: self.id, purpose: self.purpose, attempt: self.attempt }
     }

@@ -1,8 +1,8 @@
 //! The original caller ID of a call that a customer's PBX forwards with a new INVITE.
 //!
-//! With `caller_policy = "owned"` a PBX may show only its own numbers. A forwarded call is the exception, but a Diversion
-//! header is easy to fake. So the foreign number is shown only if the cluster has just delivered a call from that number
-//! to the same account.
+//! With `caller_policy = "owned"` a PBX may show only its own numbers. A forwarded call is the exception, but a
+//! Diversion header is easy to fake. So the foreign number is shown only if the cluster has just delivered a call from
+//! that number to the same account.
 
 use crate::context::Env;
 use crate::core::caller::Caller;
@@ -24,7 +24,7 @@ fn restricted_account(trunk: &Trunk) -> Option<&Arc<str>> {
         .filter(|_| trunk.ingress.as_ref().is_some_and(|ingress| ingress.caller_policy == CallerPolicy::Owned))
 }
 
-/// What to remember of an attempt, so that its target can forward the call with the caller's number.
+/// The delivery to record for an attempt, so that its target can forward the call with the caller's number.
 pub(crate) fn delivery(caller: &Caller, target: &Target) -> Option<Delivery> {
     let (Target::Trunk(trunk) | Target::Registered(trunk)) = target else { return None };
     let account = Arc::clone(restricted_account(trunk)?);

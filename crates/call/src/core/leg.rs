@@ -1,4 +1,4 @@
-//! One leg's dialog with its way through the network, and the pair of dialogs that makes a path through us.
+//! A leg (a dialog and its network flow), and a path (the pair of legs that the B2BUA connects).
 
 use crate::context::Locals;
 use crate::effect::MediaSide;
@@ -10,35 +10,36 @@ use sip::uri::{Scheme, Uri};
 use sip::{Flow, Message, Method, Name, Realm, Transport};
 use std::net::{IpAddr, SocketAddr};
 
-/// The attempt of a party that has taken the place of another one by Replaces (RFC 3891): it holds no channel, has no row of its own and
-/// is not counted. What it does is charged as the call is that it has joined.
+/// The attempt number of a party that joined through Replaces (RFC 3891). It holds no channel, has no CDR row and is
+/// not counted. Its actions are charged to the call that it joined.
 pub(crate) const GUEST: u32 = u32::MAX;
 
 /// One leg.
 #[derive(Clone, Debug)]
 pub(crate) struct Leg {
     pub(crate) dialog: Dialog,
-    /// Where its requests go.
+    /// The flow for outgoing requests.
     pub(crate) flow: Flow,
     /// The flow through the call's previous node, as a fallback until the party has followed the call.
     pub(crate) previous: Option<Box<Flow>>,
     /// Whether `flow` is where the peer was heard last, whatever its Contact says: it is behind NAT.
     pub(crate) pinned: bool,
     pub(crate) timer: Option<SessionTimer>,
-    /// When that began to count.
+    /// When the session timer started.
     pub(crate) timer_since: Instant,
-    /// Whether it allows UPDATE (RFC 3311).
+    /// Whether the peer allows UPDATE (RFC 3311).
     pub(crate) updates: bool,
-    /// How many refreshes in a row it has not answered.
+    /// The number of consecutive unanswered session refreshes.
     pub(crate) unanswered: u8,
-    /// The attempt that called it; 0 is the caller, who called us, and [`GUEST`] nobody's.
+    /// The attempt that created the leg: 0 for the caller, and [`GUEST`] for a party that joined through Replaces.
     pub(crate) attempt: u32,
-    /// It has said BYE while the call goes on: its transfer is under way.
+    /// The peer has sent BYE, but the call continues because its transfer is in progress.
     pub(crate) gone: bool,
 }
 
 impl Leg {
-    /// Of a dialog that `message` begins, which was heard over `flow`. Who `roams` is known by a password and not by an address.
+    /// Creates the leg for a dialog established by `message`, received on `flow`. `roams`: the peer is authenticated by
+    /// digest, not by address.
     pub(crate) fn new(dialog: Dialog, flow: Flow, roams: bool, message: &Message, locals: &Locals) -> Self {
         let updates = message.lists(Name::Allow, Method::Update.token());
         let timer_since = Instant::ORIGIN;
@@ -59,26 +60,26 @@ impl Leg {
         leg
     }
 
-    /// Called by this attempt.
+    /// Sets the attempt that created the leg.
     pub(crate) const fn of_attempt(mut self, attempt: u32) -> Self {
         self.attempt = attempt;
         self
     }
 
-    /// Starts a session timer, or none.
+    /// Starts or clears the session timer.
     pub(crate) fn start_timer(&mut self, now: Instant, timer: Option<SessionTimer>) {
         self.timer = timer;
         self.timer_since = now;
     }
 
-    /// What a request of the peer that names no session timer is answered with: the one that runs, or it would end there and not
-    /// here (RFC 4028 §7.2).
+    /// The policy for answering a request without Session-Expires: the running timer. Otherwise the timer would stop at
+    /// the peer but not here (RFC 4028 §7.2).
     pub(crate) fn session(&self, request: &Message, min_seconds: u32) -> Option<Policy> {
         let timer = self.timer.filter(|_| request.session_expires().is_none())?;
         Some(Policy { seconds: timer.seconds(), min_seconds })
     }
 
-    /// Takes the remote target of a 2xx to a request of ours, and what it allows.
+    /// Updates the remote target and allowed methods from a 2xx to our request.
     pub(crate) fn refresh(&mut self, answer: &Message, locals: &Locals) {
         self.note_allowed(answer);
         if self.dialog.refresh_target(answer) && !self.pinned {
@@ -87,7 +88,7 @@ impl Leg {
         }
     }
 
-    /// Its 2xx to our first INVITE has come, from where that went.
+    /// Confirms the dialog with the 2xx to our initial INVITE, received from that INVITE's destination.
     pub(crate) fn confirm(&mut self, answer: &Message, heard: &Flow, locals: &Locals) {
         self.dialog.confirm_as_uac(answer);
         if !self.pinned {
@@ -95,8 +96,8 @@ impl Leg {
         }
     }
 
-    /// A request of the peer has come. Whoever has changed its network says so by INVITE or UPDATE; whoever is behind NAT is now
-    /// where any of its requests comes from.
+    /// Updates the leg from an incoming request. A peer that changed networks signals it with INVITE or UPDATE. For a
+    /// peer behind NAT, any request updates the address.
     pub(crate) fn hear(&mut self, request: &Message, flow: &Flow, locals: &Locals) {
         if !matches!(
             request.method(),
@@ -118,8 +119,8 @@ impl Leg {
         }
     }
 
-    /// Another node has taken the call over: numbers go on behind those of the old owner, and requests leave from here. A
-    /// connection that a third node holds outlives the owner, so it stays the way. `returns`: the party comes back by itself.
+    /// Adapts the leg after a takeover: CSeq numbers skip past the old owner's, and requests are sent from this node. A
+    /// connection held by a third node outlives the owner and stays in use. `returns`: the party reconnects by itself.
     pub(crate) fn take_over(&mut self, locals: &Locals, spare: u32, returns: bool) {
         self.dialog.take_over(spare);
         if self.flow.edge == 0 {
@@ -127,12 +128,12 @@ impl Leg {
         }
     }
 
-    /// Its requests leave from a listener of this node, by no connection that exists yet.
+    /// Resets the flow to a listener of this node, without an existing connection.
     fn detach(&mut self, locals: &Locals, returns: bool) {
         if self.flow.is_between_calls() {
             return;
         }
-        // By its end of the lost connection the former registration of a party is told from the next one.
+        // The remote end of the lost connection distinguishes the party's old registration from its next one.
         let remote = if returns && self.takes_no_connection() { self.flow.remote } else { self.reachable_at() };
         let transport = self.flow.transport;
         let local = locals.pick(transport, remote).map_or(self.flow.local, |local| local.bound);
@@ -147,13 +148,14 @@ impl Leg {
         is_reachable.then(|| Flow::new(transport, local, remote))
     }
 
-    /// Whether the transport lets another node open a flow to the party. Over TLS the name in its certificate must be known.
+    /// Whether the transport lets another node open a flow to the party. Over TLS the name in its certificate must be
+    /// known.
     pub(crate) fn accepts_connections(&self, is_certified: bool) -> bool {
         !self.takes_no_connection() || (is_certified && self.flow.transport == Transport::Tls)
     }
 
-    /// Whether nobody can connect to a party that registers: a browser listens nowhere, and a phone has no certificate for TLS. A proxy on the way
-    /// to it may have one.
+    /// Whether we cannot connect to a registering party: a WebRTC client does not listen, and a phone has no TLS
+    /// certificate. A proxy in the route set may have one.
     fn takes_no_connection(&self) -> bool {
         match self.flow.transport {
             Transport::Udp | Transport::Tcp => false,
@@ -162,14 +164,15 @@ impl Leg {
         }
     }
 
-    /// Whether a party that registers has no connection now, and cannot be given one. Of a browser the transport says so itself.
+    /// Whether a registering party has no connection and we cannot open one. For WebRTC clients the transport reports
+    /// this itself.
     pub(crate) fn is_away(&self) -> bool {
         let has_way = self.flow.connection != 0 || self.flow.edge != 0 || self.flow.transport.is_web();
         !has_way && self.takes_no_connection()
     }
 
-    /// Where the party is met from another node: a datagram finds its old way, a new connection goes to the dialog's next
-    /// hop, as far as that is an address.
+    /// The address at which another node reaches the party. UDP keeps the old remote address. A new connection goes to
+    /// the dialog's next hop, if that is an IP address.
     pub(crate) fn reachable_at(&self) -> SocketAddr {
         if self.flow.edge == 0 { self.listens_at() } else { self.flow.remote }
     }
@@ -183,9 +186,9 @@ impl Leg {
         next.filter(|(meant, _)| *meant == transport).map_or(self.flow.remote, |(_, address)| address)
     }
 
-    /// Turns the flow to the next hop of the dialog (RFC 3261 §12.2.1.1), or to where the peer is heard, if that hop cannot be met:
-    /// it is a name, which is not resolved here, or an address behind NAT. A connection stays the way to its own host for as long
-    /// as it lasts; then another one goes to the hop.
+    /// Points the flow at the dialog's next hop (RFC 3261 §12.2.1.1). Falls back to the peer's source address if the
+    /// hop is a host name (not resolved here) or behind NAT. An existing connection to the hop's host is used while it
+    /// lasts; after that a new one is opened to the hop.
     pub(crate) fn aim(&mut self, heard: &Flow, via: Option<IpAddr>, locals: &Locals) {
         if heard.is_between_calls() {
             (self.flow, self.pinned) = (*heard, true);
@@ -209,10 +212,11 @@ impl Leg {
     }
 }
 
-/// The address that a URI names, and how it is spoken to.
+/// The transport and IP address that a URI specifies.
 fn address_of(uri: &Uri<'_>, usual: Transport) -> Option<(Transport, SocketAddr)> {
     let transport = match (uri.transport().unwrap_or(usual), usual) {
-        // With `sips:` the parameter says what TLS goes over (RFC 3261 §26.2.2), and a secure WebSocket has no other word than `ws`.
+        // With `sips:` the parameter names the transport under TLS (RFC 3261 §26.2.2), and secure WebSocket is also
+        // written `ws`.
         (Transport::Tcp, Transport::Tls) if uri.scheme == Scheme::Sips => Transport::Tls,
         (Transport::Ws, Transport::Wss) => Transport::Wss,
         (named, _) => named,
@@ -220,29 +224,29 @@ fn address_of(uri: &Uri<'_>, usual: Transport) -> Option<(Transport, SocketAddr)
     Some((transport, SocketAddr::new(uri.ip()?, uri.port.unwrap_or(transport.default_port()))))
 }
 
-/// The address that the sender of a request believes to have.
+/// The address that a request's sender advertises in its Via.
 fn via_of(message: &Message) -> Option<IpAddr> {
     message.top_via().filter(|_| message.is_request()).and_then(|via| sip::uri::host_ip(via.host))
 }
 
-/// Whether a peer that wants its requests at `hop` has to be met where it is heard. Who `roams` has, unless it knows its own
-/// address.
+/// Whether a peer that advertises `hop` must be reached at its source address instead. This holds for a
+/// digest-authenticated peer (`roams`) unless it advertises its real address.
 fn is_natted(hop: IpAddr, heard: IpAddr, via: Option<IpAddr>, roams: bool) -> bool {
     let is_elsewhere = hop != heard && via == Some(hop) && !heard.is_loopback();
     is_elsewhere || hop.is_unspecified() || (roams && via != Some(heard)) || Realm::hides(hop, heard)
 }
 
-/// A dialog with the callee, and the dialog with the caller that stands for it.
+/// A dialog with the callee, and the corresponding dialog with the caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Path {
     pub(crate) legs: [Leg; 2],
-    /// What its callee said of the media before it answered.
+    /// The callee's early SDP.
     pub(crate) early: Option<Bytes>,
-    /// The attempt that it came of.
+    /// The attempt that created the path.
     pub(crate) attempt: u32,
-    /// The INVITE that opened it; 0 once that counts no more.
+    /// The INVITE transaction that created the path; 0 once it is no longer relevant.
     pub(crate) invite: u32,
-    /// The caller has heard of it.
+    /// The caller has received a response in this dialog.
     pub(crate) is_told: bool,
 }
 

@@ -1,4 +1,4 @@
-//! What a call still owes its parties after a transfer.
+//! Signalling that is still pending during and after a transfer.
 
 use crate::core::credentials::Credentials;
 use crate::core::leg::Leg;
@@ -7,51 +7,51 @@ use crate::media::Handover;
 use clock::Instant;
 use serde::{Deserialize, Serialize};
 
-/// The leg of one who transferred the call, beside the call.
+/// The transferor's leg, detached from the call.
 #[derive(Clone, Debug)]
 pub(crate) struct Transferor {
     /// The side on which it was.
     pub(crate) side: MediaSide,
     pub(crate) leg: Leg,
-    /// For its BYE: the channel of the leg is given back by then, and with it is forgotten whose it was.
+    /// For the BYE: by then the leg's channel is released, and with it the reference to its trunk.
     pub(crate) credentials: Option<Box<Credentials>>,
 }
 
-/// The re-INVITE that tells a party of the one that it was joined with, or of what that one has changed.
+/// The re-INVITE that sends a party its new peer's SDP, or that peer's changes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TransferReinvite {
-    /// To whom.
+    /// The side to send it to.
     pub(crate) side: MediaSide,
-    /// When; absent while it is out.
+    /// When to send it; `None` while it is outstanding.
     pub(crate) at: Option<Instant>,
     pub(crate) tries: u8,
-    /// The other party has heard already, and its answer is what this one hears.
+    /// The other party was already re-invited, and this re-INVITE carries its answer.
     pub(crate) answers: bool,
-    /// Without it the two cannot talk. What is only news leaves the call as it was, should nobody want to hear it.
+    /// The parties have no media without it. If a non-vital re-INVITE fails, the call continues unchanged.
     pub(crate) vital: bool,
 }
 
 impl TransferReinvite {
-    /// This party has been joined with another one.
+    /// A re-INVITE for a party that was joined with a new peer.
     pub(crate) const fn new(side: MediaSide, at: Instant) -> Self {
         Self { side, at: Some(at), tries: 0, answers: false, vital: true }
     }
 
-    /// The other party has changed what this one may send, or where it is.
+    /// A non-vital re-INVITE: the other party changed its address or the media that it accepts.
     pub(crate) const fn news(side: MediaSide, at: Instant) -> Self {
         Self { vital: false, ..Self::new(side, at) }
     }
 
-    /// The other way round, once.
+    /// The single follow-up re-INVITE in the opposite direction.
     pub(crate) const fn back(self, at: Instant) -> Self {
         Self { answers: true, ..Self::news(self.side.other(), at) }
     }
 }
 
-/// An attended transfer: the other call is being asked.
+/// An attended transfer that is waiting for the other call.
 #[derive(Clone, Debug)]
 pub(crate) struct AttendedTransfer {
-    /// The side that wants it, and whose place is taken.
+    /// The transferor's side, which will be replaced.
     pub(crate) by: MediaSide,
     pub(crate) client: u32,
     pub(crate) handover: Handover,
@@ -59,11 +59,11 @@ pub(crate) struct AttendedTransfer {
     pub(crate) until: Instant,
 }
 
-/// Who hears by NOTIFY how its REFER goes, and what it was told last.
+/// The implicit subscription of a REFER: the side that receives the NOTIFYs, and the last status sent.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Subscription {
     pub(crate) side: MediaSide,
-    /// The number of the REFER: tells several of one dialog apart.
+    /// The REFER's CSeq number, which distinguishes several REFERs in one dialog.
     pub(crate) id: u32,
     pub(crate) told: u16,
 }

@@ -1,9 +1,10 @@
 //! Flow recovery for in-dialog requests.
 //!
 //! The flow to a party breaks when the node that holds its socket stops or dies, or when its NAT mapping is lost, and
-//! nothing reports that. So a request that gets no response is also sent over every other flow that may reach the party:
-//! directly from this node, through the call's previous node, and over the party's current registration. The copies
-//! share one branch, so the party treats them as retransmissions. The leg keeps the flow that brings the response.
+//! nothing reports that. So a request that gets no response is also sent over every other flow that may reach the
+//! party: directly from this node, through the call's previous node, and over the party's current registration. The
+//! copies share one branch, so the party treats them as retransmissions. The leg keeps the flow that brings the
+//! response.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -202,7 +203,7 @@ impl Core {
             leg.flow = flow;
             leg.previous.take_if(|previous| **previous == flow);
         }
-        // Its Via may name another port than its Contact.
+        // Ignore the port, which may differ between the party's Via and Contact.
         let host = |way: &Flow| (way.transport, way.remote.ip(), way.connection, way.edge);
         let is_lost = |way: &Flow| host(way) == host(&former);
         let servers = self.tx.servers.iter_mut().filter(|server| server.side == side && is_lost(&server.to));

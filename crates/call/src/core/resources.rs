@@ -1,4 +1,4 @@
-//! What a call has taken and must give back on every path: channels, ports, its open record.
+//! Resources that a call holds and must release on every code path: channels, ports and its open CDR.
 
 use crate::effect::{Effect, Reservation, Urge, Wanted};
 use model::Trunk;
@@ -7,34 +7,34 @@ use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Everything that is taken, and every answer that may still bring something.
+/// The resources held, and the pending requests that may still grant more.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Resources {
     admitted: Option<Target>,
     seized: SmallVec<[(u32, Target); 1]>,
     anchored: bool,
-    /// Answers to Admit, Seize and Anchor that have not come yet.
+    /// Pending Admit, Seize and Anchor requests.
     admitting: Option<Target>,
-    /// The last says that nobody waits for it.
+    /// The flag marks a request whose result is no longer wanted.
     seizing: SmallVec<[(u32, Target, bool); 1]>,
     anchoring: bool,
-    /// FreeMedia was asked and its figures have not come.
+    /// FreeMedia was requested and its statistics have not arrived.
     freeing: bool,
 }
 
 impl Resources {
-    /// Asks for a channel of the ingress trunk, or of the line that calls.
+    /// Requests a channel of the ingress trunk or the calling SIP user.
     pub(crate) fn admit(&mut self, out: &mut VecDeque<Effect>, from: Target) {
         self.admitting = Some(from.clone());
         out.push_back(Effect::Admit { from });
     }
 
-    /// Its answer.
+    /// Records the result of the ingress channel request.
     pub(crate) fn admitted(&mut self, granted: bool) {
         self.admitted = self.admitting.take().filter(|_| granted);
     }
 
-    /// Asks for a channel at a target.
+    /// Requests an egress channel.
     pub(crate) fn seize(
         &mut self,
         out: &mut VecDeque<Effect>,
@@ -46,14 +46,14 @@ impl Resources {
         out.push_back(Effect::Seize { attempt, target, seed, urge, wants });
     }
 
-    /// Nobody waits for this answer any more: what it brings goes back at once.
+    /// Abandons an egress channel request. If it is granted, the channel is released at once.
     pub(crate) fn forget_seizing(&mut self, attempt: u32) {
         for (number, _, stale) in &mut self.seizing {
             *stale |= *number == attempt;
         }
     }
 
-    /// Its answer.
+    /// Records the result of an egress channel request.
     pub(crate) fn seized(&mut self, out: &mut VecDeque<Effect>, attempt: u32, granted: bool) {
         if let Some(at) = self.seizing.iter().position(|(number, _, _)| *number == attempt) {
             let (_, target, stale) = self.seizing.remove(at);
@@ -65,34 +65,34 @@ impl Resources {
         }
     }
 
-    /// Asks for ports.
+    /// Requests relay ports.
     pub(crate) fn anchor(&mut self, out: &mut VecDeque<Effect>, ports: Wanted) {
         self.anchoring = true;
         out.push_back(Effect::Anchor { ports });
     }
 
-    /// Whether an answer about ports is still to come.
+    /// Whether a port request is pending.
     pub(crate) const fn is_anchoring(&self) -> bool {
         self.anchoring
     }
 
-    /// The ports that a call had where it lived before are not this node's.
+    /// Forgets the ports that the call had on its previous node.
     pub(crate) const fn forget_ports(&mut self) {
         self.anchored = false;
     }
 
-    /// Its answer.
+    /// Records the result of the port request.
     pub(crate) fn anchored(&mut self, granted: bool) {
         self.anchoring = false;
         self.anchored |= granted;
     }
 
-    /// Whether ports are taken.
+    /// Whether ports are allocated.
     pub(crate) const fn is_anchored(&self) -> bool {
         self.anchored
     }
 
-    /// Gives the channel of an attempt back, if it is still taken.
+    /// Releases an attempt's channel, if it is still held.
     pub(crate) fn surrender(&mut self, out: &mut VecDeque<Effect>, attempt: u32) {
         if let Some(at) = self.seized.iter().position(|(number, _)| *number == attempt) {
             let (_, target) = self.seized.remove(at);
@@ -100,14 +100,14 @@ impl Resources {
         }
     }
 
-    /// Gives the channel of the caller back: it has left a call that goes on.
+    /// Releases the ingress channel when the caller leaves a call that continues.
     pub(crate) fn leave(&mut self, out: &mut VecDeque<Effect>) {
         if let Some(from) = self.admitted.take() {
             out.push_back(Effect::Leave { from });
         }
     }
 
-    /// Gives every channel back.
+    /// Releases all channels.
     pub(crate) fn release_channels(&mut self, out: &mut VecDeque<Effect>) {
         for (_, target) in self.seized.drain(..) {
             out.push_back(Effect::Surrender { target });
@@ -115,7 +115,7 @@ impl Resources {
         self.leave(out);
     }
 
-    /// Frees the ports, if any are taken; whether figures will come.
+    /// Frees any allocated ports, and returns whether statistics will follow.
     pub(crate) fn free_media(&mut self, out: &mut VecDeque<Effect>) -> bool {
         if std::mem::take(&mut self.anchored) {
             self.freeing = true;
@@ -124,22 +124,22 @@ impl Resources {
         self.freeing
     }
 
-    /// The figures came.
+    /// Records that the media statistics arrived.
     pub(crate) fn freed(&mut self) {
         self.freeing = false;
     }
 
-    /// Whether an answer may still bring something that has to be given back.
+    /// Whether a pending request may still grant a resource that has to be released.
     pub(crate) fn is_waiting(&self) -> bool {
         self.admitting.is_some() || !self.seizing.is_empty() || self.anchoring
     }
 
-    /// Whether nothing is taken.
+    /// Whether no resources are held.
     pub(crate) fn is_balanced(&self) -> bool {
         self.admitted.is_none() && self.seized.is_empty() && !self.anchored
     }
 
-    /// After a restore: what the call had taken where it lived before.
+    /// Rebuilds the resources that a restored call held on its previous node.
     pub(crate) fn restored(
         admitted: Option<Arc<Trunk>>,
         seized: impl Iterator<Item = (u32, Target)>,
@@ -148,23 +148,23 @@ impl Resources {
         Self { admitted: admitted.map(Target::Trunk), seized: seized.collect(), anchored, ..Self::default() }
     }
 
-    /// What is taken, for a checkpoint. The calls of a line are counted by each node for itself.
+    /// The ingress trunk whose channel is held, for a checkpoint. Calls of a SIP user are counted per node.
     pub(crate) fn admitted_trunk(&self) -> Option<&Arc<Trunk>> {
         self.admitted.as_ref()?.trunk()
     }
 
-    /// Every channel that is taken, with its attempt.
+    /// All egress channels held, with their attempt numbers.
     pub(crate) fn seized_targets(&self) -> &[(u32, Target)] {
         &self.seized
     }
 
-    /// The trunks of which a channel is taken, one entry a channel.
+    /// The trunks on which channels are held, one entry per channel.
     pub(crate) fn channels(&self) -> impl Iterator<Item = &Arc<Trunk>> {
         let seized = self.seized.iter().filter_map(|(_, target)| target.trunk());
         self.admitted_trunk().into_iter().chain(seized)
     }
 
-    /// The target whose channel is taken for `attempt`.
+    /// The target whose channel is held for `attempt`.
     pub(crate) fn seized_target(&self, attempt: u32) -> Option<&Target> {
         self.seized.iter().find(|(number, _)| *number == attempt).map(|(_, target)| target)
     }

@@ -1,5 +1,5 @@
-//! The transactions of a call: which message belongs to which, and what each still has to do. It decides nothing about
-//! the call: it answers what the state machine has to hear.
+//! A call's SIP transactions: matching of messages, retransmissions and timeouts. Makes no call control decisions; it
+//! only reports events to the state machine.
 
 use crate::core::attempt::Try;
 use crate::core::credentials::Credentials;
@@ -17,23 +17,23 @@ use std::hash::{Hash as _, Hasher as _};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A request that came to us.
+/// A server transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     /// Unique in the call.
     pub(crate) id: u32,
     key: u64,
     pub(crate) method: Method,
-    /// Which leg it came on.
+    /// The leg that the request arrived on.
     pub(crate) side: MediaSide,
     /// Where responses go.
     pub(crate) to: Flow,
     /// Kept until the final response is written.
     pub(crate) request: Option<Arc<Message>>,
     machine: ServerMachine,
-    /// The response that was sent last.
+    /// Summary of the last response sent.
     pub(crate) outline: Outline,
-    /// A failure still waits for its ACK.
+    /// A failure response is still waiting for its ACK.
     unacknowledged: bool,
 }
 
@@ -44,7 +44,7 @@ enum ServerMachine {
 }
 
 impl Server {
-    /// For a request that is seen for the first time.
+    /// Creates the transaction for a new request.
     pub(crate) fn new(id: u32, side: MediaSide, to: Flow, request: Arc<Message>, timers: &Timers) -> Self {
         let method = request.method();
         let reliable = to.transport.is_reliable();
@@ -58,7 +58,7 @@ impl Server {
         Self { id, key, method, side, to, request: Some(request), machine, outline, unacknowledged: false }
     }
 
-    /// The same request again, or the ACK of its failure.
+    /// Handles a retransmission of the request, or the ACK of its failure response.
     pub(crate) fn handle_request(&mut self, now: Instant, method: Method) -> Action {
         match &mut self.machine {
             ServerMachine::Invite(machine) => {
@@ -69,7 +69,7 @@ impl Server {
         }
     }
 
-    /// Sends a response, if it still may.
+    /// Sends a response, if the transaction's state allows it.
     pub(crate) fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> Action {
         if code >= 200 {
             self.request = None;
@@ -94,7 +94,7 @@ impl Server {
         }
     }
 
-    /// Whether the other side may be left waiting if we forget it now.
+    /// Whether dropping the transaction now could leave the peer waiting.
     pub(crate) fn is_needed(&self) -> bool {
         self.is_open() || self.unacknowledged
     }
@@ -123,49 +123,49 @@ impl Server {
     }
 }
 
-/// What a request of ours is for.
+/// The purpose of an outgoing request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
-    /// The INVITE of the attempt that is under way.
+    /// The INVITE of the current attempt.
     Setup,
-    /// An INVITE that nobody waits for any more; an answer is acknowledged and ended.
+    /// An abandoned INVITE. A 2xx to it gets ACK and BYE.
     Abandoned,
-    /// Its outcome changes nothing: CANCEL, BYE.
+    /// A request whose outcome is ignored: CANCEL or BYE.
     Farewell,
-    /// It stands for a request of the other leg: the server transaction that its answer goes to.
+    /// A request forwarded from the other leg.
     Bridge {
-        /// That transaction.
+        /// The server transaction that the response is forwarded to.
         server: u32,
     },
     /// Our own session refresh (RFC 4028) on this leg.
     Refresh(MediaSide),
     /// NOTIFY of a transfer's progress.
     Notify,
-    /// A text message.
+    /// An out-of-dialog MESSAGE.
     Page,
-    /// It asks the caller whether it still waits for an answer.
+    /// A probe that checks whether the caller is still waiting for an answer.
     StillWaits,
-    /// The re-INVITE that tells this leg of the party that it was joined with.
+    /// The re-INVITE that sends this leg its new peer's SDP after a transfer.
     AfterTransfer(MediaSide),
     /// The re-INVITE that moves this leg to the node that has taken the call over.
     AfterTakeover(MediaSide),
 }
 
 impl Purpose {
-    /// Whether it belongs to an answered call's dialogs, so that nobody waits for it once the call ends.
+    /// Whether the request belongs to an answered call's dialogs, so that its result is irrelevant once the call ends.
     pub(crate) const fn is_within(self) -> bool {
         matches!(self, Self::Bridge { .. } | Self::Refresh(_) | Self::AfterTransfer(_) | Self::AfterTakeover(_))
     }
 }
 
-/// How far the cancelling of an INVITE has come.
+/// The cancellation state of an INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cancelling {
-    /// Nobody asked for it.
+    /// Not requested.
     No,
-    /// It waits for the first provisional response (RFC 3261 §9.1).
+    /// Requested, but waiting for the first provisional response (RFC 3261 §9.1).
     Wanted,
-    /// CANCEL is out.
+    /// CANCEL was sent.
     Sent,
 }
 
@@ -176,7 +176,7 @@ pub(crate) struct Acked {
     pub(crate) ack: Bytes,
     pub(crate) outline: Outline,
     pub(crate) to: Flow,
-    /// How often the 2xx has come again.
+    /// The number of 2xx retransmissions received.
     pub(crate) repeated: u8,
 }
 
@@ -212,37 +212,38 @@ impl Recovery {
     }
 }
 
-/// A request that we sent.
+/// A client transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    /// Unique in the call, and the mark of its sends.
+    /// Unique in the call. Also the mark of its send effects.
     pub(crate) id: u32,
-    /// The end of its branch: its own number, or of a CANCEL that of its INVITE.
+    /// The branch suffix: the transaction's own number or, for a CANCEL, that of its INVITE.
     pub(crate) branch: u32,
     pub(crate) method: Method,
     pub(crate) purpose: Purpose,
-    /// The leg that it went to.
+    /// The leg that the request was sent on.
     pub(crate) side: MediaSide,
     pub(crate) to: Flow,
     /// The attempt that it belongs to.
     pub(crate) attempt: u32,
-    /// The request.
+    /// Summary of the request.
     pub(crate) outline: Outline,
-    /// Of an INVITE: dialogs are formed from it.
+    /// The request, if it is an INVITE. Kept for creating dialogs.
     pub(crate) request: Option<Sent>,
-    /// The To tag of the 2xx that counts.
+    /// The To tag of the accepted 2xx.
     pub(crate) won: Option<Box<str>>,
     pub(crate) acked: SmallVec<[Acked; 1]>,
     pub(crate) cancelling: Cancelling,
-    /// Why it is cancelled: values of Reason, one a line.
+    /// The Reason header values for the CANCEL, one per line.
     pub(crate) reason: Option<Box<str>>,
-    /// It went to a place that has registered, which may be behind NAT.
+    /// The request went to a registered contact, which may be behind NAT.
     pub(crate) roams: bool,
-    /// What answers its challenges; absent where we have no password.
+    /// Credentials for answering challenges; `None` if we have no password.
     pub(crate) credentials: Option<Box<Credentials>>,
     /// Other flows to its party, until the first response.
     pub(crate) recovery: Option<Box<Recovery>>,
-    /// The attempt of an abandoned INVITE to a paid carrier, kept until its final response for the CDR of a late answer.
+    /// The attempt of an abandoned INVITE to a paid carrier, kept until its final response for the CDR of a late
+    /// answer.
     pub(crate) abandoned: Option<Box<Try>>,
     machine: ClientMachine,
     answered: bool,
@@ -255,7 +256,7 @@ enum ClientMachine {
 }
 
 impl Client {
-    /// For an INVITE that is sent now.
+    /// Creates the transaction for an INVITE sent now.
     pub(crate) fn invite(now: Instant, id: u32, side: MediaSide, to: Flow, bytes: Bytes, timers: &Timers) -> Self {
         let request = Sent::of(bytes.clone());
         let outline = Outline::request(Method::Invite, &bytes);
@@ -263,7 +264,7 @@ impl Client {
         Self { request, ..Self::with(id, outline, side, to, machine) }
     }
 
-    /// For any other request that is sent now.
+    /// Creates the transaction for a non-INVITE request sent now.
     pub(crate) fn other(
         now: Instant,
         id: u32,
@@ -278,8 +279,8 @@ impl Client {
         Self::with(id, outline, side, to, machine)
     }
 
-    /// Whoever has sent the request that this one stands for waits no longer than we do, and would hold its own call for dead (RFC 3261
-    /// §12.2.1.2): it hears of a silence before that.
+    /// Shortens the timeout of a forwarded request. Its originator has the same timeout as we do and would then end its
+    /// dialog (RFC 3261 §12.2.1.2), so our failure response must arrive earlier.
     pub(crate) fn hurry(&mut self, timers: &Timers) {
         match &mut self.machine {
             ClientMachine::Invite(_) => {}
@@ -319,8 +320,8 @@ impl Client {
         }
     }
 
-    /// What was sent, if a challenge to it can be answered without anybody else: neither by who set the call up, who also
-    /// decides what follows a failure, nor for what nobody wants any more. A CANCEL is never sent again (RFC 3261 §22.1).
+    /// The sent request, if a challenge to it can be answered transparently. Excludes the setup INVITE, whose failures
+    /// call setup handles, and abandoned requests. A CANCEL is never resubmitted (RFC 3261 §22.1).
     pub(crate) fn repeatable(&self) -> Option<Bytes> {
         let apart = matches!(self.purpose, Purpose::Setup | Purpose::Abandoned) || self.method == Method::Cancel;
         if apart || self.cancelling != Cancelling::No || self.credentials.is_none() {
@@ -346,7 +347,7 @@ impl Client {
         }
     }
 
-    /// The ACK of its failure, which has its credentials.
+    /// Summary of the ACK for a failure response, which carries the INVITE's credentials.
     pub(crate) const fn ack_outline(&self) -> Outline {
         Outline { method: Method::Ack, is_within: false, ..self.outline }
     }
@@ -359,7 +360,7 @@ impl Client {
         }
     }
 
-    /// Whether no response at all came.
+    /// Whether no response has been received.
     pub(crate) fn is_calling(&self) -> bool {
         match &self.machine {
             ClientMachine::Invite(machine) => machine.is_calling(),
@@ -367,7 +368,7 @@ impl Client {
         }
     }
 
-    /// The transport failed.
+    /// Ends the transaction after a transport failure.
     pub(crate) fn abandon(&mut self) {
         (self.answered, self.recovery) = (true, None);
         match &mut self.machine {
@@ -376,7 +377,7 @@ impl Client {
         }
     }
 
-    /// Whether its outcome is still open.
+    /// Whether the final response is still outstanding.
     pub(crate) fn is_needed(&self) -> bool {
         !self.answered && !self.is_over()
     }
@@ -404,23 +405,23 @@ impl Client {
     }
 }
 
-/// A 2xx of ours to an INVITE, repeated until its ACK.
+/// Our 2xx to an INVITE, retransmitted until its ACK arrives.
 #[derive(Clone, Debug)]
 pub(crate) struct Answer {
     pub(crate) side: MediaSide,
     pub(crate) outline: Outline,
     pub(crate) to: Flow,
     pub(crate) machine: AnswerRetransmit,
-    /// The INVITE towards the other leg whose ACK waits for this one, because it carries the answer to a late offer.
+    /// The INVITE on the other leg whose ACK must wait for this ACK, which carries the answer to a late offer.
     pub(crate) late: Option<u32>,
 }
 
-/// What became due in a transaction.
+/// The result of an expired transaction timer.
 #[derive(Debug)]
 pub(crate) enum Due {
-    /// Send this again.
+    /// Retransmit this message.
     Send(Outline, Bytes, Flow, u32),
-    /// A request of ours was never answered.
+    /// An outgoing request timed out.
     Silence(u32),
     /// A 2xx of ours was never acknowledged by this leg.
     Unacknowledged(MediaSide),
@@ -442,7 +443,7 @@ impl Transactions {
         self.servers.iter_mut().find(|server| server.key == key && server.method == method).map(|server| &mut **server)
     }
 
-    /// The INVITE that a CANCEL means.
+    /// The INVITE transaction that a CANCEL refers to.
     pub(crate) fn cancelled_by(&mut self, cancel: &Message) -> Option<&mut Server> {
         let key = key_of(cancel);
         self.servers
@@ -459,21 +460,22 @@ impl Transactions {
         self.clients.iter_mut().find(|client| client.id == id).map(|client| &mut **client)
     }
 
-    /// An INVITE of ours is answered, and remembered as long as others may answer it: of the request a dialog needs little. One with credentials
-    /// stays whole, since each ACK repeats them.
+    /// Condenses an answered INVITE, which is kept while other forks may answer, to the parts that a dialog needs. An
+    /// INVITE with credentials is kept whole, because each ACK repeats them.
     pub(crate) fn answered(&mut self, client: u32) {
         let Some(client) = self.client(client).filter(|client| client.credentials.is_none()) else { return };
         client.request = client.request.as_ref().map(Sent::condensed);
     }
 
-    /// The request of ours that a response answers.
+    /// The client transaction that a response belongs to.
     pub(crate) fn client_of(&mut self, branch: u32, method: Method) -> Option<&mut Client> {
         let found = self.clients.iter_mut().find(|client| client.branch == branch && client.method == method);
         found.map(|client| &mut **client)
     }
 
-    /// A request goes out again in another branch, and stays the same one to whoever waits for its answer. The former transaction
-    /// of an INVITE stays under the number `spare`, to acknowledge its failure again.
+    /// Resends a request with a new branch but the same transaction ID, so the code waiting for the response is
+    /// unaffected. The old INVITE transaction is kept under the ID `spare`, to acknowledge retransmissions of its
+    /// failure response.
     pub(crate) fn renew(&mut self, now: Instant, id: u32, (branch, spare): (u32, u32), bytes: Bytes, timers: &Timers) {
         let Some(former) = self.client(id) else { return };
         let (method, side, to) = (former.method, former.side, former.to);
@@ -499,7 +501,7 @@ impl Transactions {
         servers.chain(clients).chain(answers).min()
     }
 
-    /// Lets every machine look at the clock and drops those that are over.
+    /// Processes the expired timers of all transactions.
     pub(crate) fn handle_timeout(&mut self, now: Instant, mut due: impl FnMut(Due)) {
         for server in &mut self.servers {
             if let Action::Send(bytes) = server.handle_timeout(now) {
@@ -522,32 +524,32 @@ impl Transactions {
         }
     }
 
-    /// Drops what is over.
+    /// Removes terminated transactions.
     pub(crate) fn sweep(&mut self) {
         self.servers.retain(|server| !server.is_over());
         self.clients.retain(|client| !client.is_over());
         self.answers.retain(|answer| !answer.machine.is_over());
     }
 
-    /// Only what comes again is still answered. The answer to a request of ours is not, unless it was an INVITE.
+    /// Keeps only the transactions that answer retransmissions. Non-INVITE client transactions do not.
     pub(crate) fn rest(&mut self) {
         self.clients.retain(|client| matches!(client.machine, ClientMachine::Invite(_)));
         self.shrink();
     }
 
-    /// Gives back the room of those that are gone.
+    /// Releases spare capacity.
     pub(crate) fn shrink(&mut self) {
         self.servers.shrink_to_fit();
         self.clients.shrink_to_fit();
         self.answers.shrink_to_fit();
     }
 
-    /// Whether nothing is remembered.
+    /// Whether there are no transactions.
     pub(crate) fn is_empty(&self) -> bool {
         self.servers.is_empty() && self.clients.is_empty() && self.answers.is_empty()
     }
 
-    /// Whether some outcome is still open, ours or theirs.
+    /// Whether any transaction, client or server, is still unfinished.
     pub(crate) fn is_needed(&self) -> bool {
         self.servers.iter().any(|server| server.is_needed())
             || self.clients.iter().any(|client| client.is_needed())
@@ -555,9 +557,10 @@ impl Transactions {
     }
 }
 
-/// What tells server transactions apart (RFC 3261 §17.2.3): branch and sent-by, and for older peers the number.
+/// The key that identifies a server transaction (RFC 3261 §17.2.3): branch, sent-by and, for older peers, the CSeq
+/// number.
 ///
-/// A hash is enough: only messages of this very call are compared.
+/// A hash is enough because only messages of the same call are compared.
 fn key_of(request: &Message) -> u64 {
     let mut hasher = FxHasher::default();
     if let Some(via) = request.top_via() {

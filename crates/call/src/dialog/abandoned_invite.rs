@@ -1,5 +1,5 @@
-//! INVITEs that nobody waits for any more: CANCEL at the right moment, and ACK and BYE for an answer that comes all the
-//! same (RFC 3261 §9.1, §13.2.2.4).
+//! Abandoned INVITEs: sends CANCEL once it is allowed, and ACK and BYE if a 2xx arrives anyway (RFC 3261 §9.1,
+//! §13.2.2.4).
 
 use crate::context::Env;
 use crate::core::Core;
@@ -9,19 +9,19 @@ use crate::core::transactions::{Acked, Cancelling, Client, Purpose};
 use sip::dialog::Dialog;
 use sip::{Message, Method, Name, Outline};
 
-/// Gives an INVITE up: CANCEL now, or once a provisional response allows it.
+/// Abandons an INVITE. Sends CANCEL now, or once a provisional response allows it.
 pub(crate) fn give_up(core: &mut Core, env: &Env<'_>, client: u32, reason: Option<&str>) {
     let Some(entry) = core.tx.client(client) else { return };
     entry.purpose = Purpose::Abandoned;
     let attempt = entry.attempt;
-    // A peer that has said nothing holds no channel.
+    // A peer that has not responded at all does not keep a channel.
     if entry.is_calling() {
         core.resources.surrender(&mut core.out, attempt);
     }
     send_cancel(core, env, client, reason);
 }
 
-/// Sends the CANCEL that is wanted, if it may go out. Its reason is kept until it does.
+/// Sends a requested CANCEL if that is allowed yet. Otherwise stores its reason for later.
 pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: Option<&str>) {
     let id = core.number();
     let Some(entry) = core.tx.client(client) else { return };
@@ -61,7 +61,7 @@ pub(crate) fn on_lost(core: &mut Core, _env: &Env<'_>, about: About) {
     core.resources.surrender(&mut core.out, about.attempt);
 }
 
-/// An answer that comes too late or beside another one: ACK, then BYE.
+/// Handles a late 2xx, or one from a second fork: sends ACK, then BYE.
 pub(crate) fn end_fork(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) {
     let Some(entry) = core.tx.client(client) else { return };
     let (Some(request), flow, side) = (entry.request.clone(), entry.to, entry.side) else { return };
@@ -78,7 +78,7 @@ pub(crate) fn end_fork(core: &mut Core, env: &Env<'_>, client: u32, message: &Me
     let ack = ack.finish();
     let outline = Outline::request(Method::Ack, &ack).proving(proves);
     let via = core.via(env, &leg.flow, bye_number);
-    // Its early dialog, which is forgotten, may have seen PRACKs.
+    // The discarded early dialog may have used CSeq numbers for PRACKs.
     leg.dialog.take_over(core.spare());
     let mut bye = leg.dialog.request(Method::Bye, via, None, env.settings.max_forwards);
     bye.add(Name::Reason, "SIP;cause=487");

@@ -1,4 +1,4 @@
-//! ACK of a 2xx to an INVITE: ours, and the wait for theirs (RFC 3261 §13.2.2.4, §13.3.1.4).
+//! ACK of a 2xx to an INVITE: sending ours and waiting for the peer's (RFC 3261 §13.2.2.4, §13.3.1.4).
 
 use crate::context::Env;
 use crate::core::Core;
@@ -29,7 +29,7 @@ pub(crate) fn acknowledge(core: &mut Core, env: &Env<'_>, client: u32, path: usi
 }
 
 impl Core {
-    /// The ACK of a 2xx has the credentials of its INVITE (RFC 3261 §13.2.2.4), if that had some.
+    /// Copies the INVITE's credentials, if any, into the ACK of its 2xx (RFC 3261 §13.2.2.4).
     pub(crate) fn authorize_ack(&mut self, invite: u32, ack: &mut Builder) -> bool {
         let given = |client: &&mut Client| client.credentials.as_ref().is_some_and(|given| given.is_given());
         let invite = self.tx.client(invite).filter(given).and_then(|client| client.request.as_ref()?.message());
@@ -40,7 +40,7 @@ impl Core {
     }
 }
 
-/// Sends a 2xx to an INVITE and repeats it until its ACK.
+/// Sends a 2xx to an INVITE and retransmits it until the ACK arrives.
 #[allow(clippy::too_many_arguments, reason = "one call, and every value is another thing")]
 pub(crate) fn await_ack(
     core: &mut Core,

@@ -1,4 +1,4 @@
-//! The end of a dialog: BYE and its reason, and what is still open between the parties.
+//! Ending a dialog: BYE, its reason, and requests still pending between the parties.
 
 use crate::context::Env;
 use crate::core::transactions::{Cancelling, Purpose};
@@ -11,19 +11,19 @@ use smallvec::SmallVec;
 use std::borrow::Cow;
 use std::sync::Arc;
 
-/// What a BYE says beside that the call is over.
+/// The reason that a BYE carries.
 #[derive(Clone, Debug)]
 pub(crate) enum Why {
-    /// Nothing.
+    /// No reason.
     Unsaid,
     /// Our own reason (RFC 3326).
     Ours(Box<str>),
-    /// What the other party has said in its own BYE: its reasons, and perhaps the message of its telephone network.
+    /// The contents of the other party's BYE: its Reason headers and any encapsulated telephone network message.
     Passed(Arc<Message>),
 }
 
 impl Why {
-    /// A cause of Q.850.
+    /// A Q.850 cause.
     pub(crate) fn cause(q850: u16) -> Self {
         Self::Ours(format!("Q.850;cause={q850}").into())
     }
@@ -61,7 +61,7 @@ impl Core {
         });
     }
 
-    /// Requests that still wait for the other leg hear that there is none (RFC 3261 §15.1.2).
+    /// Rejects the requests that are still waiting for the other leg (RFC 3261 §15.1.2).
     pub(crate) fn refuse_open(&mut self, env: &Env<'_>) {
         let setup = self.caller.as_ref().map_or(0, |caller| caller.server);
         let open = self.tx.servers.iter().filter(|server| server.is_open() && server.id != setup);
@@ -71,7 +71,8 @@ impl Core {
         }
     }
 
-    /// Nobody is left to hear what becomes of a re-INVITE, and one that its peer only thinks about would never end.
+    /// Cancels pending re-INVITEs. Their result is no longer needed, and one that has only a provisional response would
+    /// never time out.
     pub(crate) fn cancel_reinvites(&mut self, env: &Env<'_>) {
         let pending = self
             .tx
@@ -84,7 +85,8 @@ impl Core {
         }
     }
 
-    /// A 2xx to a re-INVITE that crossed the BYE wants its ACK all the same; a provisional response lets its CANCEL go.
+    /// Handles a response to a re-INVITE that crossed the BYE. A 2xx still needs its ACK; a provisional response allows
+    /// the pending CANCEL.
     pub(crate) fn meet_stray(&mut self, env: &Env<'_>, client: u32, message: &Message) {
         let code = message.code().unwrap_or(0);
         let is_answer = (200..300).contains(&code);

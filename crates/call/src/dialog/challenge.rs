@@ -1,4 +1,4 @@
-//! A request that a carrier has challenged goes out once more, with credentials (RFC 3261 §22).
+//! Resends a request with credentials after a carrier has challenged it (RFC 3261 §22).
 
 use crate::context::Env;
 use crate::core::Core;
@@ -7,8 +7,8 @@ use crate::effect::{Effect, Point};
 use bytes::Bytes;
 use sip::{Builder, Message, Name};
 
-/// Sends a request that was challenged once more, with credentials: whether it could be. Whoever waits for its answer hears nothing
-/// of that. `sent` is the request as it went out.
+/// Resends a challenged request with credentials, and returns whether that was possible. The code waiting for the
+/// response does not see the challenge. `sent` is the original request.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, challenge: &Message) -> bool {
     let seed = core.chance.next();
     let Ok(former) = Message::parse(sent) else { return false };
@@ -38,7 +38,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
     true
 }
 
-/// What the request that is sent again has of its own.
+/// Whether a header is regenerated, rather than copied, in the resent request.
 const fn is_renewed(name: Name) -> bool {
     matches!(
         name,
@@ -51,12 +51,12 @@ const fn is_renewed(name: Name) -> bool {
     )
 }
 
-/// The number after that of the last request in the same dialog (RFC 3261 §22.2).
+/// The next CSeq number in the request's dialog (RFC 3261 §22.2).
 fn next_seq(core: &mut Core, former: &Message, is_farewell: bool) -> u32 {
     let transferor = core.transferor.as_mut().map(|transferor| &mut transferor.leg);
     let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).chain(transferor);
     let Some(dialog) = legs.map(|leg| &mut leg.dialog).find(|dialog| dialog.has_sent(former)) else {
-        // One that was forgotten after this request, its last.
+        // The dialog was discarded, so this request was its last.
         return former.cseq().map_or(1, |cseq| cseq.number.saturating_add(1));
     };
     let reserved = dialog.ceiling();

@@ -1,7 +1,8 @@
-//! Requests within the dialogs: from leg to leg, each with a transaction of its own on either side. What is about a leg and not
-//! about the call is answered here ([`crate::dialog::local`]).
+//! Forwards in-dialog requests from leg to leg, with a separate transaction on each. Requests that concern only one leg
+//! are answered locally ([`crate::dialog::local`]).
 //!
-//! An offer passes only if no other one is open; who gets 491 waits by RFC 3261 §14.1, which is left to its user agent.
+//! An offer is forwarded only if no other offer is open. After a 491, the back-off of RFC 3261 §14.1 is left to the
+//! user agent.
 
 use crate::capabilities;
 use crate::context::Env;
@@ -21,7 +22,7 @@ use sip::header::RAck;
 use sip::{Builder, Message, Method, Name};
 use std::sync::Arc;
 
-/// Passes a request on to the other leg of its path.
+/// Forwards a request to the other leg of its path.
 pub(crate) fn request(
     core: &mut Core,
     env: &Env<'_>,
@@ -75,7 +76,7 @@ pub(crate) fn request_with(
         }
     };
     let (content_type, body) = body::dress(message, sdp.as_deref());
-    // RFC 3311 §5.1: who does not allow UPDATE is offered the same by INVITE, once there is a session to change.
+    // RFC 3311 §5.1: a peer that does not allow UPDATE gets the offer in a re-INVITE, once its dialog is confirmed.
     let callee = core.paths[path].leg(side.other());
     let as_invite = method == Method::Update && !callee.updates && !callee.dialog.is_early();
     let rack = (method == Method::Prack).then(|| rack_for(core, path, message)).flatten();
@@ -109,7 +110,7 @@ pub(crate) fn request_with(
     });
 }
 
-/// What the other side is told of the media in a request.
+/// Rewrites a request's SDP for the other leg.
 fn describe(
     core: &mut Core,
     server: u32,
@@ -118,10 +119,10 @@ fn describe(
 ) -> Result<Option<Bytes>, sip::sdp::Error> {
     let Some(body) = message.sdp() else { return Ok(None) };
     if message.to_tag().is_none() && core.tx.server(server).is_some_and(|server| server.to.is_between_calls()) {
-        // The way between two calls of ours needs no keys; it has them where both can.
+        // The internal leg between two of our calls does not require SRTP, but uses it if both sides can.
         core.media.wish(side, Srtp::Optional);
     }
-    // The PRACK of a reliable offer carries its answer (RFC 3262 §5); every other description is an offer.
+    // The PRACK of a reliable offer carries its answer (RFC 3262 §5). Any other SDP is an offer.
     if message.method() == Method::Prack && core.media.open_offer() == Some(side.other()) {
         return core.media.answer(&mut core.out, side, &body, true, true).map(Some);
     }
@@ -129,7 +130,7 @@ fn describe(
     core.media.offer(side, &body, &codecs).map(Some)
 }
 
-/// Refuses a session interval below our minimum (RFC 4028 §9).
+/// Rejects a session interval below our minimum (RFC 4028 §9).
 fn is_too_short(core: &mut Core, env: &Env<'_>, server: u32, message: &Message) -> bool {
     let policy = sip::session_timer::Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
     if message.session_expires().is_none() || policy.answer(env.now.mono, message).is_ok() {
@@ -142,7 +143,7 @@ fn is_too_short(core: &mut Core, env: &Env<'_>, server: u32, message: &Message) 
     true
 }
 
-/// RAck names the INVITE by the number that it has on the other leg.
+/// Rewrites RAck with the INVITE's CSeq number on the other leg.
 fn rack_for(core: &mut Core, path: usize, message: &Message) -> Option<String> {
     let rack = RAck::parse(message.get(Name::RAck)?)?;
     let invite = core.paths.get(path)?.invite;
@@ -150,7 +151,7 @@ fn rack_for(core: &mut Core, path: usize, message: &Message) -> Option<String> {
     Some(format!("{} {number} INVITE", rack.rseq))
 }
 
-/// Passes the answer to a request that was passed on.
+/// Forwards the response to a forwarded request.
 pub(crate) fn response(core: &mut Core, env: &Env<'_>, about: About, server: u32, message: &Message) {
     let code = message.code().unwrap_or(0);
     if code < 200 {
@@ -170,7 +171,7 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, about: About, server: u32
         let refreshes = offers && !matches!(code, 408 | 481 | 487) && is_refresh(core, side, &request);
         if offers {
             core.media.close_offer();
-            // The description that was refused has used up a version.
+            // The rejected offer has used up an SDP version.
             core.out.push_back(Effect::Checkpoint(Point::C4));
         }
         if refreshes {
@@ -205,13 +206,14 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, about: About, server: u32
     }
 }
 
-/// Whether the other side says that it knows the session no more: then the call is over, however its parties are to hear of it.
+/// Whether the other leg reports that it no longer knows the session (481). The call is then over, regardless of the
+/// response that is forwarded.
 pub(crate) fn is_gone(core: &mut Core, about: About, message: &Message) -> bool {
     let asks = |client: &mut Client| matches!(client.method, Method::Invite | Method::Update);
     message.code() == Some(481) && core.tx.client(about.client).is_some_and(asks)
 }
 
-/// What the offerer is told of the answer of the other side.
+/// Rewrites the other side's SDP answer for the offerer.
 fn answered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     match message.sdp() {
         Some(body) => core.media.answer(&mut core.out, from, &body, true, true).map(Some),
@@ -219,7 +221,7 @@ fn answered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Optio
     }
 }
 
-/// The offer that a re-INVITE without one has asked for. Who makes none is taken by its word of before.
+/// The offer solicited by a re-INVITE without SDP. If the response has none, the peer's previous SDP is used.
 fn offered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     let codecs = core.codecs_to[from.other().index()].clone();
     match message.sdp() {
@@ -228,7 +230,8 @@ fn offered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option
     }
 }
 
-/// An answer to something else, such as audio to a fax, or without keys: who offered stays with what it had.
+/// Rejects an answer that does not match the offer (such as audio for a fax offer) or lacks keys. The offerer keeps its
+/// previous session.
 fn refuse_answer(core: &mut Core, env: &Env<'_>, server: u32, error: sip::sdp::Error) {
     core.media.close_offer();
     core.out.push_back(Effect::Checkpoint(Point::C4));
@@ -254,7 +257,7 @@ fn accepted(
     let described = if asks { offered(core, other, message) } else { answered(core, other, message) };
     let late = asks && matches!(described, Ok(Some(_)));
     if !late {
-        // Who has made an offer that nobody can take hears what holds.
+        // An unacceptable offer is answered with the current SDP.
         let held = core.media.last(other).filter(|_| asks && message.has_sdp()).unwrap_or_default();
         ack::acknowledge(core, env, about.client, path, "application/sdp", &held);
     }
@@ -271,7 +274,7 @@ fn accepted(
     core.out.push_back(Effect::Checkpoint(Point::C4));
 }
 
-/// Begins a 2xx to a re-INVITE or an UPDATE, with the session timer of its leg, or to whoever now takes the place of that.
+/// Starts building a 2xx to a re-INVITE, an UPDATE or an INVITE with Replaces, including the leg's session timer.
 fn accept(
     core: &mut Core,
     env: &Env<'_>,
@@ -299,15 +302,15 @@ fn accept(
     Some(reply)
 }
 
-/// Whether a request offers nothing that the other party would have to know.
+/// Whether a request's offer contains no change that affects the other party.
 fn is_refresh(core: &Core, side: MediaSide, request: &Message) -> bool {
     matches!(request.method(), Method::Invite | Method::Update)
         && request.to_tag().is_some()
         && request.sdp().is_some_and(|body| core.media.is_no_news(side, &body))
 }
 
-/// The other party does not go along with what is no news to it. The session is that of one leg, and so is the way of its media: both
-/// are ours to confirm, and what was agreed holds.
+/// Accepts an unchanged offer locally after the other party failed to accept it. The session timer and the media path
+/// belong to one leg, so we can confirm both, and the negotiated session stays valid.
 pub(crate) fn renew(core: &mut Core, env: &Env<'_>, server: u32, path: usize, request: &Message) {
     let Some(side) = core.tx.server(server).map(|server| server.side) else { return };
     let sdp = match request.sdp() {
@@ -326,13 +329,13 @@ pub(crate) fn renew(core: &mut Core, env: &Env<'_>, server: u32, path: usize, re
     core.out.push_back(Effect::Checkpoint(Point::C4));
 }
 
-/// The path that a request belongs to; of a party's place, the only one.
+/// The path that a request belongs to. For an INVITE with Replaces it is the only path.
 fn path_at(core: &Core, request: &Message) -> Option<usize> {
     let Some(tag) = request.to_tag() else { return Some(0) };
     core.paths.iter().position(|path| path.legs.iter().any(|leg| leg.dialog.local_tag() == tag))
 }
 
-/// Nobody waits for this answer any more, but a 2xx to an INVITE wants its ACK.
+/// Discards a response that is no longer needed. A 2xx to an INVITE still gets its ACK.
 fn decline_stray(core: &mut Core, env: &Env<'_>, about: About, message: &Message) {
     let is_invite = core.tx.client(about.client).is_some_and(|client| client.method == Method::Invite);
     if is_invite && message.code().is_some_and(|code| (200..300).contains(&code)) && !core.paths.is_empty() {
@@ -340,7 +343,7 @@ fn decline_stray(core: &mut Core, env: &Env<'_>, about: About, message: &Message
     }
 }
 
-/// Sends the response on, with what goes from end to end.
+/// Forwards a response with its end-to-end headers and body.
 fn pass(
     core: &mut Core,
     env: &Env<'_>,
@@ -372,7 +375,7 @@ fn pass(
     core.respond(env, server, code, bytes);
 }
 
-/// A request that was passed on got no answer.
+/// Handles a forwarded request that got no response.
 pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
     let Some((side, request)) = core.tx.server(server).and_then(|s| Some((s.side, s.request.clone()?))) else { return };
     let offers = core.media.open_offer() == Some(side) && request.has_sdp();
@@ -387,11 +390,11 @@ pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
     }
 }
 
-/// The ACK of a 2xx to an offerless INVITE brings the answer for the leg that offered.
+/// Handles the ACK of a 2xx to an offerless INVITE, which carries the answer for the leg that offered.
 pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, message: &Message) {
     let answered = answered(core, side, message);
     if let Err(sip::sdp::Error::NoKeys) = answered {
-        // Nothing else can be asked of it, and nothing may pass in the clear.
+        // No further negotiation is possible, and unencrypted media is not allowed.
         core.events.push_back(Event::Hangup { reason: "no keys for encrypted media" });
     }
     let body = answered.ok().flatten().unwrap_or_default();
@@ -399,7 +402,7 @@ pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, clien
     ack::acknowledge(core, env, client, 0, "application/sdp", &body);
 }
 
-/// CANCEL of a re-INVITE: the one that stands for it on the other leg is cancelled too, and its 487 comes back.
+/// Forwards the CANCEL of a re-INVITE to the other leg, whose 487 is then forwarded back.
 pub(crate) fn cancel(core: &mut Core, env: &Env<'_>, server: u32, reason: Option<&str>) {
     let client =
         core.tx.clients.iter().find(|client| client.purpose == Purpose::Bridge { server }).map(|client| client.id);

@@ -7,7 +7,8 @@ use crate::core::transactions::{Answer, Purpose};
 use crate::effect::MediaSide;
 use sip::{Message, Method, Name};
 
-/// Whether a request that may carry an offer comes at a bad time: 491 or 500 (RFC 3261 §14.2, RFC 3311 §5.2).
+/// The status for rejecting a request whose offer would collide with another: 491 or 500 (RFC 3261 §14.2, RFC 3311
+/// §5.2).
 pub(crate) fn glare(core: &Core, side: MediaSide, path: usize, message: &Message) -> Option<u16> {
     // The INVITE of a transfer belongs to another dialog.
     let invite_pending = core.tx.clients.iter().any(|client| {
@@ -31,7 +32,7 @@ pub(crate) fn glare(core: &Core, side: MediaSide, path: usize, message: &Message
     }
 }
 
-/// Whether a re-INVITE of our own, which repeats our description, is under way.
+/// Whether a session refresh re-INVITE of ours, which repeats our SDP, is pending.
 fn refreshing(core: &Core) -> bool {
     core.tx.clients.iter().any(|client| {
         client.method == Method::Invite && matches!(client.purpose, Purpose::Refresh(_)) && client.is_needed()
@@ -47,9 +48,9 @@ pub(crate) fn refuse_glare(core: &mut Core, env: &Env<'_>, server: u32, code: u1
     core.respond(env, server, code, reply.finish());
 }
 
-/// Whether something is asked of the other party while that one still has to acknowledge an answer of ours (RFC 5407 §3.1.5): some ask for
-/// other media or for a transfer as soon as they have answered, and whoever has not heard that answer yet knows no dialog (RFC 3261 §14.1).
-/// Nor can anything be offered before an acknowledgement has brought the answer to the offer before.
+/// Whether a request would reach the other party before that party has acknowledged our 2xx (RFC 5407 §3.1.5). Some
+/// user agents send a re-INVITE or REFER right after answering, and a party that has not yet received the 2xx has no
+/// dialog (RFC 3261 §14.1). A new offer must also wait for an ACK that carries the answer to the previous one.
 fn comes_too_soon(core: &Core, side: MediaSide, message: &Message) -> bool {
     let asks = matches!(message.method(), Method::Invite | Method::Refer)
         || (message.method() == Method::Update && message.has_sdp());
@@ -58,8 +59,9 @@ fn comes_too_soon(core: &Core, side: MediaSide, message: &Message) -> bool {
 }
 
 impl Core {
-    /// Holds what comes too soon until the acknowledgement is here, which may be overtaken on its way; anything else goes on. No response
-    /// goes out meanwhile, so that over UDP it is sent again should this node die. A second such request is left to [`glare`].
+    /// Defers a premature request until the ACK, which it may have overtaken, arrives. Other events pass. No response
+    /// is sent meanwhile, so over UDP the request is retransmitted if this node fails. A second such request is left to
+    /// [`glare`].
     pub(crate) fn hold_back(&mut self, event: Event) -> Option<Event> {
         if self.held.is_some() || !self.is_too_soon(&event) {
             return Some(event);
@@ -68,7 +70,7 @@ impl Core {
         None
     }
 
-    /// What was held back, once it may go on.
+    /// Returns the deferred request once it may proceed.
     pub(crate) fn let_on(&mut self) -> Option<Event> {
         if self.held.as_ref().is_none_or(|event| self.is_too_soon(event)) {
             return None;

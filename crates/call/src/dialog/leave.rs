@@ -1,4 +1,4 @@
-//! One party leaves a call that goes on, for another one that takes its place.
+//! A party leaves a call that continues with its replacement.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -10,7 +10,7 @@ use sip::Method;
 use smallvec::SmallVec;
 
 impl Core {
-    /// The parties change: what one of them still waits for from the other has to be asked again.
+    /// Rejects and cancels the requests pending between the parties, because one of them is being replaced.
     pub(crate) fn drop_pending(&mut self, env: &Env<'_>) {
         let open = self.tx.servers.iter().filter(|server| server.is_open());
         let open: SmallVec<[(u32, Method); 4]> = open.map(|server| (server.id, server.method)).collect();
@@ -23,14 +23,15 @@ impl Core {
         }
     }
 
-    /// A leg is over while the call goes on: nothing that was under way with it may touch the one that takes its place.
+    /// Detaches the transactions of a leg that ended while the call continues, so that they cannot affect its
+    /// replacement.
     pub(crate) fn forget_leg(&mut self, env: &Env<'_>, side: MediaSide) {
         for client in &mut self.tx.clients {
             if client.side == side && client.purpose.is_within() {
                 client.purpose = Purpose::Farewell;
             }
         }
-        // The other leg's 2xx wants its ACK, though the answer that it waited for will not come.
+        // The other leg's 2xx needs an ACK, although the SDP answer for it will not arrive.
         let dropped = self.tx.answers.iter().filter(|answer| answer.side == side && !answer.machine.is_over());
         let late: SmallVec<[u32; 1]> = dropped.filter_map(|answer| answer.late).collect();
         self.tx.answers.retain(|answer| answer.side != side);
@@ -39,9 +40,9 @@ impl Core {
         }
     }
 
-    /// Gives the channel of a leg back.
+    /// Releases a leg's channel.
     pub(crate) fn give_back(&mut self, leg: &Leg) {
-        // A guest's number is nobody's.
+        // The guest attempt number matches no channel.
         if leg.attempt == 0 {
             self.resources.leave(&mut self.out);
         } else {
@@ -49,13 +50,13 @@ impl Core {
         }
     }
 
-    /// The one who transferred the call hung up before that was done.
+    /// The transferor hung up before the transfer completed.
     pub(crate) fn left(&mut self, env: &Env<'_>, side: MediaSide) {
         self.drop_pending(env);
         self.depart(env, side);
     }
 
-    /// A party is gone whose place another one is about to take.
+    /// Marks a party that is about to be replaced as gone.
     pub(crate) fn depart(&mut self, env: &Env<'_>, side: MediaSide) {
         self.forget_leg(env, side);
         let leg = self.paths[0].leg_mut(side);

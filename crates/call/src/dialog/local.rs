@@ -1,5 +1,5 @@
-//! Requests within a dialog that are about that leg alone. A back-to-back user agent is the far end of each of its dialogs, so it
-//! answers them itself: what another phone says to them, or does not, must not end the call.
+//! In-dialog requests that concern only their own leg. A B2BUA is the endpoint of each of its dialogs, so it answers
+//! them itself: the other phone's response, or lack of one, must not end the call.
 
 use crate::capabilities::{ALLOW, TRANSPARENT_OPTIONS};
 use crate::context::Env;
@@ -11,7 +11,7 @@ use crate::effect::{Effect, MediaSide, Point};
 use crate::message::topology_hiding::TopologyHiding;
 use sip::{Message, Method, Name};
 
-/// Answers such a request; `false` if it has to pass.
+/// Answers a request locally. Returns `false` if it has to be forwarded.
 pub(crate) fn answer(
     core: &mut Core,
     env: &Env<'_>,
@@ -21,7 +21,7 @@ pub(crate) fn answer(
     message: &Message,
 ) -> bool {
     match message.method() {
-        // RFC 3261 §11.2: whether the dialog is still there.
+        // RFC 3261 §11.2: a check that the dialog still exists.
         Method::Options => {
             accept(core, env, server, path, None);
             true
@@ -51,7 +51,8 @@ pub(crate) fn answer(
     }
 }
 
-/// The session timer is that of one leg (RFC 4028 §7.4). Only who is on the other one now is news for that.
+/// Handles a session refresh, which concerns only one leg (RFC 4028 §7.4). Only a connected identity in it is forwarded
+/// to the other leg.
 fn refresh(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide, path: usize, message: &Message) {
     accept(core, env, server, path, Some((side, message)));
     core.out.push_back(Effect::Checkpoint(Point::C4));
@@ -81,7 +82,7 @@ fn refresh(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide, path: u
     });
 }
 
-/// 200, with the session timer where that is what was asked for.
+/// Sends 200, with the session timer if the request is a refresh.
 fn accept(core: &mut Core, env: &Env<'_>, server: u32, path: usize, refreshed: Option<(MediaSide, &Message)>) {
     let Some((to, side)) = core.tx.server(server).map(|server| (server.to, server.side)) else { return };
     let Some(mut reply) = core.reply(server, 200, "") else { return };
@@ -98,9 +99,9 @@ fn accept(core: &mut Core, env: &Env<'_>, server: u32, path: usize, refreshed: O
     core.respond(env, server, 200, reply.finish());
 }
 
-/// What one party hears of the other's refusal. A challenge is no question to it (RFC 3261 §22), since it holds no credentials for the
-/// other side, and a code that ends dialogs is about that of the other one (RFC 5057 §5.1): it would end this one too. A subscription is
-/// between the two.
+/// Maps one party's failure status to the status sent to the other. A challenge is not forwarded (RFC 3261 §22),
+/// because the party has no credentials for the other side. A status that ends a dialog (RFC 5057 §5.1) refers to the
+/// other leg, but would end this one too. Subscriptions are end to end, so their status is kept.
 pub(crate) const fn told(method: Method, code: u16) -> u16 {
     match code {
         401 | 407 => 403,
@@ -112,15 +113,15 @@ pub(crate) const fn told(method: Method, code: u16) -> u16 {
     }
 }
 
-/// RFC 3261 §8.2.2.3: what the request requires and nobody here understands.
+/// Rejects a request that requires unsupported extensions (RFC 3261 §8.2.2.3).
 pub(crate) fn refuse_extension(core: &mut Core, env: &Env<'_>, server: u32, unknown: String) {
     let Some(mut reply) = core.reply(server, 420, "") else { return };
     reply.add(Name::Unsupported, unknown);
     core.respond(env, server, 420, reply.finish());
 }
 
-/// The options that a request requires of whoever is behind us. Reliable provisional responses are none of them: those to a
-/// re-INVITE end here.
+/// The required option tags to forward. `100rel` is excluded, because provisional responses to a re-INVITE are not
+/// forwarded.
 pub(crate) fn required(message: &Message) -> impl Iterator<Item = &'static str> {
     let required = |option: &&'static str| *option != "100rel" && message.lists(Name::Require, option);
     TRANSPARENT_OPTIONS.into_iter().filter(required)

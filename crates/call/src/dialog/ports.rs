@@ -1,4 +1,4 @@
-//! Ports of the relay for an offer in mid-call: they are taken before it goes on, also where a stream is added (RFC 3264 §8.1).
+//! Allocates relay ports for a mid-call offer before it is forwarded, including for added streams (RFC 3264 §8.1).
 
 use crate::core::Core;
 use crate::core::event::{About, Event};
@@ -10,12 +10,13 @@ use sip::{Message, Method};
 use std::net::IpAddr;
 
 impl Core {
-    /// Lets an event go on, unless it brings an offer for which ports are missing: then they are asked for first.
+    /// Passes an event through, unless its offer needs more ports. In that case requests the ports and defers the
+    /// event.
     pub(crate) fn make_room(&mut self, event: Event) -> Option<Event> {
         let hosts = self.media.hosts().filter(|_| !self.resources.is_anchoring());
         let Some(mut peers) = hosts else { return Some(event) };
         let offer = self.offer_of(&event).and_then(|(side, body)| Some((side, self.media.read(body).ok()?)));
-        // One that cannot be read is refused where it would be passed on.
+        // An unparsable offer is rejected later, when it would be forwarded.
         let Some((side, offer)) = offer else { return Some(event) };
         let heard = self.host_of(side).unwrap_or(peers[side.index()]);
         peers[side.index()] = place(heard, Some(&offer));
@@ -28,7 +29,7 @@ impl Core {
         None
     }
 
-    /// The answer about ports: what waited for them goes on, with them or without.
+    /// Handles the result of a port request. The deferred event proceeds whether or not ports were granted.
     pub(crate) fn room_made(&mut self, ports: Option<Ports>) -> Option<Event> {
         let Some(event) = self.delayed.take() else { return Some(Event::Anchored(ports)) };
         if let Some(ports) = ports {
@@ -37,7 +38,7 @@ impl Core {
         Some(*event)
     }
 
-    /// From which host the SIP of a party comes, as far as it is certain which party that is.
+    /// The IP address of a party's SIP signalling, if the party on that side is unambiguous.
     pub(crate) fn host_of(&self, side: MediaSide) -> Option<IpAddr> {
         let flow = match (&*self.paths, side) {
             ([path], _) => Some(path.leg(side).flow),
@@ -47,17 +48,17 @@ impl Core {
         flow.filter(|flow| !flow.is_between_calls()).map(|flow| flow.remote.ip())
     }
 
-    /// Who makes an offer in an event, and which.
+    /// The SDP offer in an event, and the side that made it.
     fn offer_of(&mut self, event: &Event) -> Option<(MediaSide, Bytes)> {
         let (side, message): (MediaSide, &Message) = match event {
-            // What comes while an offer is open answers it, or is refused.
+            // SDP that arrives while an offer is open either answers it or is rejected.
             Event::Request { side, message, .. }
                 if matches!(message.method(), Method::Invite | Method::Update | Method::Prack)
                     && self.media.open_offer().is_none() =>
             {
                 (*side, &**message)
             }
-            // What answers a request without a body may bring an offer.
+            // The response to a request without a body may carry an offer.
             Event::Response { about: About { client, .. }, message } if message.code()? < 300 => {
                 let client = self.tx.client(*client)?;
                 let is_late = client.request.as_ref().is_some_and(|request| request.bytes().ends_with(b"\r\n\r\n"));
@@ -83,7 +84,7 @@ impl Core {
 }
 
 impl Core {
-    /// Ports that were taken for a leg that did not come, while the media of the call bypasses us.
+    /// Frees ports allocated for a leg that was never established, if the call's media bypasses the relay.
     pub(crate) fn free_spare_ports(&mut self) {
         if self.resources.is_anchored() && self.media.bypasses() {
             self.resources.free_media(&mut self.out);

@@ -1,6 +1,6 @@
-//! INVITE with Replaces (RFC 3891): whoever sends it takes the place of a party of an answered call. To the other party it is a re-INVITE,
-//! so it passes as one ([`crate::dialog::forward`]); what differs is here. Another call of ours asks by it for an attended transfer
-//! ([`crate::transfer::attended`]), or a phone whose user goes on at another one.
+//! INVITE with Replaces (RFC 3891): the sender replaces a party of an answered call. The other party sees a re-INVITE,
+//! so it is forwarded as one ([`crate::dialog::forward`]); this module handles the differences. It is sent by another
+//! call of ours for an attended transfer ([`crate::transfer::attended`]), or by a phone to which a user moves the call.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -25,16 +25,16 @@ pub(crate) fn is_meant(core: &Core, message: &Message) -> bool {
     message.method() == Method::Invite && call == Some(core.id)
 }
 
-/// Takes it in, or refuses it.
+/// Accepts or rejects an INVITE with Replaces.
 pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> Option<Event> {
-    // Without a Contact there is nobody to talk to in the place.
+    // Without a Contact the new party would be unreachable.
     let replaces = message.get(Name::Replaces).and_then(Replaces::parse).filter(|_| message.contact().is_some());
     let found = replaces.map(|replaces| find(core, &replaces));
     let side = match found.unwrap_or(Err(400)) {
         Ok(side) => side,
         Err(code) => return refuse(core, env, &message, flow, code),
     };
-    // Over UDP it comes again by itself, when an exchange that is under way is over.
+    // Over UDP it is retransmitted, and can be accepted once the pending exchange has ended.
     if let Some(code) = glare::glare(core, side, 0, &message) {
         return if flow.transport.is_reliable() { refuse(core, env, &message, flow, code) } else { None };
     }
@@ -67,7 +67,7 @@ fn refuse(core: &mut Core, env: &Env<'_>, message: &Arc<Message>, flow: &Flow, c
     None
 }
 
-/// The party that is to be replaced, or the code that says why it is not (RFC 3891 §3).
+/// The party to replace, or the status for rejecting the request (RFC 3891 §3).
 fn find(core: &Core, replaces: &Replaces<'_>) -> Result<MediaSide, u16> {
     let leg = core.paths.iter().flat_map(|path| path.legs.iter().zip([MediaSide::A, MediaSide::B])).find(|(leg, _)| {
         let dialog = &leg.dialog;
@@ -78,17 +78,17 @@ fn find(core: &Core, replaces: &Replaces<'_>) -> Result<MediaSide, u16> {
         Some((leg, _)) if leg.gone => Err(603),
         Some((leg, _)) if !leg.dialog.is_early() && replaces.early_only => Err(486),
         Some((leg, side)) if !leg.dialog.is_early() => Ok(side),
-        // One that rings can be neither transferred nor fetched.
+        // An early dialog can be neither transferred nor picked up.
         Some(_) | None => Err(481),
     }
 }
 
-/// The party whose place the sender of a request wants, if that is what it wants.
+/// The side that a request wants to replace, if it is an INVITE with Replaces.
 pub(crate) fn wants(core: &mut Core, server: u32) -> Option<MediaSide> {
     core.tx.server(server).filter(|server| is_replacing(server)).map(|server| server.side)
 }
 
-/// Whether somebody is about to take the place of this party.
+/// Whether this party is about to be replaced.
 pub(crate) fn is_under_way(core: &Core, side: MediaSide) -> bool {
     core.tx.servers.iter().any(|server| server.side == side && server.is_open() && is_replacing(server))
 }
@@ -98,7 +98,8 @@ fn is_replacing(server: &Server) -> bool {
     server.method == Method::Invite && request.is_some_and(|request| request.to_tag().is_none())
 }
 
-/// The other party has agreed: the sender of `request` takes the place, and whoever had it is left. Answers the tag of the new dialog.
+/// Replaces a party with the sender of `request` once the other party has accepted, and ends the old leg. Returns the
+/// new dialog's tag.
 pub(crate) fn take_place(
     core: &mut Core,
     env: &Env<'_>,
@@ -109,7 +110,7 @@ pub(crate) fn take_place(
     let (tag, flow) = (core.tag(side), core.tx.server(server)?.to);
     let mut dialog = Dialog::uas(request, &tag)?;
     dialog.confirm_as_uas();
-    // Neither the one who leaves nor the other one hears any more of what was under way between them.
+    // Reject the requests still pending between the departing and the remaining party.
     let open = core.tx.servers.iter().filter(|other| other.id != server && other.is_open());
     let open: SmallVec<[_; 2]> = open.map(|other| (other.id, if other.side == side { 481 } else { 480 })).collect();
     open.into_iter().for_each(|(other, code)| core.refuse(env, other, code));

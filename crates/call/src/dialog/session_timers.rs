@@ -1,4 +1,4 @@
-//! Session timers of both legs (RFC 4028): our refreshes, and the end of a session that nobody refreshes.
+//! Session timers on both legs (RFC 4028): sends our refreshes and detects expired sessions.
 
 use crate::context::Env;
 use crate::core::leg::Path;
@@ -13,10 +13,11 @@ use std::time::Duration;
 
 const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
 
-/// How many refreshes in a row may stay without an answer: the way to a party may be closed for a minute while it talks.
+/// The limit on consecutive unanswered refreshes. Signalling to a party may be blocked for a minute while its media
+/// still flows.
 const MOST_UNANSWERED: u8 = 3;
 
-/// The least pause before a refresh that was not accepted is sent again; of a long session it is a tenth.
+/// The minimum delay before retrying a failed refresh. For a long session the delay is a tenth of the interval.
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// When the next session timer is due.
@@ -24,7 +25,7 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
     core.paths.first()?.legs.iter().filter_map(|leg| leg.timer.as_ref()?.poll_timeout()).min()
 }
 
-/// Refreshes what is due; the side whose session has expired.
+/// Sends the refreshes that are due. Returns the side whose session has expired, if any.
 pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
     for side in SIDES {
         let leg = core.paths.first_mut()?.leg_mut(side);
@@ -49,14 +50,14 @@ pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
     None
 }
 
-/// Sends UPDATE, or where the other side does not allow it a re-INVITE that repeats our description.
+/// Sends an UPDATE or, if the peer does not allow it, a re-INVITE that repeats our SDP.
 fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
     let body = core.media.last(side);
     let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(side)) else { return };
     let Some(timer) = leg.timer.as_mut() else { return };
     let updates = leg.updates;
     if !updates && core.media.open_offer().is_some() {
-        // An exchange of theirs is under way: wait for it.
+        // Wait for the parties' pending offer/answer exchange.
         timer.retry_after(env.now.mono, Duration::from_secs(2));
         return;
     }
@@ -80,31 +81,31 @@ fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
     });
 }
 
-/// Writes the session timer of a leg into a request that goes there: one without it would end the timer (RFC 4028 §7.4).
+/// Adds a leg's session timer to an outgoing request. Omitting it would turn the timer off (RFC 4028 §7.4).
 pub(crate) fn write(builder: &mut Builder, timer: &SessionTimer, min_se: u32) {
     let refresher = if timer.we_refresh() { "uac" } else { "uas" };
     builder.add(Name::SessionExpires, format_args!("{};refresher={refresher}", timer.seconds()));
     builder.add(Name::MinSe, min_se);
 }
 
-/// A 2xx to our refresh came.
+/// Handles a 2xx to our refresh.
 pub(crate) fn refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, message: &Message) {
     refreshed_at(core, env, (0, side), message);
 }
 
-/// A 2xx to an INVITE or UPDATE came on one leg of a path.
+/// Handles a 2xx to an INVITE or UPDATE on one leg of a path.
 pub(crate) fn refreshed_at(core: &mut Core, env: &Env<'_>, (path, side): (usize, MediaSide), message: &Message) {
     let Some(path) = core.paths.get_mut(path) else { return };
     let leg = path.leg_mut(side);
     leg.unanswered = 0;
     leg.refresh(message, env.locals);
     let policy = Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
-    // One that knows no session timers answers without one: it is asked again all the same.
+    // A peer without session timer support omits the header. Keep refreshing anyway.
     let again = leg.timer.map(|timer| SessionTimer::new(env.now.mono, timer.seconds(), true));
     leg.start_timer(env.now.mono, policy.answered(env.now.mono, message).or(again));
 }
 
-/// Our refresh was refused, so somebody is there: the session begins anew, and is refreshed a little later.
+/// Handles a rejected refresh. The peer is alive, so the timer restarts and the refresh is retried shortly.
 pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: &Message) {
     let code = message.code().unwrap_or(0);
     // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side.
@@ -128,7 +129,8 @@ pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: 
     leg.start_timer(env.now.mono, Some(timer));
 }
 
-/// Our refresh got no answer; whether it is sent again. Some user agents say nothing to an UPDATE, though they allow it.
+/// Handles an unanswered refresh and returns whether it will be retried. Some user agents ignore UPDATE although they
+/// allow it.
 pub(crate) fn unanswered(core: &mut Core, env: &Env<'_>, side: MediaSide) -> bool {
     let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(side)) else { return false };
     leg.updates = false;
@@ -160,7 +162,7 @@ pub(crate) fn agree_session(
     path.leg_mut(side).start_timer(env.now.mono, Some(agreed.timer));
 }
 
-/// What a request of the other side and our own wishes agree on: nothing, where neither wants a session timer.
+/// Negotiates the session timer from a request and our policy. `None` if neither side wants one.
 pub(crate) fn session_of(env: &Env<'_>, wishes: Option<Policy>, request: &Message) -> Option<Agreed> {
     if wishes.is_none() && request.session_expires().is_none() {
         return None;

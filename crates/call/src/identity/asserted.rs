@@ -1,5 +1,5 @@
-//! Who a message says that its sender is (RFC 3323, RFC 3325), and how addresses of people are written: with our host, without
-//! a port, and marked as a telephone number where they are one (RFC 3261 §19.1.1, §19.1.6).
+//! Asserted identity and privacy (RFC 3323, RFC 3325), and the format of user addresses: with our host, without a port,
+//! and with `user=phone` for telephone numbers (RFC 3261 §19.1.1, §19.1.6).
 
 use model::{Identity, Notation};
 use sip::addr::NameAddr;
@@ -13,18 +13,18 @@ use std::fmt::Write as _;
 /// Most identities that a message may assert: one `sip:` and one `tel:` (RFC 3325 §9.1).
 const MAX_ASSERTED: usize = 2;
 
-/// What an INVITE says of its caller and of the called number that is no decision of ours, but goes on with the call.
+/// Details about the caller and the called number in an INVITE that are passed on unchanged.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Said<'a> {
     /// The display name in From, as written.
     pub(crate) from: &'a str,
-    /// The one in P-Asserted-Identity.
+    /// The display name in P-Asserted-Identity.
     pub(crate) asserted: &'a str,
-    /// What the caller's network says of its line, such as `;cpc=payphone` or `;isup-oli=62`: toll-free numbers bill by it.
+    /// The calling party's category, such as `;cpc=payphone` or `;isup-oli=62`. Toll-free billing depends on it.
     pub(crate) category: String,
     /// The number was asserted as `tel:` too.
     pub(crate) has_tel: bool,
-    /// What is known of the called number, such as `;npdi;rn=+12025550000`.
+    /// Parameters of the called number, such as `;npdi;rn=+12025550000`.
     pub(crate) parameters: String,
 }
 
@@ -48,7 +48,7 @@ fn scheme_of(address: &NameAddr<'_>) -> Option<Scheme> {
     address.parsed_uri().map(|uri| uri.scheme)
 }
 
-/// The identities that a message asserts for its sender: P-Asserted-Identity, or what older user agents have in its place.
+/// The sender's asserted identities: P-Asserted-Identity, or the headers that older user agents use instead.
 pub(crate) fn asserted(message: &Message) -> SmallVec<[NameAddr<'_>; MAX_ASSERTED]> {
     for name in [Name::PAssertedIdentity, Name::PPreferredIdentity] {
         let found: SmallVec<_> = message.values(name).filter_map(NameAddr::parse).take(MAX_ASSERTED).collect();
@@ -68,21 +68,21 @@ fn remote_party(message: &Message) -> Option<NameAddr<'_>> {
     message.values(Name::RemotePartyId).filter_map(NameAddr::parse).find(is_sender)
 }
 
-/// The asserted number: that of the first identity that has an international one, else whatever the first one is called.
+/// The asserted number: the first one that is a valid international number, or else the first identity's user part.
 pub(crate) fn asserted_number(message: &Message, notation: &Notation) -> Option<String> {
     let asserted = asserted(message);
     let users = || asserted.iter().filter_map(|identity| identity.parsed_uri()?.number());
     users().find(|user| trunk::translate::shown(user, notation).is_some()).or_else(|| users().next())
 }
 
-/// Whether the sender does not want to be known.
+/// Whether the sender requests privacy.
 pub(crate) fn wants_privacy(message: &Message) -> bool {
     let asks = |value: &str| {
         ["id", "user", "header", "full", "uri"].iter().any(|known| value.trim_matches('"').eq_ignore_ascii_case(known))
     };
     let by_header =
         message.lines(Name::Privacy).flat_map(|line| line.split([';', ','])).any(|value| asks(value.trim()));
-    // `full-network` hides as `full` does.
+    // `full-network` is treated as `full`.
     let by_party = |address: NameAddr<'_>| {
         address.params.get("privacy").is_some_and(|value| value.split(['-', ',']).next().is_some_and(asks))
     };
@@ -105,13 +105,13 @@ pub(crate) fn wants_privacy(message: &Message) -> bool {
         || message.is_request() && message.from().is_some_and(by_name)
 }
 
-/// Tells a partner who speaks, in the headers that it reads beside From. `party` is whose part that is in the call, as Remote-Party-ID
-/// names it: `calling` or `called`.
+/// Adds the identity headers that a peer is configured to read besides From. `party` is the Remote-Party-ID role:
+/// `calling` or `called`.
 pub(crate) fn assert_identity(builder: &mut Builder, reader: &Notation, address: &str, party: &str, hidden: bool) {
     if reader.reads(Identity::Asserted) {
         builder.add_pieces(Name::PAssertedIdentity, &[address]);
     }
-    // RFC 3325 §9.2: only who asks for a call has a preference.
+    // RFC 3325 §9.2: only the caller sends a preferred identity.
     if reader.reads(Identity::Preferred) && party == "calling" {
         builder.add_pieces(Name::PPreferredIdentity, &[address]);
     }
@@ -121,13 +121,13 @@ pub(crate) fn assert_identity(builder: &mut Builder, reader: &Notation, address:
     }
 }
 
-/// What a partner has looked up of the called number (RFC 4694) or says of the trunk group that shall take it (RFC 4904).
+/// Parameters of the called number for number portability (RFC 4694) and trunk groups (RFC 4904).
 const NUMBER_PARAMETERS: [&str; 7] = ["npdi", "rn", "rn-context", "cic", "cic-context", "tgrp", "trunk-context"];
 
-/// The calling party's category as ISUP has it, under the names that gateways give it.
+/// The parameter names that gateways use for the ISUP calling party's category.
 const CATEGORIES: [&str; 3] = ["cpc", "oli", "isup-oli"];
 
-/// The `known` parameters of a URI's number, each with its `;`. Some write them behind the host.
+/// The `known` parameters of a URI's number, each with its `;`. Some peers put them after the host.
 fn parameters(uri: &Uri<'_>, known: &[&str]) -> String {
     let of_number = uri.user.and_then(|user| user.split_once(';')).map_or("", |(_, params)| params);
     let mut out = String::new();
@@ -140,19 +140,19 @@ fn parameters(uri: &Uri<'_>, known: &[&str]) -> String {
     out
 }
 
-/// The host of `host:port`: From, To and their kin have no port (RFC 3261 §19.1.1, table 1).
+/// The host of `host:port`. From, To and similar headers have no port (RFC 3261 §19.1.1, table 1).
 pub(crate) fn host_of(address: &str) -> &str {
     split_host_port(address).map_or(address, |(host, _)| host)
 }
 
-/// What a URI says behind its host where its user is a telephone number: it is one only with its `+`, any other would need a
-/// context (RFC 3966 §5.1.4).
+/// The `;user=phone` suffix, if the user part is a global number. A number without `+` would need a context (RFC 3966
+/// §5.1.4).
 pub(crate) fn phone_mark(user: &str) -> &'static str {
     let number = user.split(';').next().and_then(|user| user.strip_prefix('+')).unwrap_or("");
     if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()) { ";user=phone" } else { "" }
 }
 
-/// A display name as it may stand before `<`, with its blank: in quotes, unless it is made of tokens (RFC 3261 §25.1).
+/// Formats a display name with its trailing space. It is quoted unless it consists of tokens (RFC 3261 §25.1).
 pub(crate) fn name_before(display: &str) -> Cow<'_, str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b" -.!%*_+`'~".contains(&byte);
     match display {
@@ -162,7 +162,7 @@ pub(crate) fn name_before(display: &str) -> Cow<'_, str> {
     }
 }
 
-/// The text as the user part of a URI: `#` may not stand there (RFC 3261 §25.1).
+/// Escapes text for the user part of a URI, where characters such as `#` are not allowed (RFC 3261 §25.1).
 pub(crate) fn escaped(user: &str) -> Cow<'_, str> {
     if user.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'+') {
         return Cow::Borrowed(user);
@@ -178,31 +178,31 @@ pub(crate) fn escaped(user: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// As whom a message tells somebody of people: at our host, with numbers in the notation of whoever is told.
+/// How user addresses are rewritten for a recipient: with our host, and with numbers in the recipient's notation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retold<'a> {
-    /// Stands in place of the hosts of the other network.
+    /// Replaces the other network's host names.
     pub(crate) host: &'a str,
-    /// Of whoever wrote the message.
+    /// The sender's number notation.
     pub(crate) from: Notation,
-    /// Of whoever gets it.
+    /// The recipient's number notation.
     pub(crate) to: Notation,
 }
 
 impl Retold<'_> {
-    /// The user part of a URI; its parameters stay.
+    /// Converts the user part of a URI, keeping its parameters.
     fn user(&self, user: &str) -> String {
         let (number, parameters) = user.split_at(user.find(';').unwrap_or(user.len()));
         [&*trunk::translate::restated(number, &self.from, &self.to), parameters].concat()
     }
 }
 
-/// An address of somebody with our host in place of its own, parameters of the header kept; `None` if it cannot be read.
+/// Rewrites an address with our host, keeping its header parameters. `None` if it cannot be parsed.
 pub(crate) fn at_host(address: &NameAddr<'_>, to: &Retold<'_>) -> Option<String> {
     let uri = address.parsed_uri()?;
     let name = name_before(address.display);
     let params = address.params.as_str();
-    // What stands for nobody stands for nobody here as well.
+    // An anonymous address stays anonymous.
     if uri.scheme == Scheme::Tel && uri.user.is_some_and(|number| !number.starts_with('+')) {
         // A local number means nothing outside its sender's network (RFC 3966 §5.1.5).
         let user = to.user(&uri.number()?);
@@ -217,7 +217,7 @@ pub(crate) fn at_host(address: &NameAddr<'_>, to: &Retold<'_>) -> Option<String>
     let user = to.user(uri.user.unwrap_or(""));
     let user = &*user;
     let at = if user.is_empty() { "" } else { "@" };
-    // RFC 4458: why a call came there. Any other parameter is about the way to a host that is not named any more.
+    // Keep `cause`, the redirection reason (RFC 4458). Other parameters concern routing to the host that was removed.
     let cause = uri.params.get("cause").map(|cause| [";cause=", cause].concat()).unwrap_or_default();
     let mark = if uri.is_phone() && uri.user == Some(user) { ";user=phone" } else { phone_mark(user) };
     let sign = if uri.headers.is_empty() { "" } else { "?" };

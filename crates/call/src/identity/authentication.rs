@@ -1,7 +1,7 @@
-//! Who sends an INVITE: by its source address, by a name in its certificate, or by its digest. Nothing is reserved here.
+//! Identifies the sender of an INVITE by source address, certificate name or digest. Nothing is reserved here.
 //!
-//! Whether a name exists must not show: whoever calls from an address that no trunk names is challenged, as soon as
-//! anybody may call from anywhere, and a wrong name fares as a wrong password.
+//! Responses must not reveal whether a user name exists. If any user or trunk may call from any address, every unknown
+//! address is challenged, and an unknown name is treated like a wrong password.
 
 use crate::context::Env;
 use crate::identity::numbers::{account_called, dialled};
@@ -15,35 +15,36 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use trunk::translate;
 
-/// What becomes of an INVITE before it is routed.
+/// The result of authenticating an INVITE.
 #[derive(Clone, Debug)]
 pub(crate) enum Verdicted {
-    /// It is let in, by what it was recognised.
+    /// Authenticated: the source, and how it was identified.
     Known(Source, By),
-    /// A digest is asked for.
+    /// A digest challenge is required.
     Challenge {
-        /// Of this algorithm.
+        /// The algorithm to challenge with.
         algorithm: Algorithm,
-        /// The last one was right, but old or of a weaker algorithm.
+        /// The previous response was correct, but had an old nonce or a weaker algorithm.
         stale: bool,
     },
-    /// Known and refused: malformed digest, no tech prefix.
+    /// Rejected with this status, for example for a malformed digest or a missing tech prefix.
     Refused(u16),
-    /// A wrong password, or one for nobody.
+    /// A wrong password or an unknown user name.
     Wrong,
-    /// Nobody knows where it comes from.
+    /// An unknown source.
     Stranger,
 }
 
-/// Finds out who sends an INVITE: by its source address, its certificate or its digest, or by all that the trunk wants.
+/// Identifies the sender of an INVITE by source address, certificate or digest, or by the combination that the trunk
+/// requires.
 pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> Verdicted {
     let trunks = by_connection(env, invite, flow);
     let dialled = dialled(invite).unwrap_or_default();
     let fits = |trunk: &&Arc<Trunk>| {
         trunk.ingress.as_ref().is_some_and(|ingress| translate::has_tech_prefix(&dialled, &ingress.tech_prefix))
     };
-    // Where several trunks share an address, the longest tech prefix tells whose call it is, and before that the name of the
-    // account that we have with the carrier.
+    // Among trunks that share an address, prefer the one whose carrier account name was called, then the longest tech
+    // prefix.
     let belongs = |trunk: &&Arc<Trunk>| {
         let prefix = trunk.ingress.as_ref().map_or(0, |ingress| ingress.tech_prefix.len());
         (account_called(trunk, &dialled).is_some(), prefix)
@@ -61,15 +62,15 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
         Some(credentials) => by_digest(env, invite, flow, &credentials),
         None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, invite, &trunks),
         None if !trunks.is_empty() && !claims_known_name(env, invite) => Verdicted::Refused(403),
-        // Who calls from anywhere is known by nothing but its credentials: From may hold a number, and whether a name is
-        // one of ours must not show.
+        // A caller from an unknown address is identified only by its credentials: From may hold a number, and the
+        // response must not reveal whether a name exists.
         None if knows_roamers(env) => asked(env, invite, &[]),
         None => Verdicted::Stranger,
     }
 }
 
-/// The trunks that a request may be of, as its connection has it: those that its certificate names, else those of its address that want no
-/// certificate.
+/// The candidate trunks for a connection: those named by its certificate, or else those with its address that require
+/// no certificate.
 fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [Arc<Trunk>]> {
     let named = by_certificate(env.view, invite.proven()).into_iter().filter(|trunk| allows_address(trunk, flow));
     let named: Vec<Arc<Trunk>> = named.cloned().collect();
@@ -87,13 +88,14 @@ fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [A
     Cow::Owned(trunks.iter().filter(is_proven).cloned().collect())
 }
 
-/// Whether a certificate with these names is one of a partner.
+/// Whether a certificate with these names belongs to a trunk.
 #[must_use]
 pub fn is_partner(view: &View, proven: &[Box<str>]) -> bool {
     !by_certificate(view, proven).is_empty()
 }
 
-/// A name in a certificate may begin with a wildcard for one label. RFC 5922 §7.2 forbids that, and large carriers do it.
+/// A name in a certificate may begin with a wildcard for one label. RFC 5922 §7.2 forbids that, and large carriers do
+/// it.
 fn by_certificate<'v>(view: &'v View, proven: &[Box<str>]) -> Vec<&'v Arc<Trunk>> {
     let exact: Vec<_> = proven.iter().filter_map(|name| view.trunk_by_certificate(name)).collect();
     if !exact.is_empty() || !proven.iter().any(|name| name.starts_with("*.")) {
@@ -105,7 +107,7 @@ fn by_certificate<'v>(view: &'v View, proven: &[Box<str>]) -> Vec<&'v Arc<Trunk>
     view.trunks().filter(is_named).collect()
 }
 
-/// Whether the certificate of a sender, with these names, has the one that the trunk wants, if it wants one.
+/// Whether the sender's certificate names include the one that the trunk requires, if any.
 fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
     let Some(name) = trunk.ingress.as_ref().and_then(|ingress| ingress.certificate.as_deref()) else { return true };
     let domain = name.split_once('.').map(|(_, domain)| domain);
@@ -113,8 +115,8 @@ fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
     proven.iter().any(|proven| covers(proven))
 }
 
-/// The first challenge, before anybody has proved who he is: by the name in From, if that is one of ours, else by the trunks that
-/// the address belongs to. Whoever turns out to need a stronger algorithm is asked once more.
+/// The first challenge. Its algorithm comes from the user name in From, if known, or else from the trunks with this
+/// address. A sender that turns out to need a stronger algorithm is challenged again.
 fn asked(env: &Env<'_>, invite: &Message, trunks: &[Arc<Trunk>]) -> Verdicted {
     let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.user).unwrap_or("");
     let by_address = || trunks.iter().filter_map(|trunk| trunk.ingress.as_ref()).map(|ingress| ingress.digest).max();
@@ -122,7 +124,7 @@ fn asked(env: &Env<'_>, invite: &Message, trunks: &[Arc<Trunk>]) -> Verdicted {
     Verdicted::Challenge { algorithm, stale: false }
 }
 
-/// Whether anybody may call from an address that no trunk names: a line, or a trunk that has only a password.
+/// Whether calls from any address are possible: there is a SIP user, or a trunk authenticated only by password.
 fn knows_roamers(env: &Env<'_>) -> bool {
     let roams = |trunk: &Arc<Trunk>| {
         trunk.ingress.as_ref().is_some_and(|ingress| ingress.from.is_empty() && ingress.ha1.is_some())
@@ -130,7 +132,7 @@ fn knows_roamers(env: &Env<'_>) -> bool {
     !env.view.tables().users().is_empty() || env.view.trunks().any(roams)
 }
 
-/// The name in From is one that authenticates by digest: a phone beside a partner's gateway.
+/// Whether the name in From authenticates by digest, as for a phone at the same address as a trunk's gateway.
 fn claims_known_name(env: &Env<'_>, invite: &Message) -> bool {
     let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.user).unwrap_or("");
     env.view.user(from).is_some() || env.view.trunk_by_username(from).is_some()
@@ -147,7 +149,7 @@ fn by_digest(env: &Env<'_>, invite: &Message, flow: &Flow, credentials: &Credent
         (None, None) if !knows_roamers(env) => return Verdicted::Stranger,
         (None, None) => (None, None),
     };
-    // A name that is not there fares as one with another password, so that names cannot be told by trying.
+    // Treat an unknown name like a wrong password, to prevent user enumeration.
     let nobody = Ha1 { md5: String::new(), sha256: Some(String::new()) };
     match (verify(env, invite, credentials, ha1.unwrap_or(&nobody), least), source) {
         (Verdict::Malformed, _) => Verdicted::Refused(400),
@@ -167,7 +169,7 @@ fn verify(env: &Env<'_>, invite: &Message, credentials: &Credentials<'_>, ha1: &
     env.settings.challenger.verify(env.now.wall, credentials, invite.method_text(), invite.uri(), ha1, least)
 }
 
-/// A trunk that names addresses and a password wants both.
+/// Whether the source address is allowed. A trunk with both addresses and a password requires both.
 fn allows_address(trunk: &Trunk, flow: &Flow) -> bool {
     let from = trunk.ingress.as_ref().map_or(&[][..], |ingress| &ingress.from);
     from.is_empty() || from.iter().any(|block| block.holds(flow.remote.ip()))

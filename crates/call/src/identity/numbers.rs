@@ -1,4 +1,4 @@
-//! Numbers as a party writes them: whom it has called, as whom it may be shown, and what it may say of others.
+//! Interprets numbers in a party's notation: the called number, the caller ID, and other identities that it may assert.
 
 use crate::context::Env;
 use crate::identity::asserted::{asserted_number, wants_privacy};
@@ -13,20 +13,20 @@ use trunk::Identity;
 use trunk::caller::{Names, Presented};
 use trunk::translate::{self, Unread};
 
-/// What the Request-URI asks for: a number, a name, or an emergency service.
+/// The target of the Request-URI: a number, a name or an emergency service.
 pub(crate) fn dialled(invite: &Message) -> Option<String> {
     let uri = Uri::parse(invite.uri())?;
     if uri.is_emergency() { Some(invite.uri().to_owned()) } else { uri.number() }
 }
 
-/// The account that we have with a carrier, if `dialled` is the name under which we registered it, or the Contact.
+/// Our account with a carrier, if `dialled` is its registered user name or Contact.
 pub(crate) fn account_called<'a>(trunk: &'a Trunk, dialled: &str) -> Option<&'a Registration> {
     let register = trunk.egress.as_ref()?.register.as_ref()?;
     (*trunk.name == *dialled || *register.username == *dialled).then_some(register)
 }
 
-/// [`dialled`] as `source` means it. A carrier with which we have an account calls that, and says elsewhere which number of
-/// ours was called: in P-Called-Party-ID (RFC 7315 §4.2) or in To.
+/// The number that `source` meant by [`dialled`]. A carrier that we register with calls our account name, and puts the
+/// DID in P-Called-Party-ID (RFC 7315 §4.2) or To.
 pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String {
     let dialled = dialled(invite).unwrap_or_default();
     let Some(register) = source.trunk().and_then(|trunk| account_called(trunk, &dialled)) else { return dialled };
@@ -36,25 +36,25 @@ pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String
     let number = |text: &String| translate::shown(text, &notation).and_then(|number| number.parse::<E164>().ok());
     let numbers = named.chain([register.username.to_string()]).filter(|text| number(text).is_some());
     let numbers: SmallVec<[String; 3]> = numbers.collect();
-    // To may hold the number of somebody who forwarded the call to us.
+    // To may hold the number of a party that forwarded the call to us.
     let served = numbers.iter().find(|text| number(text).is_some_and(|number| env.view.number(number).is_some()));
     served.or(numbers.first()).cloned().unwrap_or(dialled)
 }
 
-/// How a party writes numbers, and wants them.
+/// The number notation that a party sends and expects.
 pub(crate) fn notation(env: &Env<'_>, party: &Source) -> Notation {
     env.view.notation(origin(party))
 }
 
-/// The called number as the switch writes it.
+/// The called number in the switch's normalised form.
 ///
 /// # Errors
-/// [`Unread`]: it fits no rule of whoever dialled it.
+/// Returns [`Unread`] if the number matches none of the caller's dialling rules.
 pub(crate) fn called(env: &Env<'_>, source: &Source, dialled: &str) -> Result<String, Unread> {
     translate::called(env.view, origin(source), dialled).map(|read| read.number)
 }
 
-/// Who the caller is, as the INVITE says, and what of it is shown onwards.
+/// The caller ID received in the INVITE, and the identity presented to the callee.
 pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (String, Identity) {
     let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.number()).unwrap_or_default();
     let notation = notation(env, source);
@@ -68,8 +68,7 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
     (asserted.filter(|_| from.is_empty()).unwrap_or(from), identity)
 }
 
-/// What `source` may say of itself beside its own calls, when it answers or forwards one; `None` if the number is not its to
-/// show.
+/// The identity that `source` may assert when it answers or forwards a call; `None` if it may not present the number.
 pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Identity> {
     let believed = source
         .trunk()
@@ -86,7 +85,7 @@ pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Id
     (is_owned || is_line).then(|| Identity { asserted: shown, names: Names::WithoutNumbers, ..Identity::default() })
 }
 
-/// The origin of a plan.
+/// The source as a routing origin.
 pub(crate) fn origin(source: &Source) -> Origin<'_> {
     match source {
         Source::Trunk(trunk) => Origin::Trunk(trunk),

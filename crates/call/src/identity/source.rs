@@ -1,4 +1,4 @@
-//! Who sends a call, or takes one: a partner or a line.
+//! A party that places or receives a call: a trunk or a SIP user.
 
 use crate::note::Party;
 use model::{Egress, Srtp, Transport, Trunk, User};
@@ -8,14 +8,14 @@ use std::sync::Arc;
 /// The origin of a call.
 #[derive(Clone, Debug)]
 pub(crate) enum Source {
-    /// A partner.
+    /// A trunk.
     Trunk(Arc<Trunk>),
-    /// A line.
+    /// A SIP user.
     User(Arc<User>),
 }
 
 impl Source {
-    /// Its name, for notes.
+    /// The party's name for the SIP trace.
     pub(crate) fn party(&self) -> Party {
         match self {
             Self::Trunk(trunk) => Party::Trunk(trunk.name.clone()),
@@ -23,7 +23,7 @@ impl Source {
         }
     }
 
-    /// Whoever a call goes to, as one who may call as well.
+    /// Converts a call's target to a source.
     pub(crate) fn at(target: &Target) -> Self {
         match target {
             Target::Trunk(trunk) | Target::Registered(trunk) => Self::Trunk(trunk.clone()),
@@ -39,7 +39,7 @@ impl Source {
         }
     }
 
-    /// Where its channels are counted: a line may have a limit of its own, or share that of its account.
+    /// The target against which its channels are counted. A SIP user may have its own limit, or share its account's.
     pub(crate) fn place(&self, view: &View) -> Option<Target> {
         let shares = |user: &User| user.account.as_ref().is_some_and(|account| view.pool(account).is_some());
         match self {
@@ -48,17 +48,17 @@ impl Source {
         }
     }
 
-    /// The trunk's name for the record; empty for a line.
+    /// The trunk's name for the CDR; empty for a SIP user.
     pub(crate) fn trunk_name(&self) -> Arc<str> {
         self.trunk().map_or_else(|| Arc::from(""), |trunk| trunk.name.clone())
     }
 
-    /// The name under which metrics count it.
+    /// The label in metrics.
     pub(crate) fn metric(&self) -> Arc<str> {
         self.trunk().map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
     }
 
-    /// Whether it is known by a password, wherever it is.
+    /// Whether the party is authenticated by digest, from any address.
     pub(crate) fn roams(&self) -> bool {
         match self {
             Self::Trunk(trunk) => trunk.ingress.as_ref().is_some_and(|ingress| ingress.from.is_empty()),
@@ -66,7 +66,7 @@ impl Source {
         }
     }
 
-    /// Whether it registers with us, and so comes back by itself when its connection is gone.
+    /// Whether the party registers with us, and therefore reconnects by itself after losing its connection.
     pub(crate) fn registers(&self) -> bool {
         match self {
             Self::Trunk(trunk) => trunk.registers(),
@@ -74,7 +74,7 @@ impl Source {
         }
     }
 
-    /// Whether any node can open TLS to it: the tables know the name in its certificate.
+    /// Whether any node can open a TLS connection to the party, because its certificate name is configured.
     pub(crate) fn is_certified(&self) -> bool {
         let Some(trunk) = self.trunk() else { return false };
         let is_secure = |egress: &Egress| egress.gateways.iter().any(|gateway| gateway.transport == Transport::Tls);
@@ -82,7 +82,7 @@ impl Source {
             || trunk.egress.as_ref().is_some_and(is_secure)
     }
 
-    /// Whether its media is to be encrypted.
+    /// The party's SRTP policy.
     pub(crate) fn srtp(&self) -> Srtp {
         match self {
             Self::Trunk(trunk) => trunk.srtp,
@@ -90,7 +90,7 @@ impl Source {
         }
     }
 
-    /// Whose it is.
+    /// The party's account.
     pub(crate) fn account(&self) -> Arc<str> {
         let account = match self {
             Self::Trunk(trunk) => trunk.account.clone(),

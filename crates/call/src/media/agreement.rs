@@ -1,5 +1,5 @@
-//! What both sides have agreed on, for whoever is not asked: whether an offer is news to the other side, and whether an answer to an
-//! offer of our own is.
+//! The negotiated session, used to avoid involving the other side: detects whether an offer, or an answer to our own
+//! offer, changes anything for it.
 
 use crate::effect::{Effect, MediaSide};
 use crate::media::{Codecs, Media};
@@ -9,19 +9,19 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What holds for one stream.
+/// The negotiated parameters of one stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Term {
     /// Whether media comes from leg A, and from leg B.
     flows: [bool; 2],
-    /// The names of the codecs that both know, in the order of the alphabet.
+    /// The names of the common codecs, sorted alphabetically.
     codecs: Vec<Box<str>>,
-    /// Where leg A and leg B are, as far as the other one has to know that.
+    /// The media addresses of leg A and leg B, if the other leg needs them.
     places: [Option<SocketAddr>; 2],
 }
 
 impl Media {
-    /// What is agreed for each stream; nothing for one that was refused.
+    /// The negotiated parameters of each stream; `None` for a rejected one.
     pub(crate) fn terms(&self) -> Vec<Option<Term>> {
         let (Some(offer), Some(answer)) = (self.said(self.offerer), self.said(self.offerer.other())) else {
             return Vec::new();
@@ -45,11 +45,12 @@ impl Media {
         (0..offer.media_count()).map(term).collect()
     }
 
-    /// Whether an offer of a side tells the other one nothing: it refreshes the session, or its sender has moved behind the relay.
+    /// Whether an offer changes nothing for the other side: it only refreshes the session, or changes an address that
+    /// the relay hides.
     pub(crate) fn is_no_news(&self, side: MediaSide, body: &Bytes) -> bool {
         let (Some(before), Ok(now)) = (self.said(side), Session::from_bytes(body.clone())) else { return false };
         let now = self.align_offer(side, &now).unwrap_or(now);
-        // Keys that end here are none of the other side's business.
+        // Keys that terminate here do not concern the other side.
         let passes_keys = !self.is_secured();
         let is_same = |(a, b): (Description<'_>, Description<'_>)| {
             (a.kind(), a.is_rtp(), a.is_rejected(), a.direction())
@@ -62,30 +63,29 @@ impl Media {
         before.media_count() == now.media_count() && before.medias().zip(now.medias()).all(is_same)
     }
 
-    /// A side offers what was agreed already, and the other one is not asked again: what it is answered.
+    /// Answers an offer that repeats the negotiated session, without involving the other side.
     pub(crate) fn renew(&mut self, out: &mut VecDeque<Effect>, side: MediaSide, body: &Bytes) -> Option<Bytes> {
         if !self.is_secured() {
-            // It fits.
+            // The offer is known to match.
             let _ = self.repeated(out, side, body);
             return self.last(side);
         }
-        // Its keys may be new.
+        // The offer may have new keys.
         let (offer, other) = (Session::from_bytes(body.clone()).ok()?, self.said(side.other())?);
         let offer = self.align_offer(side, &offer).unwrap_or(offer);
         self.exchange(out, side, &offer, other.body()).ok()
     }
 
-    /// What `from` has, offered to whoever has asked for an offer. Who had only answered a hold is not on hold by itself, so this takes the
-    /// call back (RFC 6337 §5.3).
+    /// Offers `from`'s current SDP to a party that requested an offer. A side that only answered a hold is not holding
+    /// itself, so this resumes the call (RFC 6337 §5.3).
     pub(crate) fn offer_as_before(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
         let said = self.said(from)?;
         let said = if self.offerer == from { said } else { resumed(said) };
         self.offer_read(from, Arc::new(said), codecs).ok()
     }
 
-    /// `from` accepts an offer without a word of its own media: what it said last holds, and the offerer is told that, since it
-    /// needs an answer (RFC 3261 §13.2.1). Who had only answered a hold is not on hold by itself. `None` where it has never described
-    /// itself.
+    /// Handles `from` accepting an offer without SDP. The offerer needs an answer (RFC 3261 §13.2.1), so it gets
+    /// `from`'s last SDP. A side that only answered a hold is not holding itself. `None` if `from` has never sent SDP.
     pub(crate) fn answer_as_before(
         &mut self,
         out: &mut VecDeque<Effect>,

@@ -1,12 +1,13 @@
-//! What an offer tells the relay before it is answered: who makes it takes media from then on (RFC 3264 §5.1), and the first words
-//! of whoever answers may overtake the answer.
+//! Configures the relay from an offer before it is answered. The offerer must accept media from then on (RFC 3264
+//! §5.1), and the answerer's first packets may overtake the answer.
 
 use crate::effect::{Effect, MediaSide, Steer};
 use crate::media::{Media, handshake, steering};
 use sip::sdp::{Session, hold};
 
 impl Media {
-    /// `from` offers this. Within a call it says nothing new, unless it ends a hold of its own.
+    /// Prepares the relay for an offer from `from`. A mid-call offer needs no update unless it ends the sender's own
+    /// hold.
     pub(super) fn expect(&mut self, from: MediaSide, offer: &Session) {
         let to_new = self.remote[from.other().index()].is_none();
         let former = self.remote[from.index()].clone().filter(|_| !to_new);
@@ -16,20 +17,21 @@ impl Media {
         }
     }
 
-    /// The party on `side` has left, and another one is called in its place: who stays hears that one before it answers.
+    /// The party on `side` has left and its replacement is being called. Lets the remaining party receive the
+    /// replacement's early media.
     pub(crate) fn make_way(&mut self, side: MediaSide) {
         let stays = side.other();
         let said = self.remote[stays.index()].clone().and_then(|said| Session::from_bytes(said).ok());
         self.early = said.map(|said| self.offering(stays, &said, true)).unwrap_or_default();
     }
 
-    /// The party for which way was made may encrypt its first words: none pass.
+    /// Blocks the replacement's early media, which may be encrypted.
     pub(crate) fn await_keys(&mut self) {
         self.early.iter_mut().for_each(|steer| steer.receives = false);
     }
 
-    /// Where the media bypasses us nobody is steered. First words that may be encrypted do not pass, for their keys come with the answer; but
-    /// whoever was there before hears no more.
+    /// The relay updates for an offer; none if the media bypasses the relay. Early media that may be encrypted is
+    /// blocked, because its keys come with the answer, but the previous party still stops receiving media.
     fn offering(&self, from: MediaSide, offer: &Session, to_new: bool) -> Vec<Steer> {
         let passes = !to_new || self.is_plain(from.other(), offer);
         let [told, said] = self.in_force(from);
@@ -46,11 +48,11 @@ impl Media {
         steers
     }
 
-    /// What is to be told, once everything else of a turn is done.
+    /// Returns the next pending relay update, after all other effects of the turn.
     pub(crate) fn poll_early(&mut self) -> Option<Effect> {
         let steer = self.early.pop();
         if self.early.is_empty() {
-            // A call that is held must not keep the room.
+            // A long-lived call must not retain the buffer.
             self.early = Vec::new();
         }
         steer.map(|steer| Effect::Steer(Box::new(steer)))

@@ -1,7 +1,8 @@
-//! Legs whose keys come out of a handshake on the port of the media (DTLS-SRTP, RFC 5763), as browsers want it: what the descriptions say of
-//! the certificate, of ICE (RFC 8839) and of ports that are shared.
+//! Legs keyed by a DTLS handshake on the media port (DTLS-SRTP, RFC 5763), as in WebRTC: the SDP attributes for the
+//! certificate, ICE (RFC 8839) and shared ports.
 //!
-//! As with other keys nothing is stored by itself: what we are known by on a leg stands in what its party was told last.
+//! As with SDES, nothing is stored separately. Our fingerprint and ICE credentials are read from the last SDP sent on
+//! the leg.
 
 use crate::media::key_maker::KeyMaker;
 use dtls::{Credentials, Fingerprint, Terms};
@@ -9,11 +10,11 @@ use sip::sdp::{Keying, Media as Stream, Protocol, Session};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
 
-/// What only a browser understands, and everybody else has to carry through its network.
+/// WebRTC-specific attributes, which would only burden other peers' networks.
 pub(super) const OF_BROWSERS: &[&str] =
     &["extmap", "mid", "msid", "rtcp-fb", "rtcp-mux", "rtcp-mux-only", "rtcp-rsize", "ssrc", "ssrc-group"];
 
-/// Whether a stream is keyed by a handshake.
+/// Whether a stream uses DTLS-SRTP.
 pub(super) fn is_shaken(stream: &Stream<'_>) -> bool {
     stream.protocol() == Protocol::DtlsSrtp
 }
@@ -44,31 +45,31 @@ fn sends_checks(said: &Stream<'_>) -> bool {
     has("ice-ufrag") && !has("ice-lite") && !has("ice-mismatch")
 }
 
-/// The certificates that may stand at the other end.
+/// The fingerprints of the certificates that the peer may present.
 fn fingerprints(stream: &Stream<'_>) -> Vec<Fingerprint> {
     stream.fingerprints().into_iter().filter_map(|value| value.parse().ok()).collect()
 }
 
-/// Whether a handshake with whoever says this can come to anything.
+/// Whether a DTLS handshake with the sender of this SDP can succeed.
 pub(super) fn is_possible(stream: &Stream<'_>) -> bool {
     is_shaken(stream) && !fingerprints(stream).is_empty()
 }
 
-/// What we are known by on a leg.
+/// Our certificate fingerprint and ICE credentials on a leg.
 struct Own {
     fingerprint: String,
     ice: Option<Credentials>,
 }
 
 impl Own {
-    /// As a party was told it.
+    /// Reads them from the SDP that we sent.
     fn of(told: &Stream<'_>) -> Option<Self> {
         let value = |name| told.attribute(name).map(str::to_owned);
         let ice = value("ice-ufrag").zip(value("ice-pwd")).map(|(ufrag, password)| Credentials { ufrag, password });
         Some(Self { fingerprint: value("fingerprint")?, ice })
     }
 
-    /// For somebody new, or who begins anew.
+    /// Generates them for a new party or a restart.
     fn new(maker: &mut KeyMaker) -> Option<Self> {
         let fingerprint = maker.fingerprint()?.to_owned();
         let mut random = [0; 24];
@@ -76,7 +77,7 @@ impl Own {
         Some(Self { fingerprint, ice: Some(Credentials::from_random(random)) })
     }
 
-    /// What a stream at this address says, after its `mid` and whether its reports come to the same port.
+    /// Builds the attributes for a stream at this address, starting with its `mid` and `rtcp-mux`.
     fn keying(self, proto: &str, setup: &str, [mid, mux]: [Option<String>; 2], at: SocketAddr) -> Keying {
         let mut attributes: SmallVec<[String; 4]> = mid.into_iter().chain(mux).collect();
         attributes.push(format!("fingerprint:{}", self.fingerprint));
@@ -84,7 +85,7 @@ impl Own {
         if let Some(Credentials { ufrag, password }) = self.ice {
             attributes.push(format!("ice-ufrag:{ufrag}"));
             attributes.push(format!("ice-pwd:{password}"));
-            // The one that there is: whoever wants to talk can send to it (RFC 8445 §5.1.1.1, §5.1.2.1).
+            // A single host candidate, which every peer can reach (RFC 8445 §5.1.1.1, §5.1.2.1).
             attributes.push(format!("candidate:1 1 udp 2130706431 {} {} typ host", at.ip(), at.port()));
             attributes.push("end-of-candidates".to_owned());
         }
@@ -92,7 +93,8 @@ impl Own {
     }
 }
 
-/// How a stream is offered; the party was `told` this last, and a handshake may have given it keys. `None` where this node has no certificate.
+/// The attributes for offering a stream. `told` is the SDP last sent to the party; `has_keys` is set if a handshake has
+/// completed. `None` if this node has no certificate.
 pub(super) fn offer(
     maker: &mut KeyMaker,
     told: Option<&Stream<'_>>,
@@ -102,19 +104,20 @@ pub(super) fn offer(
 ) -> Option<Keying> {
     let mut own = told.and_then(Own::of).or_else(|| Own::new(maker))?;
     if told.is_some_and(|told| told.rtp_address() != Some(at)) {
-        // Whoever is to send elsewhere looks for a way there (RFC 5245 §9.1.1.1).
+        // A new address requires an ICE restart (RFC 5245 §9.1.1.1).
         own.ice = own.ice.and(Own::new(maker)?.ice);
     }
     if !has_keys {
-        // Keys hold as long as the party is told the same certificate (RFC 8842 §6), though that may be another node's; a handshake can only be
-        // made with this one's.
+        // Keys stay valid while the fingerprint is unchanged (RFC 8842 §6), even if it is another node's. A new
+        // handshake needs this node's certificate.
         maker.fingerprint()?.clone_into(&mut own.fingerprint);
     }
     let mid = format!("mid:{}", told.and_then(|told| told.attribute("mid")).unwrap_or("0"));
     Some(own.keying(proto, "actpass", [Some(mid), Some("rtcp-mux".to_owned())], at))
 }
 
-/// How an offer is answered; before, its party was `told` and had `said` this, and a handshake may have given it keys.
+/// The attributes for answering an offer. `told` and `said` are the SDP last sent to and received from the party;
+/// `has_keys` is set if a handshake has completed.
 pub(super) fn answer(
     maker: &mut KeyMaker,
     [told, said]: [Option<&Stream<'_>>; 2],
@@ -123,7 +126,7 @@ pub(super) fn answer(
     at: SocketAddr,
 ) -> Option<Keying> {
     let does_ice = offer.attribute_of_any("ice-ufrag").is_some();
-    // Another certificate wants another handshake, which is made here; other credentials begin ICE anew (RFC 8445 §9).
+    // A new certificate requires a new handshake, with this node. New credentials restart ICE (RFC 8445 §9).
     let is_certified = said.is_some_and(|said| said.fingerprints() == offer.fingerprints());
     let is_reached = said.is_some_and(|said| said.attribute_of_any("ice-ufrag") == offer.attribute_of_any("ice-ufrag"));
     let before = told.filter(|told| is_shaken(told) && is_certified).and_then(Own::of);
@@ -152,7 +155,7 @@ pub(super) fn answer(
     Some(own.keying(offer.proto(), setup, [mid, mux], at))
 }
 
-/// What both descriptions of a leg agree on.
+/// The DTLS and ICE parameters negotiated by a leg's local and remote SDP.
 pub(super) fn terms(told: &Stream<'_>, said: &Stream<'_>) -> Option<Terms> {
     if !is_shaken(told) || !is_possible(said) || told.is_rejected() || said.is_rejected() {
         return None;
@@ -166,7 +169,7 @@ pub(super) fn terms(told: &Stream<'_>, said: &Stream<'_>) -> Option<Terms> {
     Some(Terms { active, theirs: fingerprints(said), ice })
 }
 
-/// What the session says beside its streams: that we are the small half of ICE, and that what is left of a bundle shares one port.
+/// The session-level attributes: `ice-lite`, and a BUNDLE group of the remaining streams.
 pub(super) fn of_session(streams: &[Option<Keying>], bundles: bool) -> SmallVec<[String; 2]> {
     let says = |name: &str| {
         let attributes = streams.iter().flatten().flat_map(|keying| &keying.attributes);
@@ -178,7 +181,7 @@ pub(super) fn of_session(streams: &[Option<Keying>], bundles: bool) -> SmallVec<
     lite.into_iter().chain(group).collect()
 }
 
-/// Whether an offer has streams that want to share a port.
+/// Whether an offer has a BUNDLE group.
 pub(super) fn bundles(offer: &Session) -> bool {
     offer.attributes().any(|(name, value)| name == "group" && value.trim_start().starts_with("BUNDLE"))
 }

@@ -1,4 +1,4 @@
-//! Keys that stand in a description, a line each (RFC 4568).
+//! SDES keys in SDP, one per `a=crypto` line (RFC 4568).
 
 use crate::media::handshake;
 use sip::sdp::{Crypto, Keying, Media as Stream};
@@ -8,18 +8,18 @@ use srtp::Keys;
 pub(super) struct Line {
     pub(super) tag: u32,
     pub(super) keys: Keys,
-    /// Its key has an identifier, which then stands in each packet.
+    /// The key has a master key identifier (MKI), which each packet then carries.
     is_named: bool,
 }
 
 impl Line {
-    /// One of ours.
+    /// Creates a line for our own key.
     pub(super) const fn new(tag: u32, keys: Keys) -> Self {
         Self { tag, keys, is_named: false }
     }
 }
 
-/// Those of a stream, in their order.
+/// The usable `a=crypto` lines of a stream, in order.
 pub(super) fn lines<'a>(stream: &Stream<'a>) -> impl Iterator<Item = Line> + use<'a> {
     stream.cryptos().filter(Crypto::is_plain).filter_map(|crypto| {
         let suite = crypto.suite.parse().ok()?;
@@ -29,8 +29,9 @@ pub(super) fn lines<'a>(stream: &Stream<'a>) -> impl Iterator<Item = Line> + use
     })
 }
 
-/// Our key and theirs that both descriptions of a leg have agreed on. The answer has the tag of the line that it takes
-/// (RFC 4568 §5.1.2); many number it anew, and then the suite decides. Some answer twice, with an identifier and without.
+/// Our key and the peer's, as negotiated by a leg's local and remote SDP. The answer should repeat the tag of the
+/// accepted line (RFC 4568 §5.1.2), but many peers renumber it; the suite then decides. Some answer twice, with and
+/// without an MKI.
 pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]> {
     if ours.is_rejected() || theirs.is_rejected() {
         return None;
@@ -44,7 +45,7 @@ pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]
     theirs.iter().find_map(|their| pair(their, true)).or_else(|| theirs.iter().find_map(|their| pair(their, false)))
 }
 
-/// What a stream says with these lines, written after what another party `said`.
+/// The attributes for a stream with these key lines, when rewriting the other party's SDP `said`.
 pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = Line>, said: &Stream<'_>) -> Keying {
     let attribute = |line: Line| format!("crypto:{} {} {}", line.tag, line.keys.suite(), line.keys.to_sdes());
     // The relay may send a stream under another SSRC than its sender announces.

@@ -1,4 +1,4 @@
-//! Where the keys of ours come from: a secret of the node, by HKDF (RFC 5869). Keys must be unpredictable (RFC 4568 §6.1), and the
+//! Derives our SRTP keys from a node secret with HKDF (RFC 5869). Keys must be unpredictable (RFC 4568 §6.1), and the
 //! 64-bit state of the call's own generator is too small for that.
 
 use crate::id::CallId;
@@ -14,12 +14,12 @@ use std::sync::Arc;
 /// The longest master key with its salt, in bytes: AEAD_AES_256_GCM.
 const LONGEST: usize = 44;
 
-/// Makes the keys of one call, each once.
+/// Generates the keys of one call, without repeating any.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct KeyMaker {
     seed: [u8; 32],
     made: u32,
-    /// That of this node's certificate.
+    /// The fingerprint of this node's certificate.
     #[serde(skip)]
     fingerprint: Option<Arc<str>>,
 }
@@ -31,7 +31,8 @@ impl fmt::Debug for KeyMaker {
 }
 
 impl KeyMaker {
-    /// For a call at one moment; `chance` and the time tell it from others of the same call.
+    /// Creates a generator for a call. The random value `chance` and the time distinguish it from other generators of
+    /// the same call.
     pub(crate) fn new(secret: &KeySecret, call: CallId, chance: u64, now: Wall) -> Self {
         let mut seed = [0; 32];
         let info = [&b"media"[..], &call.to_bits().to_be_bytes(), &chance.to_be_bytes(), &now.0.to_be_bytes()].concat();
@@ -39,7 +40,7 @@ impl KeyMaker {
         Self { seed, made: 0, fingerprint: None }
     }
 
-    /// On a node with this certificate.
+    /// Sets this node's certificate fingerprint.
     pub(crate) fn known_by(self, fingerprint: Option<Arc<str>>) -> Self {
         Self { fingerprint, ..self }
     }
@@ -56,7 +57,7 @@ impl KeyMaker {
         Keys::from_bytes(suite, &material[..length]).expect("as long as the suite wants it")
     }
 
-    /// Fills `out`, of at most 8,160 bytes, with what nobody can foretell.
+    /// Fills `out`, at most 8,160 bytes, with unpredictable bytes.
     pub(super) fn fill(&mut self, out: &mut [u8]) {
         self.made = self.made.wrapping_add(1);
         expand(&self.seed, &self.made.to_be_bytes(), out);

@@ -1,8 +1,9 @@
-//! Which leg is encrypted, and with what keys (RFC 4568, RFC 8643). What a party says of keys never reaches the other one, which gets ours;
-//! only where neither row asks for encryption do keys pass from end to end.
+//! Decides which legs use SRTP, and with which keys (RFC 4568, RFC 8643). A party's keys are not forwarded; the other
+//! party gets ours. Keys pass end to end only if neither party is configured for encryption.
 //!
-//! Nothing of an agreement is stored by itself. Our keys stand in what a party was told last and its own in what it said, so both are always
-//! those that were agreed on last, whatever was refused since, and both are in every checkpoint.
+//! Negotiated keys are not stored separately. Ours are in the last SDP sent to a party, and the party's are in the last
+//! SDP received from it. Both therefore reflect the last successful negotiation, even after rejected offers, and both
+//! are in every checkpoint.
 
 mod dtls_srtp;
 
@@ -20,27 +21,30 @@ use srtp::{Keys, Progress, Suite};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What somebody new is offered. Most take the first that they have, so what everybody has comes first; the last is for old phones alone.
+/// The suites offered to a new party. Most peers pick the first that they support, so the universal one comes first.
+/// The last is only for old phones.
 const OFFERED: [Suite; 4] =
     [Suite::AesCm128HmacSha1_80, Suite::AeadAes256Gcm, Suite::AeadAes128Gcm, Suite::AesCm128HmacSha1_32];
 
-/// So often parties of a call that want other keys are told the certificate of this node: one may refuse it, or not answer.
+/// The most times per call that this node's fingerprint is offered to parties that want new keys. A party may reject
+/// the offer or not answer.
 const MOST_TOLD_ANEW: u8 = 6;
 
-/// How the media of a call is encrypted, where that is our business.
+/// A call's encryption state, if SRTP may terminate on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Security {
-    /// What the rows of both parties say.
+    /// The configured SRTP policy of each party.
     wishes: [Srtp; 2],
     maker: KeyMaker,
-    /// The next offer to a party brings a new key: it is joined with another one, whose packets must not be sealed as those of the former.
+    /// The next offer to this party has a new key, because it has a new peer whose packets must not be protected with
+    /// the old one's key.
     renews: [bool; 2],
-    /// How far each side of each stream has come.
+    /// The SRTP state of each side of each stream.
     reached: Vec<Reached>,
     ways: [Way; 2],
-    /// Those that have come.
+    /// The keys from completed DTLS handshakes.
     shaken: Vec<Shaken>,
-    /// How often a party was to be told the certificate of this node since it wants others.
+    /// How often this node's fingerprint was offered to a party that wanted new keys.
     #[serde(skip)]
     told_anew: u8,
     /// The open offer as its sender wrote it, which gives the answer to a DTLS leg its `m=` lines.
@@ -48,12 +52,12 @@ pub(crate) struct Security {
     pub(super) received: Option<Arc<Session>>,
 }
 
-/// How a party is reached, which says what keys it gets.
+/// The properties of a party's connection that determine its key exchange.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 pub(crate) struct Way {
-    /// Those out of a handshake: it is a browser.
+    /// The party is a WebRTC client and uses DTLS-SRTP.
     pub(crate) shakes: bool,
-    /// None in messages, which anybody on the way can read.
+    /// The party's signalling is unencrypted, so it must not carry SDES keys.
     pub(crate) is_read: bool,
     /// It is connected over WebSocket, and presumably a browser. Matters only until it has sent SDP.
     #[serde(skip)]
@@ -63,17 +67,17 @@ pub(crate) struct Way {
     pub(crate) refuses_feedback: bool,
 }
 
-/// The keys that a handshake has given.
+/// The keys produced by a DTLS handshake.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Shaken {
     side: MediaSide,
     stream: usize,
-    /// The certificates that the party had named: with others it begins anew.
+    /// The party's fingerprints at the time. A change requires a new handshake.
     with: Vec<Fingerprint>,
     keys: [Keys; 2],
 }
 
-/// How far the packets of one side of one stream have come.
+/// The SRTP state of one side of one stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Reached {
     side: MediaSide,
@@ -83,15 +87,15 @@ struct Reached {
 
 type Streams = SmallVec<[Option<Keying>; 2]>;
 
-/// How the streams of a description are keyed on the leg that it is written for.
+/// How the streams of an SDP body are keyed on the leg that it is sent to.
 #[derive(Default)]
 pub(super) struct Keyed {
     pub(super) streams: Streams,
-    /// What the session says beside them.
+    /// Session-level attributes.
     pub(super) session: SmallVec<[String; 2]>,
-    /// Those that cannot pass, a bit each.
+    /// Bit mask of the streams to reject.
     refused: u16,
-    /// Keys that would pass from end to end are left out: anybody on the way could read them.
+    /// Strip end-to-end keys, because the signalling is unencrypted.
     hides: bool,
     /// Present if the leg uses DTLS-SRTP.
     pub(super) dtls: Option<DtlsPeer>,
@@ -105,13 +109,13 @@ pub(super) struct DtlsPeer {
 }
 
 impl Keyed {
-    /// Where the media bypasses us: keys that would be read on their way, and must not be, are not passed.
+    /// The keying for media that bypasses the relay. Strips keys that must not be sent over unencrypted signalling.
     fn passing(security: Option<&Security>) -> Self {
         let hides = security.is_some_and(|security| security.ways.iter().any(|way| way.is_read));
         Self { hides, ..Self::default() }
     }
 
-    /// A description that goes on as it is.
+    /// Forwards SDP unchanged, except for stripped keys.
     pub(super) fn pass(&self, body: &Bytes) -> Bytes {
         if self.hides { without_keys(body).into() } else { body.clone() }
     }
@@ -120,13 +124,13 @@ impl Keyed {
         stream < 16 && self.refused >> stream & 1 == 1
     }
 
-    /// Whether the keys of a stream end here.
+    /// Whether a stream's encryption terminates here.
     pub(super) fn is_own(&self, stream: usize) -> bool {
         self.streams.get(stream).is_some_and(Option::is_some)
     }
 }
 
-/// How the packets of one side of one stream are taken.
+/// The protocol and encryption of one side of one stream.
 pub(super) struct Protected {
     pub(super) protocol: Protocol,
     pub(super) protection: Protection,
@@ -139,23 +143,23 @@ impl Protected {
     }
 }
 
-/// Whether somebody offers keys that can be used, or a handshake for some.
+/// Whether an offer has usable SDES keys or DTLS parameters.
 pub(crate) fn is_keyed(offer: &Session) -> bool {
     let has_keys = |stream: &Stream<'_>| lines(stream).next().is_some() || handshake::is_possible(stream);
     offer.medias().any(|stream| !stream.is_rejected() && has_keys(&stream))
 }
 
-/// Whether somebody offers a handshake.
+/// Whether an offer uses DTLS-SRTP.
 pub(crate) fn is_shaken(offer: &Session) -> bool {
     offer.medias().any(|stream| handshake::is_shaken(&stream))
 }
 
-/// Whether somebody names a certificate, as for a handshake.
+/// Whether an answer has a certificate fingerprint, as for DTLS-SRTP.
 pub(crate) fn is_certified(answer: &Session) -> bool {
     answer.medias().any(|stream| !stream.is_rejected() && !stream.fingerprints().is_empty())
 }
 
-/// An offer whose media bypasses us. Encryption that cannot be left out needs its keys.
+/// The keying for an offer whose media bypasses the relay. Fails if mandatory encryption would lose its keys.
 fn pass_offer(security: Option<&Security>, offer: &Session) -> Result<Keyed, Error> {
     let passing = Keyed::passing(security);
     let is_required = security.is_some_and(|security| security.wishes.contains(&Srtp::Required));
@@ -170,7 +174,7 @@ impl Security {
         Self { wishes, maker, renews: [false; 2], reached, ways, shaken, told_anew: 0, received: None }
     }
 
-    /// A party stays while another one takes the place beside it: what handshakes have given it goes on.
+    /// Keeps the DTLS keys and SRTP state of the remaining party when its peer is replaced.
     pub(super) fn inherit(&mut self, former: &Self, stays: MediaSide) {
         self.ways[stays.index()] = former.ways[stays.index()];
         self.shaken = former.shaken.iter().filter(|shaken| shaken.side == stays).cloned().collect();
@@ -184,13 +188,13 @@ impl Security {
         }
     }
 
-    /// Whether a party is offered neither keys nor a handshake.
+    /// Whether a party is offered neither SDES nor DTLS-SRTP.
     fn offers_plain(&self, to: MediaSide) -> bool {
         self.wish(to) == Srtp::Off && !self.ways[to.index()].shakes
     }
 
-    /// Which streams of a party's offer cannot pass: encrypted ones without a key that can be used, and where encryption is required what
-    /// cannot be encrypted.
+    /// The streams of a party's offer to reject: encrypted ones without a usable key and, if encryption is required,
+    /// those that cannot be encrypted.
     fn refused(&self, from: MediaSide, offer: &Session) -> Result<u16, Error> {
         let (wish, is_read) = (self.wish(from), self.ways[from.index()].is_read);
         let has_keys = |stream: &Stream<'_>| !is_read && lines(stream).next().is_some();
@@ -200,7 +204,7 @@ impl Security {
             Protocol::DtlsSrtp => self.maker.fingerprint().is_some() && handshake::is_possible(stream),
             Protocol::Datagrams | Protocol::Connection => !self.wishes.contains(&Srtp::Required),
         };
-        // Some offer the same twice, encrypted and not: one of them is taken.
+        // Some peers offer the same stream twice, encrypted and plain. Only one is accepted.
         let is_encrypted = |stream: &Stream<'_>| matches!(stream.protocol(), Protocol::Srtp | Protocol::DtlsSrtp);
         let is_wanted = |stream: &Stream<'_>| is_encrypted(stream) == (wish != Srtp::Off);
         let has_better = |stream: &Stream<'_>| {
@@ -214,7 +218,7 @@ impl Security {
             stream.is_rtp() && !is_wanted(stream) && offer.medias().any(|other| is_better(&other))
         };
         let live = || offer.medias().enumerate().filter(|(_, stream)| !stream.is_rejected());
-        // All that a browser sends comes to one port, and there it is the audio.
+        // A WebRTC client sends all media to one port, so only the audio is accepted.
         let shares = self.ways.iter().any(|way| way.shakes) || is_shaken(offer);
         let is_relayed = |stream: &Stream<'_>| stream.is_audio() && stream.protocol() != Protocol::Connection;
         let audio = live()
@@ -231,7 +235,7 @@ impl Security {
         }
     }
 
-    /// How an offer to a party is keyed that was `told` and has `said` this last.
+    /// The keying of an offer to a party. `told` and `said` are the SDP last sent to and received from it.
     fn key_offer(
         &mut self,
         to: MediaSide,
@@ -262,7 +266,7 @@ impl Security {
     ) -> Keying {
         let in_force = told.zip(said).and_then(|(told, said)| Some((told, agreed(&told, &said)?)));
         if let Some((told, [ours, _])) = in_force {
-            // Nothing but the key in use: some take further ones for a new session.
+            // Offer only the key in use: some peers treat additional keys as a new session.
             let keys = if self.renews[to.index()] { self.maker.draw(ours.suite()) } else { ours };
             return keying(told.proto(), [Line::new(1, keys)], stream);
         }
@@ -272,7 +276,7 @@ impl Security {
             Srtp::Optional => format!("RTP/AVP{feedback}"),
             Srtp::Required => format!("RTP/SAVP{feedback}"),
         };
-        // An offer that is written once more has the keys of before: somebody may answer the first.
+        // A regenerated offer keeps its keys, because the first one may still be answered.
         let known: Vec<Line> = told.iter().flat_map(lines).collect();
         let key = |suite: Suite| known.iter().find(|line| line.keys.suite() == suite).map(|line| line.keys.clone());
         let maker = &mut self.maker;
@@ -281,8 +285,8 @@ impl Security {
         keying(&proto, offered.map(line), stream)
     }
 
-    /// How the answer to a stream that a party offers is keyed, written after what the other one `answered`; before, it was `told` and had
-    /// `said` this.
+    /// The keying of the answer to a party's offered stream. `answered` is the other party's answer; `told` and `said`
+    /// are the SDP last sent to and received from the offerer.
     fn answer(
         &mut self,
         from: MediaSide,
@@ -290,20 +294,20 @@ impl Security {
         offer: &Stream<'_>,
         answered: &Stream<'_>,
     ) -> Keying {
-        // Keys beside plain RTP offer to encrypt it (RFC 8643 §3.1).
+        // Keys on plain RTP offer opportunistic SRTP (RFC 8643 §3.1).
         let takes_keys = offer.protocol() == Protocol::Srtp || self.wish(from) != Srtp::Off;
         let before = told.zip(said).and_then(|(told, said)| agreed(&told, &said));
         let suite = before.as_ref().map(|[ours, _]| ours.suite());
         let mut offered: Vec<Line> = lines(offer).filter(|_| takes_keys).collect();
         let in_use = offered.iter().position(|line| Some(line.keys.suite()) == suite);
-        // Teams writes the short tag first, and means the long one.
+        // Teams lists the suite with the short authentication tag first, but expects the long one.
         let is_long = |line: &Line| line.keys.suite() != Suite::AesCm128HmacSha1_32;
         let at = in_use.or_else(|| offered.iter().position(is_long)).unwrap_or(0);
         if at >= offered.len() {
             return keying(offer.proto(), [], answered);
         }
         let taken = offered.swap_remove(at);
-        // Whoever brings a new key begins anew, and hears us only if we do so too.
+        // A peer with a new key restarts its SRTP state, and can decrypt our packets only if we restart too.
         let keys = match before {
             Some([ours, theirs]) if theirs == taken.keys => ours,
             Some(_) | None => self.maker.draw(taken.keys.suite()),
@@ -311,7 +315,7 @@ impl Security {
         keying(offer.proto(), [Line::new(taken.tag, keys)], answered)
     }
 
-    /// Whether the answer to what a party was `told` has the keys that it needs.
+    /// Checks that a party's answer to our offer `told` has the keys that it needs.
     fn check(&self, from: MediaSide, told: &Session, answer: &Session) -> Result<(), Error> {
         let lacks_keys = |(told, said): (Stream<'_>, Stream<'_>)| {
             let is_encrypted = |stream: &Stream<'_>| stream.protocol() == Protocol::Srtp;
@@ -327,52 +331,52 @@ impl Security {
 }
 
 impl Media {
-    /// How the rows of both parties want their media encrypted; without a `maker` keys pass from end to end.
+    /// Sets both parties' SRTP policies. Without a `maker`, keys pass end to end.
     pub(crate) fn secure(&mut self, wishes: [Srtp; 2], maker: Option<KeyMaker>) {
         self.security = maker.map(|maker| Box::new(Security::new(wishes, maker)));
     }
 
-    /// Whether keys of ours may be in play.
+    /// Whether SRTP may terminate on this node.
     pub(crate) fn is_secured(&self) -> bool {
         self.security.is_some() && !self.bypasses()
     }
 
-    /// Another node goes on: it makes keys of its own.
+    /// Replaces the key generator after a takeover.
     pub(crate) fn make_keys_by(&mut self, maker: KeyMaker) {
         if let Some(security) = &mut self.security {
             security.maker = maker;
         }
     }
 
-    /// Of several offers to a side that are out this one is answered.
+    /// Selects the offer being answered, among several outstanding to one side.
     pub(crate) fn recall(&mut self, side: MediaSide, offer: &Bytes) {
         if self.local[side.index()].last() != Some(offer) {
             self.local[side.index()].recall(compact(offer));
         }
     }
 
-    /// Whoever is on a side from now on wants it so.
+    /// Sets a side's SRTP policy.
     pub(crate) fn wish(&mut self, side: MediaSide, wish: Srtp) {
         if let Some(security) = &mut self.security {
             security.wishes[side.index()] = wish;
         }
     }
 
-    /// How whoever is on a side is reached.
+    /// Sets a side's connection properties.
     pub(crate) fn reach(&mut self, side: MediaSide, way: Way) {
         if let Some(security) = &mut self.security {
             security.ways[side.index()] = way;
         }
     }
 
-    /// The certificate of this node, after a restore.
+    /// Sets this node's certificate fingerprint after a restore.
     pub(crate) fn identify(&mut self, fingerprint: Option<Arc<str>>) {
         if let Some(security) = &mut self.security {
             security.maker = security.maker.clone().known_by(fingerprint);
         }
     }
 
-    /// A handshake has given the keys of a stream; whether it is one of the call as it is.
+    /// Stores the keys from a DTLS handshake. Returns whether the stream belongs to the current session.
     pub(crate) fn note_keys(&mut self, side: MediaSide, stream: usize, keys: [Keys; 2]) -> bool {
         let [told, said] = self.in_force(side);
         let (told, said) =
@@ -384,8 +388,8 @@ impl Media {
         true
     }
 
-    /// A party gives up the keys that a handshake with another node has given; whether it is to be told our certificate. One that has refused
-    /// that, or has not answered, asks again.
+    /// Discards the keys of a handshake with another node, because the party has dropped them. Returns whether to offer
+    /// it our fingerprint. A party that rejects or ignores that offer will ask again.
     pub(crate) fn forget_keys(&mut self, side: MediaSide) -> bool {
         let Some(security) = &mut self.security else { return false };
         security.shaken.retain(|shaken| shaken.side != side);
@@ -394,7 +398,7 @@ impl Media {
         is_told
     }
 
-    /// The relay says how far a side of a stream has come; whether anybody wants to know.
+    /// Stores the SRTP state that the relay reports for one side of a stream. Returns whether the call needs it.
     pub(crate) fn note_progress(&mut self, side: MediaSide, stream: usize, progress: [Progress; 2]) -> bool {
         let Some(security) = &mut self.security else { return false };
         security.reached.retain(|reached| (reached.side, reached.stream) != (side, stream));
@@ -408,23 +412,23 @@ impl Media {
         self.security.as_ref()?.reached.iter().rfind(is_its).map(|reached| reached.progress.clone())
     }
 
-    /// What a side was told last.
+    /// The last SDP sent to a side.
     pub(super) fn told(&self, side: MediaSide) -> Option<Session> {
         Session::from_bytes(self.local[side.index()].last()?.clone()).ok()
     }
 
-    /// What both sides were told last, where keys of ours may stand in it.
+    /// The last SDP sent to each side, if it may contain our keys.
     pub(super) fn told_keys(&self) -> [Option<Session>; 2] {
         let told = |side| self.security.as_ref().and_then(|_| self.told(side));
         [told(MediaSide::A), told(MediaSide::B)]
     }
 
-    /// What a side was told and has said last, where keys of ours may stand in it.
+    /// The SDP last sent to and received from a side, if it may contain our keys.
     pub(super) fn in_force(&self, side: MediaSide) -> [Option<Session>; 2] {
         if self.is_secured() { [self.told(side), self.said(side)] } else { [None, None] }
     }
 
-    /// How an offer to a party is keyed.
+    /// The keying of an offer to a party.
     pub(super) fn key_offer(&mut self, to: MediaSide, offer: &Session) -> Result<Keyed, Error> {
         let ([told, said], is_ours) = (self.in_force(to), self.is_secured());
         if !is_ours {
@@ -436,12 +440,12 @@ impl Media {
         }
     }
 
-    /// What becomes of keys that pass from end to end.
+    /// The handling of keys that pass end to end.
     pub(super) fn passing(&self) -> Keyed {
         Keyed::passing(self.security.as_deref().filter(|_| self.bypasses()))
     }
 
-    /// How the answer to an offer of `from` is keyed, which is made of this `answer` of the other side.
+    /// The keying of our answer to `from`'s offer, derived from the other side's `answer`.
     pub(super) fn key_answer(&mut self, from: MediaSide, offer: &Session, answer: &Session) -> Keyed {
         let ([told, said], is_ours) = (self.in_force(from), self.is_secured());
         if !is_ours {
@@ -460,7 +464,7 @@ impl Media {
         Keyed { streams: offer.medias().zip(answer.medias()).enumerate().map(stream).collect(), ..Keyed::default() }
     }
 
-    /// Whether an answer of `from` has the keys that it needs.
+    /// Checks that an answer from `from` has the keys that it needs.
     pub(super) fn check_keys(&mut self, from: MediaSide, answer: &Session) -> Result<(), Error> {
         let [told, _] = self.in_force(from);
         if let (Some(security), Some(told)) = (&mut self.security, told) {
@@ -470,7 +474,8 @@ impl Media {
         Ok(())
     }
 
-    /// How the packets of a stream are to be taken on a side, which was `told` and has `said` this of it.
+    /// The protocol and encryption of a stream on one side, from the SDP sent to it (`told`) and received from it
+    /// (`said`).
     pub(super) fn protect(
         &self,
         side: MediaSide,
@@ -497,7 +502,7 @@ impl Media {
         Protected::new(Protocol::Rtp, protection)
     }
 
-    /// Whether the first words of whoever answers this offer may pass before the answer: not where they may be encrypted.
+    /// Whether media may be relayed before this offer is answered, which requires that it cannot be encrypted.
     pub(super) fn is_plain(&self, to: MediaSide, offer: &Session) -> bool {
         let has_keys = || is_shaken(offer) || offer.medias().any(|stream| stream.cryptos().next().is_some());
         self.security.as_ref().is_none_or(|security| security.offers_plain(to) && !has_keys())
@@ -505,14 +510,14 @@ impl Media {
 }
 
 impl Handover {
-    /// The new party wants its media encrypted so.
+    /// Sets the new party's SRTP policy.
     pub(crate) fn secure(&mut self, wish: Srtp, maker: Option<KeyMaker>) {
         let mut wishes = self.security.as_ref().map_or([Srtp::Off; 2], |security| security.wishes);
         wishes[self.side.index()] = wish;
         let (stays, former) = (self.side.other(), self.security.take());
         self.security = maker.map(|maker| {
             let mut security = Box::new(Security::new(wishes, maker));
-            // Whoever stays is joined with somebody else.
+            // The remaining party has a new peer, so it needs a new key.
             security.renews[stays.index()] = true;
             if let Some(former) = &former {
                 security.inherit(former, stays);
@@ -521,7 +526,7 @@ impl Handover {
         });
     }
 
-    /// The place that is called next wants it so.
+    /// Sets the SRTP policy and connection properties for the next hop.
     pub(crate) fn wish(&mut self, wish: Srtp, way: Way) {
         if let Some(security) = &mut self.security {
             security.wishes[self.side.index()] = wish;
@@ -529,24 +534,24 @@ impl Handover {
         }
     }
 
-    /// Of several offers to the new party's phones this one is answered.
+    /// Selects the offer being answered, among several sent to the new party's phones.
     pub(crate) fn recall(&mut self, offer: &Bytes) {
         if self.is_secured() && self.local.last() != Some(offer) {
             self.local.recall(compact(offer));
         }
     }
 
-    /// Whether keys of ours may be in play.
+    /// Whether SRTP may terminate on this node.
     pub(crate) fn is_secured(&self) -> bool {
         self.security.is_some()
     }
 
-    /// Whether the new party is offered neither keys nor a handshake.
+    /// Whether the new party is offered neither SDES nor DTLS-SRTP.
     pub(crate) fn is_plain(&self) -> bool {
         self.security.as_ref().is_none_or(|security| security.offers_plain(self.side))
     }
 
-    /// How the offer to the new party is keyed.
+    /// The keying of the offer to the new party.
     pub(super) fn key_offer(&mut self) -> Result<Keyed, Error> {
         let told = self.local.last().and_then(|told| Session::from_bytes(told.clone()).ok());
         match &mut self.security {

@@ -1,5 +1,5 @@
-//! The media of a call that another node takes over: the same descriptions with other ports. Nothing is negotiated anew, so
-//! both sides can be told at once.
+//! Media after a takeover: the same SDP with new ports. Nothing is renegotiated, so both sides can be re-invited in
+//! parallel.
 
 use crate::effect::{Effect, MediaSide, Port, Wanted};
 use crate::media::{Codecs, Media, Ports};
@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 impl Media {
-    /// Another node has taken the call over: its descriptions are numbered behind those of the old owner, whose open
-    /// exchange is void, but for the offer of a callee that `waits` for its answer. The ports that are needed here, of the
-    /// families that the parties have spoken so far.
+    /// Adapts the media state after a takeover. SDP versions skip past the old owner's, and its open offer is
+    /// discarded, unless it is a callee's offer that `waits` for its answer. Returns the ports to allocate, in the
+    /// address families used so far.
     pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> Wanted {
         self.local.iter_mut().for_each(|local| local.take_over(spare));
         self.offer.take_if(|_| !waits);
@@ -24,7 +24,7 @@ impl Media {
         self.local[side.index()].take_over(spare);
     }
 
-    /// The relay of another node, steered at once by what is agreed: audio flows as soon as a party sends to it.
+    /// Configures the new node's relay from the negotiated session, so that audio flows as soon as a party sends to it.
     pub(crate) fn move_to(&mut self, out: &mut VecDeque<Effect>, ports: Ports) {
         self.ports = ports;
         let (offerer, answerer) = (self.offerer, self.offerer.other());
@@ -33,8 +33,8 @@ impl Media {
         }
     }
 
-    /// What a side was told last that is agreed, or is still to be answered, as an offer of our own. `narrow` leaves only the
-    /// codecs that were agreed, of those that are `allowed`. `None` where the other side never described itself.
+    /// Repeats the SDP last sent to a side, negotiated or still unanswered, as our own offer. `narrow` restricts it to
+    /// the negotiated codecs; otherwise the `allowed` ones are used. `None` if the other side never sent SDP.
     pub(crate) fn repeat(&mut self, to: MediaSide, narrow: bool, allowed: &Codecs) -> Option<Bytes> {
         let session = self.said(to.other()).or_else(|| self.waiting(to.other()))?;
         let agreed = if narrow { self.agreed_codecs() } else { None };
@@ -43,7 +43,8 @@ impl Media {
         narrowed.or_else(|_| self.write_offer(to, &session, &None)).ok()
     }
 
-    /// The answer to [`Self::repeat`], or to a refresh of ours. Where it answers an offer of the other side, what that one is told.
+    /// Applies the answer to [`Self::repeat`] or to our session refresh. If it also answers the other side's offer,
+    /// returns the SDP for that side.
     pub(crate) fn repeated(
         &mut self,
         out: &mut VecDeque<Effect>,
@@ -61,18 +62,18 @@ impl Media {
         Ok(None)
     }
 
-    /// The offer of a side that waits for its answer.
+    /// A side's unanswered offer.
     fn waiting(&self, side: MediaSide) -> Option<Session> {
         let offer = self.offer.as_ref().filter(|offer| offer.from == side)?;
         Some((*offer.session).clone())
     }
 
-    /// What a side said last that is agreed.
+    /// The last negotiated SDP received from a side.
     pub(super) fn said(&self, side: MediaSide) -> Option<Session> {
         Session::from_bytes(self.remote[side.index()].clone()?).ok()
     }
 
-    /// The names of the codecs that both sides know, of all streams, in the order of the last answer.
+    /// The names of the common codecs of all streams, in the order of the last answer.
     fn agreed_codecs(&self) -> Codecs {
         let (offer, answer) = (self.said(self.offerer)?, self.said(self.offerer.other())?);
         let mut names: Vec<Arc<str>> = Vec::new();

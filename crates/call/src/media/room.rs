@@ -1,4 +1,4 @@
-//! Ports of the relay for what a description asks: one for each stream, on an address to which its party can send.
+//! Determines the relay ports that an SDP body needs: one per stream and side, on an address that the party can reach.
 
 use crate::effect::{MediaSide, Port, Wanted};
 use crate::media::{MAX_STREAMS, Media, Ports};
@@ -7,18 +7,18 @@ use sip::sdp::Session;
 use std::net::IpAddr;
 
 impl Media {
-    /// Our hosts towards leg A and leg B; `None` where the media bypasses us.
+    /// Our media addresses towards leg A and leg B; `None` if the media bypasses the relay.
     pub(crate) fn hosts(&self) -> Option<[IpAddr; 2]> {
         self.ports.first().map(|sides| sides.map(|port| port.ip()))
     }
 
-    /// The ports that so many streams need between parties at these addresses.
+    /// The ports needed for `streams` streams between parties at these addresses.
     pub(crate) fn wanted(&self, streams: usize, peers: [IpAddr; 2]) -> Wanted {
         wanted(&self.ports, streams, peers)
     }
 }
 
-/// What `held` has to become for so many streams between parties at these addresses.
+/// The ports needed for `streams` streams between parties at these addresses, given those already `held`.
 pub(super) fn wanted(held: &Ports, streams: usize, peers: [IpAddr; 2]) -> Wanted {
     let port = |stream: usize, side: MediaSide| Port {
         peer: peers[side.index()],
@@ -28,10 +28,10 @@ pub(super) fn wanted(held: &Ports, streams: usize, peers: [IpAddr; 2]) -> Wanted
     (0..streams).map(|stream| [port(stream, MediaSide::A), port(stream, MediaSide::B)]).collect()
 }
 
-/// Where a party is, as seen from here: where its description wants the media, but behind a NAT where its SIP is `heard` from. Another
-/// call of ours is heard from nowhere.
+/// A party's media address as seen from this node: the address in its SDP or, behind NAT, its SIP source address
+/// `heard`. For another call of ours, `heard` is unspecified.
 pub(crate) fn place(heard: IpAddr, said: Option<&Session>) -> IpAddr {
-    // A socket of both families shows IPv4 as `::ffff:192.0.2.1`.
+    // A dual-stack socket reports IPv4 as `::ffff:192.0.2.1`.
     let heard = heard.to_canonical();
     let told = said.and_then(|said| said.medias().find_map(|media| media.rtp_address())).map(|address| address.ip());
     let is_seen =

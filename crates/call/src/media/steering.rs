@@ -1,4 +1,4 @@
-//! What the relay is told once offer and answer agree: where each side is, what it sends, and how that is to be taken.
+//! Builds the relay configuration from offer and answer: each side's address, payload types and protocol.
 
 use crate::effect::{Effect, MediaSide, Payload, Protection, Stage, Steer, Unknown};
 use crate::media::keying::Protected;
@@ -9,7 +9,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 impl Media {
-    /// Steers the relay by what offer and answer agree on. After a takeover it also gets the progress of the former one.
+    /// Steers the relay by what offer and answer agree on. After a takeover it also gets the progress of the former
+    /// one.
     pub(super) fn steer(
         &mut self,
         out: &mut VecDeque<Effect>,
@@ -27,14 +28,14 @@ impl Media {
                 .all(|session| session.media(*stream).is_some_and(|media| media.is_audio() && !media.is_rejected()))
         };
         let audio = self.security.as_ref().and_then(|_| (0..self.ports.len()).find(is_audio));
-        // Where the media bypasses us nobody is steered.
+        // The loop is empty if the media bypasses the relay.
         for stream in 0..self.ports.len() {
             let agreed = negotiated(offer, answer, stream);
             let protocol = protocol(offer.media(stream), answer.media(stream));
             for (side, said, offers) in [(offerer, offer, true), (offerer.other(), answer, false)] {
                 let told = told[side.index()].as_ref().and_then(|told| handshake::section(told, stream, audio));
                 let said = said.media(stream);
-                // What a party said of its ports reaches the other one only where its keys do.
+                // rtcp-mux is negotiated end to end only if keys are; otherwise it is per leg.
                 let own_mux = told.zip(said).map(|(told, said)| told.rtcp_mux() && said.rtcp_mux());
                 let mux = own_mux.unwrap_or_else(|| agreed.as_ref().is_some_and(|agreed| agreed.rtcp_mux));
                 let steer = side_of(said, agreed.as_ref(), offers, mux);
@@ -63,7 +64,7 @@ fn codec<'a>(offer: &Session, answer: &'a Session) -> &'a str {
     (0..offer.media_count()).find_map(of_stream).unwrap_or_default()
 }
 
-/// How the packets of a stream are to be taken. Some offer keys beside plain RTP, and encrypt if the answer has some too.
+/// The protocol of a stream. Some peers offer keys on plain RTP, and encrypt if the answer has keys too.
 fn protocol(offered: Option<Description<'_>>, answered: Option<Description<'_>>) -> Protocol {
     let (Some(offered), Some(answered)) = (offered, answered) else { return Protocol::Rtp };
     let has_keys = |media: &Description<'_>| media.cryptos().next().is_some();
@@ -72,7 +73,8 @@ fn protocol(offered: Option<Description<'_>>, answered: Option<Description<'_>>)
     if is_encrypted { Protocol::Srtp } else { protocol }
 }
 
-/// One side of one stream, as its own description and the agreement say; whose it is, the caller knows.
+/// The relay configuration for one side of one stream, from its SDP and the negotiation. The calling code fills in the
+/// side and stream.
 fn side_of(said: Option<Description<'_>>, agreed: Option<&Negotiated<'_>>, offers: bool, mux: bool) -> Steer {
     let media = said.filter(|_| agreed.is_some());
     let flows = agreed.map_or((false, false), |agreed| (agreed.a_to_b, agreed.b_to_a));
@@ -97,13 +99,13 @@ fn side_of(said: Option<Description<'_>>, agreed: Option<&Negotiated<'_>>, offer
     }
 }
 
-/// A host that a description does not name by its address.
+/// The media host, if the SDP does not give its IP address.
 fn unknown(media: &Description<'_>) -> Option<Unknown> {
     let (host, port) = media.unknown_host()?;
     Some(Unknown { host: host.map(Arc::from), port })
 }
 
-/// A side that has offered this stream, before anybody has answered.
+/// The relay configuration for a side whose offer of this stream is not answered yet.
 pub(super) fn offering(
     side: MediaSide,
     stream: usize,
@@ -131,7 +133,8 @@ pub(super) fn offering(
     }
 }
 
-/// What a side sends: with the numbers of the other one's description (RFC 3264 §5.1, §6.1), but some use those of their own.
+/// The payload types that a side sends. It should use the numbers in the other side's SDP (RFC 3264 §5.1, §6.1), but
+/// some peers use their own.
 fn payloads(agreed: &[Common<'_>], offers: bool) -> SmallVec<[Payload; 8]> {
     let sides = agreed.iter().map(|common| match offers {
         true => (common.answer, common.offer.number),

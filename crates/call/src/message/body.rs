@@ -1,13 +1,13 @@
-//! Bodies on their way through us: a session description is replaced, alone or as one part among others (emergency calls
-//! with a location, interworked ISUP); every other part and body passes byte for byte.
+//! Forwards message bodies. SDP is replaced, also inside a multipart body (emergency calls with a location,
+//! encapsulated ISUP). All other parts and bodies pass byte for byte.
 
 use bytes::Bytes;
 use sip::multipart::Multipart;
 use sip::{Builder, Message, Name};
 use std::borrow::Cow;
 
-/// What goes on of a message's body, with its content type: `sdp` in place of its description, or, where none goes on, a
-/// body of another kind as it is.
+/// The content type and body to forward, with the message's SDP replaced by `sdp`. Without `sdp`, only a body that has
+/// no SDP is forwarded.
 pub(crate) fn dress<'a>(message: &'a Message, sdp: Option<&'a [u8]>) -> (&'a str, Cow<'a, [u8]>) {
     let kind = message.get(Name::ContentType).unwrap_or("text/plain");
     match sdp {
@@ -20,7 +20,7 @@ pub(crate) fn dress<'a>(message: &'a Message, sdp: Option<&'a [u8]>) -> (&'a str
     }
 }
 
-/// The parts of a body, and which of them is the session description.
+/// The parts of a multipart body, and the index of the SDP part.
 fn parts_with_sdp(message: &Message, kind: &str) -> Option<(Multipart, usize)> {
     let is_multipart = kind.get(..10).is_some_and(|lead| lead.eq_ignore_ascii_case("multipart/"));
     let parts = is_multipart.then(|| Multipart::parse(kind, message.body())).flatten()?;
@@ -28,7 +28,7 @@ fn parts_with_sdp(message: &Message, kind: &str) -> Option<(Multipart, usize)> {
     Some((parts, at))
 }
 
-/// Ends a message with what goes on of another one's body.
+/// Finishes a message with the forwarded body of another.
 pub(crate) fn finish(builder: Builder, message: &Message, sdp: Option<&Bytes>) -> Bytes {
     let (kind, body) = dress(message, sdp.map(|sdp| &**sdp));
     builder.finish_with(kind, &body)

@@ -1,31 +1,31 @@
-//! What becomes of a header line between the legs. Whatever is not named here passes byte for byte.
+//! Classifies headers for forwarding between legs. Headers not listed here pass byte for byte.
 
 use sip::Name;
 
-/// What becomes of a header line. Topology hiding and privacy rest on this.
+/// How a header is forwarded. Topology hiding and privacy depend on this.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Treatment {
-    /// It passes as it is.
+    /// Forwarded unchanged.
     Passes,
-    /// It belongs to one hop, one dialog or one network: we write it ourselves or leave it out.
+    /// Specific to one hop, dialog or network, so we regenerate or drop it.
     Ours,
-    /// It says who speaks, or that nobody shall know: written by policy (RFC 3325).
+    /// Asserted identity or privacy, rewritten according to policy (RFC 3325).
     Identity,
-    /// It is signed for the caller's number (RFC 8224).
+    /// A signature over the caller's number (RFC 8224).
     Signature,
-    /// It lists whom the call has passed, without their hosts (RFC 5806, RFC 7044).
+    /// The forwarding history, with hosts replaced (RFC 5806, RFC 7044).
     Forwarders,
-    /// It names the sender once more: without its host, and only where it wants to be known (RFC 3323 §4.1).
+    /// Another address of the sender. Forwarded with its host replaced, and only without privacy (RFC 3323 §4.1).
     People,
-    /// It names a place where something of the sender's can be fetched.
+    /// A URI of a resource that the sender provides.
     Places,
-    /// It says how to ring.
+    /// A ring tone indication.
     Ringing,
-    /// It passes as it is where the sender wants to be known.
+    /// Forwarded unchanged unless the sender requests privacy.
     Personal,
 }
 
-/// Headers that no decision of the wire layer reads. The P- ones are for the network of one operator (RFC 7315 §5).
+/// Headers that the SIP parser has no name for. The P- headers are private to one operator's network (RFC 7315 §5).
 const OTHERS: [(&str, Treatment); 21] = [
     ("Alert-Info", Treatment::Ringing),
     ("Call-Info", Treatment::Places),
@@ -50,7 +50,7 @@ const OTHERS: [(&str, Treatment); 21] = [
     ("Target-Dialog", Treatment::Ours),
 ];
 
-/// What becomes of a header; `text` is its name as written.
+/// Classifies a header. `text` is its name as received.
 pub(crate) fn treatment(name: Name, text: &[u8]) -> Treatment {
     if name == Name::Other {
         let known = |other: &str| other.len() == text.len() && other.as_bytes().eq_ignore_ascii_case(text);
@@ -67,7 +67,7 @@ pub(crate) fn treatment(name: Name, text: &[u8]) -> Treatment {
     }
 }
 
-/// Headers that say who speaks.
+/// Whether a header carries the sender's identity or privacy.
 const fn is_identity(name: Name) -> bool {
     matches!(name, Name::PAssertedIdentity | Name::PPreferredIdentity | Name::RemotePartyId | Name::Privacy)
 }

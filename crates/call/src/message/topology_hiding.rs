@@ -1,5 +1,5 @@
-//! Headers on their way from leg to leg: whoever does not want to be known is not, nobody claims a number that it may not
-//! show, and no host of one network is told to the other (RFC 3323 §5, RFC 3325 §5). All else passes byte for byte.
+//! Forwards headers between legs. Enforces privacy and the caller ID policy, and hides each network's hosts from the
+//! other (RFC 3323 §5, RFC 3325 §5). Everything else passes byte for byte.
 
 use crate::context::Env;
 use crate::core::caller::Caller;
@@ -17,34 +17,34 @@ use sip::{Builder, Flow, Message, Name};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-/// How many of the last digits of a hidden number are looked for: those that it has however it is written.
+/// How many trailing digits of a withheld number are searched for. They are the same in every notation.
 const TELLING_DIGITS: usize = 8;
 
-/// What holds for the headers of one message.
+/// The rules for forwarding one message's headers.
 pub(crate) struct TopologyHiding<'a> {
     env: Env<'a>,
-    /// Stands in place of the sender's hosts.
+    /// Replaces the sender's hosts.
     host: Cow<'a, str>,
-    /// How sender and receiver write numbers.
+    /// The number notations of the sender and the receiver.
     notations: [Notation; 2],
-    /// Whose claims have to be judged; absent where none are made, or nobody knows whose they are.
+    /// The party whose asserted identities are checked; `None` if there are none or the party is unknown.
     sender: Option<Source>,
-    /// The sender does not want to be known.
+    /// The sender requests privacy.
     hidden: bool,
-    /// The receiver is told hidden numbers, since it honours Privacy.
+    /// The receiver honours Privacy, so it may get withheld numbers.
     trusted: bool,
-    /// Digits that must stand nowhere.
+    /// Digit strings that must not appear in any header.
     secrets: SmallVec<[String; 2]>,
-    /// The number is shown for which the caller's network has signed.
+    /// The presented number is the one that the caller's network signed.
     is_signed: bool,
-    /// Whoever helps may fetch what is known of the caller (RFC 7852), also of one that hides.
+    /// Emergency services may fetch additional data about the caller (RFC 7852), even with privacy.
     is_emergency: bool,
     /// Replaces the message's Refer-To.
     refer_to: Option<String>,
 }
 
 impl<'a> TopologyHiding<'a> {
-    /// Of the caller's INVITE to a callee; who calls is written beside it.
+    /// The rules for forwarding the caller's INVITE to a callee. The caller's identity is written separately.
     pub(crate) fn of_setup(
         env: &Env<'a>,
         caller: &Caller,
@@ -76,7 +76,7 @@ impl<'a> TopologyHiding<'a> {
         }
     }
 
-    /// Of any other message to the party on a side.
+    /// The rules for forwarding any other message to the party on side `to`.
     pub(crate) fn new(core: &Core, env: &Env<'a>, message: &Message, to: MediaSide) -> TopologyHiding<'a> {
         let claims = [
             Name::PAssertedIdentity,
@@ -118,7 +118,7 @@ impl<'a> TopologyHiding<'a> {
         Self { refer_to, ..self }
     }
 
-    /// Writes what of a message passes, but not who speaks.
+    /// Copies the forwardable headers, except the sender's identity.
     pub(crate) fn copy(&self, builder: &mut Builder, message: &Message) {
         for field in message.fields() {
             let (name, value) = (message.field_name(field), message.field_value(field));
@@ -127,8 +127,8 @@ impl<'a> TopologyHiding<'a> {
                 continue;
             }
             let passes = match treatment(field.name, name) {
-                // One carrier is overloaded, not we: whoever heard that from us would send us no call at all
-                // (RFC 3261 §16.7, step 6).
+                // One carrier is overloaded, not this switch. A peer that got Retry-After from us would stop sending
+                // all calls (RFC 3261 §16.7, step 6).
                 Treatment::Passes if field.name == Name::RetryAfter && matches!(message.code(), Some(500..600)) => {
                     false
                 }
@@ -150,7 +150,7 @@ impl<'a> TopologyHiding<'a> {
         }
     }
 
-    /// Writes what passes, and who speaks, as far as the receiver may know it.
+    /// Copies the forwardable headers, and the sender's identity as far as the receiver may see it.
     pub(crate) fn copy_all(&self, builder: &mut Builder, message: &Message) {
         self.copy(builder, message);
         if self.hidden && !self.trusted {
@@ -173,12 +173,13 @@ impl<'a> TopologyHiding<'a> {
         }
     }
 
-    /// Whether a value holds what must not be told.
+    /// Whether a header value would reveal a withheld number.
     fn tells(&self, value: &[u8]) -> bool {
         self.secrets.iter().any(|secret| value.windows(secret.len()).any(|part| part == secret.as_bytes()))
     }
 
-    /// Writes the values of a list without the hosts in them. What cannot be read is left out: it might name one.
+    /// Writes a header's values with their hosts replaced. Unparsable values are dropped, because they might contain a
+    /// host.
     fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: Treatment) {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
         let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.tells(value.as_bytes()));
@@ -207,7 +208,7 @@ impl<'a> TopologyHiding<'a> {
         let address = NameAddr::parse(value)?;
         if how == Treatment::Forwarders {
             if !self.trusted && is_private(&address) {
-                // The list keeps its order and its length (RFC 7044 §10.1).
+                // Keep the order and length of the list (RFC 7044 §10.1).
                 return Some(["<sip:anonymous@anonymous.invalid>", address.params.as_str()].concat());
             }
             let number = address.parsed_uri()?.number().unwrap_or_default();
@@ -217,7 +218,7 @@ impl<'a> TopologyHiding<'a> {
     }
 }
 
-/// Whoever forwarded the call does not want to be known (RFC 5806 §5, RFC 7044 §10.1).
+/// Whether the party that forwarded the call requests privacy (RFC 5806 §5, RFC 7044 §10.1).
 fn is_private(address: &NameAddr<'_>) -> bool {
     let hides = |value: &str| {
         ["full", "uri", "history", "header", "session", "id"].iter().any(|known| value.eq_ignore_ascii_case(known))
@@ -229,8 +230,8 @@ fn is_private(address: &NameAddr<'_>) -> bool {
         || embedded.any(|(_, value)| hides(value))
 }
 
-/// Where something can be fetched, or how to ring, without a host of the sender's network. Phones know some ways of ringing
-/// by the path, so that stays; an address of nobody in particular stays whole.
+/// Removes the sender's host from a resource or ring tone URI. Phones recognise some ring tones by the path, so it is
+/// kept. A URI with a placeholder or loopback host is kept whole.
 fn place(value: &str, to: &Retold<'_>, rings: bool) -> Option<String> {
     let (before, uri, after) = match value.split_once('<') {
         Some((before, rest)) => rest.split_once('>').map(|(uri, after)| (before, uri, after))?,
@@ -251,7 +252,7 @@ fn place(value: &str, to: &Retold<'_>, rings: bool) -> Option<String> {
     rings.then(|| [before, "<", scheme, "://anonymous.invalid", path, ">", after].concat())
 }
 
-/// The last digits of a number; `None` for what is too short to be told from any other number.
+/// The last digits of a number; `None` if it is too short to be distinctive.
 fn telling(number: &str) -> Option<String> {
     let digits: String = number.chars().filter(char::is_ascii_digit).collect();
     (digits.len() >= trunk::translate::MIN_INTERNATIONAL)
@@ -268,8 +269,9 @@ fn party(core: &Core, side: MediaSide) -> Option<Source> {
         .or_else(|| core.caller.as_ref().filter(|_| side == MediaSide::A).map(|caller| caller.source.clone()))
 }
 
-/// Whether somebody is told hidden numbers. RFC 3325 §2.3 has one circle of those whose word is taken and who keep secrets:
-/// carriers, and partners that are believed. What registers with us is somebody's phone, or as good as one.
+/// Whether a party may receive withheld numbers. RFC 3325 §2.3 has one trust domain for both asserting identities and
+/// honouring privacy: here, carriers and trunks whose caller ID is passed unchecked. A party that registers with us is
+/// treated as a phone.
 pub(crate) fn is_trusted(party: &Source) -> bool {
     match party {
         Source::User(_) => false,
@@ -280,8 +282,7 @@ pub(crate) fn is_trusted(party: &Source) -> bool {
     }
 }
 
-/// The host of our addresses as a party knows us: the one that its `domain` says, or where we have an account with it, that
-/// account's.
+/// The host in our addresses for a party: its configured `domain` or, if we register with it, its registrar's host.
 pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'a, str> {
     let of_account = || trunk.and_then(|trunk| env.view.account(trunk.account.as_ref()?)?.numbering.as_deref());
     let own = trunk.and_then(|trunk| trunk.numbering.as_deref());
@@ -298,7 +299,7 @@ pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow
 }
 
 impl Core {
-    /// Copies what goes from end to end to the party on a side.
+    /// Copies the end-to-end headers for the party on side `to`.
     pub(crate) fn pass_headers(&self, env: &Env<'_>, builder: &mut Builder, message: &Message, to: MediaSide) {
         TopologyHiding::new(self, env, message, to).copy_all(builder, message);
     }

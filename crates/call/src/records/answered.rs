@@ -1,4 +1,4 @@
-//! An answered call as its records know it: whose legs have open rows, and since when.
+//! The CDR state of an answered call: which legs have open rows, and since when.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -15,15 +15,15 @@ pub(crate) struct Connected {
     pub(crate) callee: Callee,
     /// The side of its leg.
     pub(crate) side: MediaSide,
-    /// The row of the other leg, where that one was called as well.
+    /// The row of the other leg, if we called that leg too.
     pub(crate) other: Option<Box<Callee>>,
-    /// The longest that it may last.
+    /// When the duration limit is reached.
     pub(crate) until: Instant,
-    /// When it was answered first.
+    /// When the call was first answered.
     pub(crate) answered: Instant,
-    /// Who left it to be transferred, and when.
+    /// The side that hung up during a transfer, and when.
     pub(crate) left: Option<(MediaSide, Now)>,
-    /// Where it had ended before we heard of it: since when.
+    /// The actual end time, if the call ended before we noticed.
     pub(crate) over_since: Option<Box<Now>>,
 }
 
@@ -53,7 +53,7 @@ impl Connected {
         self
     }
 
-    /// The moment at which the leg of a side ends that ends now, unless it left before.
+    /// The context with the end time of a side's leg: now, unless it ended earlier.
     pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
         let left = self.left.filter(|(left, _)| *left == side).map(|(_, at)| at);
         Env { now: left.or(self.over_since.as_deref().copied()).unwrap_or(env.now), ..*env }
@@ -69,7 +69,7 @@ impl Core {
         self.out.push_back(Effect::Event(Count::Ended { trunk, direction, duration }));
     }
 
-    /// As what an answered leg is counted.
+    /// The metrics labels of an answered leg.
     pub(crate) fn counted<'a>(
         &self,
         leg: &Leg,
@@ -87,7 +87,7 @@ impl Core {
     }
 }
 
-/// The legs of an answered call that are up, and how metrics count each.
+/// The active legs of an answered call, with their metrics labels.
 pub(crate) fn answered_legs(core: &Core, call: &Connected) -> impl Iterator<Item = (MediaSide, Arc<str>, Direction)> {
     let sides = [MediaSide::A, MediaSide::B].into_iter();
     let legs = sides.filter_map(move |side| Some((side, core.paths.first()?.leg(side)))).filter(|(_, leg)| !leg.gone);

@@ -1,4 +1,4 @@
-//! Records: what an attempt and the call come to, as rows.
+//! Builds the CDR rows of attempts and calls.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -30,7 +30,7 @@ impl Ending {
     }
 }
 
-/// Who asked for an attempt that the caller did not make: the one who transferred the call. Its account pays.
+/// The transferor, as the originator of an attempt that the caller did not make. Its account pays.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Payer {
     trunk: Arc<str>,
@@ -54,7 +54,7 @@ impl Payer {
     }
 }
 
-/// The callee's side of a row: what is left of an attempt when it is answered. It stays to the call's end.
+/// The callee's fields of a CDR row. This is what remains of an answered attempt until the call ends.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Callee {
     pub(crate) attempt: u32,
@@ -65,32 +65,32 @@ pub(crate) struct Callee {
     pub(crate) answered_mono: Option<Instant>,
     pub(crate) trunk: Arc<str>,
     pub(crate) account: Arc<str>,
-    /// The name under which metrics count it; empty: nothing was sent.
+    /// The label in metrics; empty if nothing was sent.
     pub(crate) metric: Arc<str>,
     pub(crate) caller_out: Arc<str>,
     pub(crate) called_out: Arc<str>,
     pub(crate) prefix: Arc<str>,
     pub(crate) pdd_ms: Option<u64>,
     pub(crate) call_id: Arc<str>,
-    /// Absent where the caller pays.
+    /// `None` if the caller pays.
     pub(crate) payer: Option<Box<Payer>>,
-    /// Its prices since it was answered. In a checkpoint they stand behind everything else.
+    /// The rates, set at the answer. Stored separately, at the end of a checkpoint.
     #[serde(skip)]
     pub(crate) deal: Option<Arc<Deal>>,
-    /// What is reserved for it, where the payer is held to its money.
+    /// The leg's credit reservation, if the paying account has a credit limit.
     #[serde(skip)]
     pub(crate) meter: Option<Box<Meter>>,
 }
 
 impl Callee {
-    /// Of an attempt.
+    /// Builds the fields from an attempt.
     pub(crate) fn of(attempt: &Try) -> Self {
         Self::paid_by(attempt, None)
     }
 
-    /// Of an attempt that was made for somebody else than the caller.
+    /// Builds the fields from an attempt, optionally paid by a party other than the caller.
     pub(crate) fn paid_by(attempt: &Try, payer: Option<Payer>) -> Self {
-        // The caller has waited through all attempts before this one.
+        // The PDD includes all earlier attempts.
         let pdd = attempt.ringing.map(|ringing| ringing.mono.since(attempt.since));
         Self {
             attempt: attempt.number,
@@ -112,7 +112,7 @@ impl Callee {
         }
     }
 
-    /// The answer came now. Where nothing rang before, the delay until then is what is counted.
+    /// Records the answer. Without earlier ringing, the PDD is the time until the answer.
     pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
@@ -125,7 +125,7 @@ impl Callee {
         }
     }
 
-    /// The prices that were in force when the call began, or when whoever has transferred it called here.
+    /// The rates in effect when the call began or, after a transfer, when this attempt began.
     fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Arc<Deal>> {
         let caller = core.caller.as_deref()?;
         let (payer, at) = match &self.payer {
@@ -136,7 +136,8 @@ impl Callee {
         env.view.deal(&attempt.plan.sale(&payer, at)).map(Arc::new)
     }
 
-    /// The same for a call that a node of an older release had, as far as the tables still say it. `called` is the number that was called.
+    /// Like [`Self::deal_of`], for a call taken over from an older release, as far as the tables still have the rates.
+    /// `called` is the called number.
     pub(crate) fn deal_again(&self, env: &Env<'_>, caller: &Caller, called: &str) -> Option<Arc<Deal>> {
         if self.payer.is_some() || self.answered.is_none() || caller.emergency {
             return None;
@@ -155,7 +156,7 @@ impl Callee {
     }
 }
 
-/// Writes a row.
+/// Builds a CDR row.
 pub(crate) fn row(
     core: &Core,
     env: &Env<'_>,
@@ -166,8 +167,8 @@ pub(crate) fn row(
 ) -> Row {
     let duration = callee.duration(env.now.mono).unwrap_or_default();
     let duration_ms = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-    // An open row says when it was written. One that closes goes by the clock of the node that saw the answer: another one, or one that
-    // was set since, would have the call end before it.
+    // An open row has the time of writing as its end. A closing row adds the duration to the answer time, because
+    // another node's clock, or an adjusted one, could put the end before the answer.
     let answered = callee.answered.filter(|_| !ending.reason.is_empty());
     let own = || Payer::of(caller);
     let payer = callee.payer.as_deref().cloned().unwrap_or_else(own);
@@ -207,7 +208,7 @@ pub(crate) fn row(
     }
 }
 
-/// Adds the media figures: the worse of both sides.
+/// Adds the media statistics, using the worse of the two sides.
 pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats) {
     let sides = [&stats.a, &stats.b];
     let loss = |side: &crate::input::SideStats| {
@@ -226,7 +227,7 @@ fn attempted(attempt: &Try) -> Effect {
 }
 
 impl Core {
-    /// The row of an attempt that is followed by another one.
+    /// Closes the row of an attempt that is followed by another.
     pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
         self.close_row(env, &Callee::of(attempt), ending);
     }
@@ -250,14 +251,14 @@ impl Core {
         self.close_row(&released, &callee, &Ending::new(200, 16, EndedBy::Switch, "answered too late"));
     }
 
-    /// A row that is not the call's last one.
+    /// Closes a non-final row.
     pub(crate) fn close_row(&mut self, env: &Env<'_>, callee: &Callee, ending: &Ending) {
         let Some(caller) = &self.caller else { return };
         let row = row(self, env, caller, callee, ending, false);
         self.out.push_back(Effect::Record(Record::Close(Box::new(row))));
     }
 
-    /// Counts how each side sounded: what came from the caller is its trunk's, what came from the callee the carrier's.
+    /// Reports audio quality metrics: the caller's audio for the ingress trunk, and the callee's for the egress trunk.
     pub(crate) fn count_quality(&mut self, row: &Row, stats: &MediaStats) {
         let sides = [
             (&row.ingress_trunk, Direction::Ingress, stats.a.mos),
@@ -275,8 +276,8 @@ impl Core {
         }
     }
 
-    /// Counts the failure of an attempt. One that could not even be sent is an attempt as well: a carrier that cannot be reached would
-    /// look well otherwise.
+    /// Counts a failed attempt. One that could not even be sent counts too; otherwise an unreachable carrier would look
+    /// healthy.
     pub(crate) fn count_failed_attempt(&mut self, attempt: &Try, code: u16) {
         if !attempt.is_counted {
             self.out.push_back(attempted(attempt));

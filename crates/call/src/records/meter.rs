@@ -1,4 +1,4 @@
-//! How far a call goes for the money that is reserved for it.
+//! Computes how long a call may last on its reserved credit.
 
 use crate::context::Env;
 use crate::effect::Reservation;
@@ -9,28 +9,29 @@ use rust_decimal::Decimal;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Seconds that are reserved at a time, in whole steps of the price.
+/// Seconds reserved at a time, rounded up to whole billing increments.
 const STRETCH: u64 = 60;
-/// More is asked for so long before what is reserved has run out, or when half of the time is over that is left: where little is reserved, and where
-/// there was nothing, since somebody may pay meanwhile.
+/// More credit is requested this long before the reservation runs out, or after half of the remaining time if that is
+/// later. This covers small reservations, and retries after a request got nothing, because a payment may arrive
+/// meanwhile.
 const LEAD: Duration = Duration::from_secs(15);
-/// The shortest time between two questions.
+/// The minimum interval between credit requests.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Without an answer it is asked again after this.
+/// The timeout after which an unanswered credit request is repeated.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Seconds that no call lasts.
+/// A duration in seconds that no call reaches.
 const LONGEST: u64 = 7 * 86_400;
 
 /// What an account pays for a call.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Price {
     tariff: Tariff,
-    /// What one unit of its currency is worth in that of the account.
+    /// The exchange rate from the tariff's currency to the account's.
     worth: Decimal,
 }
 
 impl Price {
-    /// Nothing where the payer is held to nothing, and where the call is free.
+    /// `None` if the paying account has no credit limit or the call is free.
     pub(crate) fn of(env: &Env<'_>, deal: &Deal, at: Wall) -> Option<Self> {
         let payer = env.view.account(&deal.payer).filter(|payer| Terms::may_hold(payer))?;
         let tariff = deal.sold?;
@@ -38,13 +39,13 @@ impl Price {
         Some(Self { tariff, worth }).filter(|price| price.cost(LONGEST) > Money::ZERO)
     }
 
-    /// Of a call of so many seconds.
+    /// The cost of a call of this many seconds.
     fn cost(&self, seconds: u64) -> Money {
         let amount = self.tariff.charge(seconds.saturating_mul(1000)).amount;
         Money::of_charge(amount.checked_mul(self.worth).unwrap_or(Decimal::MAX))
     }
 
-    /// How many seconds can be talked for this, in whole steps; nothing for as many as anybody likes.
+    /// How many seconds this amount pays for, in whole billing increments; `None` for unlimited.
     fn lasts(&self, money: Money) -> Option<u64> {
         let (initial, next) = (u64::from(self.tariff.initial), u64::from(self.tariff.next.max(1)));
         let length = |steps: u64| initial + steps * next;
@@ -62,26 +63,27 @@ impl Price {
         Some(length(paid))
     }
 
-    /// All that is to be reserved for whoever has talked so long: for one more second, and for a stretch.
+    /// The total reservation after `seconds` of talk time: at least one more second, and at most [`STRETCH`] more.
     pub(crate) fn wants(&self, account: &Arc<str>, seconds: u64) -> Reservation {
         let least = self.cost(seconds + 1);
         Reservation { account: account.clone(), least, most: self.cost(seconds + STRETCH).max(least) }
     }
 }
 
-/// What the payer of an answered leg has reserved for it, and how far that goes.
+/// The credit reserved for an answered leg, and how long it lasts.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Meter {
     price: Price,
     reserved: Money,
-    /// When more is asked for; nothing if there is enough for any call.
+    /// When to request more; `None` if the reservation covers any duration.
     ask_at: Option<Instant>,
-    /// When that has run out, as far as it is known.
+    /// When the reservation runs out, if known.
     until: Option<Instant>,
 }
 
 impl Meter {
-    /// Of a leg that was answered then, with what is reserved for it; nothing where [`Price::of`] says so.
+    /// Creates the meter of a leg from its start and answer times and its reservation. `None` if [`Price::of`] returns
+    /// `None`.
     pub(crate) fn new(env: &Env<'_>, deal: Option<&Deal>, since: (Wall, Instant), reserved: Money) -> Option<Self> {
         let price = Price::of(env, deal?, since.0)?;
         let mut meter = Self { price, reserved: Money::ZERO, ask_at: None, until: None };
@@ -93,7 +95,7 @@ impl Meter {
         self.reserved
     }
 
-    /// So much is reserved from now on.
+    /// Sets the total reservation.
     pub(crate) fn reserve(&mut self, now: Instant, answered: Instant, total: Money) {
         self.reserved = total;
         self.until = self.price.lasts(total).map(|seconds| answered + Duration::from_secs(seconds));
@@ -103,12 +105,12 @@ impl Meter {
         });
     }
 
-    /// When more is asked for, and when there is nothing left.
+    /// The times at which more credit is requested and at which it runs out.
     pub(crate) fn deadlines(&self) -> impl Iterator<Item = Instant> {
         self.ask_at.into_iter().chain(self.until)
     }
 
-    /// Since when nothing is left.
+    /// When the credit ran out, if it has.
     pub(crate) fn ended(&self, now: Instant) -> Option<Instant> {
         self.until.filter(|until| *until <= now)
     }
@@ -118,12 +120,12 @@ impl Meter {
         self.ask_at.is_some_and(|at| at <= now)
     }
 
-    /// The call goes on until it is known what there is, however long that was asked for.
+    /// Schedules a credit request now, and lets the call continue until it is answered, however long that takes.
     pub(crate) const fn look(&mut self, now: Instant) {
         (self.ask_at, self.until) = (Some(now), None);
     }
 
-    /// The next stretch of a call that has lasted so many seconds.
+    /// The next reservation to request, for a call that has lasted `talked` seconds.
     pub(crate) fn next(&mut self, now: Instant, account: &Arc<str>, talked: u64) -> Reservation {
         self.ask_at = Some(now + PATIENCE);
         let paid = self.price.lasts(self.reserved).unwrap_or(talked);

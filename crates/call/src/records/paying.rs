@@ -1,7 +1,7 @@
-//! The money of whoever pays: some is reserved with each attempt and more while the call is up, before the former has run out. Where nothing is
-//! left the call ends at that very moment.
+//! Credit control within a call. Credit is reserved for each attempt, and extended during the call before it runs out.
+//! The call ends at the moment that credit is exhausted.
 //!
-//! Accounts that are held to nothing are not looked at any further, nor is a call that costs nothing.
+//! Accounts without a credit limit and free calls are skipped.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -15,7 +15,7 @@ use credit::{Money, Terms};
 use routing::Attempt;
 
 impl Callee {
-    /// Begins to reserve for a leg that was just answered: what its attempt has reserved is part of it.
+    /// Starts reserving credit for a leg that was just answered. The total includes the attempt's reservation.
     pub(crate) fn begin_to_pay(&mut self, core: &mut Core, env: &Env<'_>) {
         let now = env.now.mono;
         self.meter = Meter::new(env, self.deal.as_deref(), (self.started, now), Money::ZERO).map(Box::new);
@@ -25,7 +25,7 @@ impl Callee {
         }
     }
 
-    /// Asks for the next stretch.
+    /// Requests the next reservation.
     fn ask(&mut self, core: &mut Core, now: Instant) {
         let talked = self.duration(now).unwrap_or_default().as_secs();
         if let (Some(meter), Some(deal)) = (&mut self.meter, &self.deal) {
@@ -36,7 +36,7 @@ impl Callee {
 }
 
 impl Connected {
-    /// The rows of the legs that were called.
+    /// The CDR rows of the legs that we called.
     pub(crate) fn callees(&self) -> impl Iterator<Item = &Callee> {
         std::iter::once(&self.callee).chain(self.other.as_deref())
     }
@@ -50,7 +50,7 @@ impl Connected {
         self.callees().filter_map(|callee| callee.meter.as_deref()).flat_map(Meter::deadlines).min()
     }
 
-    /// So much is reserved for a leg. Whether that is more than before.
+    /// Sets a leg's total reservation and returns whether it increased.
     pub(crate) fn reserved(&mut self, now: Instant, attempt: u32, total: Money) -> bool {
         let Some(callee) = self.callees_mut().find(|callee| callee.attempt == attempt) else { return false };
         let (Some(meter), Some(answered)) = (&mut callee.meter, callee.answered_mono) else { return false };
@@ -59,8 +59,8 @@ impl Connected {
         total > before
     }
 
-    /// Asks for more where it is time. Whether nothing is left for one of the legs: the call has ended when that ran out, and nobody is charged for
-    /// the time that it took to look.
+    /// Requests more credit when due, and returns whether a leg's credit is exhausted. The call then counts as ended
+    /// when the credit ran out, so the delay in noticing is not charged.
     pub(crate) fn pay(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
         let now = env.now.mono;
         let ended = self.callees().filter_map(|callee| callee.meter.as_ref()?.ended(now)).min();
@@ -76,7 +76,7 @@ impl Connected {
         false
     }
 
-    /// As it was when the call was written down, with what was reserved for each row then.
+    /// Restores the meters from a checkpoint, with the amount that was reserved for each row.
     pub(crate) fn resume_paying(&mut self, env: &Env<'_>, reserved: &[Money]) {
         for (at, callee) in self.callees_mut().enumerate() {
             let reserved = reserved.get(at).copied().unwrap_or_default();
@@ -86,13 +86,13 @@ impl Connected {
         }
     }
 
-    /// Another node had the call: it does not end for want of money before this one has looked for some.
+    /// After a takeover, keeps the call from ending for lack of credit before this node has requested some.
     pub(crate) fn pay_here(&mut self, now: Instant) {
         self.callees_mut().filter_map(|callee| callee.meter.as_mut()).for_each(|meter| meter.look(now));
     }
 }
 
-/// What an attempt has to have reserved before it is made. `payer` has transferred the call; else its caller pays.
+/// The reservation that an attempt needs before it starts. `payer` is the transferor; without one, the caller pays.
 pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Option<Reservation> {
     let (caller, at) = match payer {
         Some(payer) => (payer, env.now.wall),
@@ -103,7 +103,7 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
     }
     let account = caller.source.account();
     let sale = plan.sale(&account, at);
-    // Most accounts have no limit, and their prices are not looked up before somebody answers.
+    // Most accounts have no credit limit, so their rates are not looked up before the answer.
     env.view.account(sale.payer).filter(|payer| Terms::may_hold(payer))?;
     let deal = env.view.deal(&sale)?;
     Some(Price::of(env, &deal, at)?.wants(&deal.payer, 0))

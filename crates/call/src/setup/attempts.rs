@@ -1,4 +1,4 @@
-//! The order of trying: which attempt is next, and what the failure of one means for those that are left.
+//! Attempt order and failover: which attempt is next, and how a failure affects the remaining ones.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -12,8 +12,8 @@ use sip::Message;
 use trunk::Failure;
 
 impl Core {
-    /// Begins the next attempt of the route, if one is left: its channel is asked for, and the money of `payer`, who has transferred the call, or
-    /// else of its caller.
+    /// Starts the next attempt, if any, by requesting its channel and credit. `payer` is the transferor; without one,
+    /// the caller pays.
     pub(crate) fn begin_attempt(&mut self, env: &Env<'_>, payer: Option<&Caller>) -> Option<Try> {
         let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
         let route = self.route.as_mut()?;
@@ -36,7 +36,7 @@ impl Core {
         Some(Try { urge, ..Try::new(number, plan, env.now, since) })
     }
 
-    /// How an attempt under way stands to those that are left.
+    /// The flags for the current attempt, given the remaining ones.
     pub(crate) fn urge(&self) -> Urge {
         Urge {
             has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
@@ -44,10 +44,11 @@ impl Core {
         }
     }
 
-    /// The carrier of an attempt takes no call now, as far as is known: nothing was tried, and the others come first.
+    /// Defers an attempt whose carrier is known to be unavailable. Nothing was sent, and the others go first.
     pub(crate) fn put_off(&mut self, attempt: &Try) {
         self.note(Note::PutOff { attempt: attempt.number });
-        // The next one has this number: no record speaks of what was not tried. A late answer may have taken a number since.
+        // The next one has this number: no record speaks of what was not tried. A late answer may have taken a number
+        // since.
         if self.attempts == attempt.number {
             self.attempts -= 1;
         }
@@ -57,24 +58,25 @@ impl Core {
         }
     }
 
-    /// An attempt is followed by another one: what its refusal has told may be more than that the other fails.
+    /// Keeps a rejection before failover, because it may be more informative than the next attempt's failure.
     pub(crate) fn keep_refusal(&mut self, failure: Failure, message: Option<&Message>) {
         if let (Some(route), Some(message), true) = (&mut self.route, message, failure.is_telling()) {
             route.refusal = Some((failure, Box::new(message.clone())));
         }
     }
 
-    /// What the caller is told in place of a last failure that says nothing of the person or the number (RFC 3261 §16.7 step 6).
+    /// The earlier rejection to send to the caller, if the last failure does not concern the callee or the number (RFC
+    /// 3261 §16.7 step 6).
     pub(crate) fn take_refusal(&mut self, last: Failure) -> Option<(Failure, Box<Message>)> {
         self.route.as_mut()?.refusal.take().filter(|_| !last.is_telling())
     }
 
-    /// Whether another attempt follows one that has failed so. Those that could only repeat it are dropped. `dialled` is the number
-    /// that was called at first.
+    /// Whether to fail over to another attempt after this failure. Attempts that could only repeat it are dropped.
+    /// `dialled` is the originally called number.
     pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &Try, failure: Failure) -> bool {
         let Some(route) = &mut self.route else { return false };
         if attempt.urge.is_emergency {
-            // It was left early, as another could be quicker. If none is, it has all its time.
+            // The attempt timed out early in favour of other routes. If they fail too, retry it with the full timeout.
             let is_silent = matches!(failure, Failure::Timeout | Failure::Absent) && !attempt.hops.is_empty();
             if attempt.urge.has_others && is_silent {
                 route.put_off(attempt.plan.clone());
@@ -82,7 +84,8 @@ impl Core {
             return !route.attempts.is_empty();
         }
         let (repeats, why) = (attempt.reroutes(failure), failure.missed(attempt.rang));
-        // A number of ours may say where its calls go when they fail so; else the next one calls the same through somebody else.
+        // A DID may specify a destination for this kind of failure. Otherwise the next attempt calls the same number
+        // through another carrier.
         let follows = |next: &Attempt| env.view.stands_in(dialled, &attempt.plan, next, why).unwrap_or(repeats);
         let next = route.attempts.iter().position(follows);
         if let Some(at) = next {

@@ -18,7 +18,7 @@ pub(crate) fn add_cause(builder: &mut Builder, q850: u16) {
     }
 }
 
-/// Refuses the call for a reason of our own.
+/// Rejects the call for a local reason.
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
     let Some((server, tag)) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone())) else { return };
     let Some(mut reply) = core.reply(server, code, &tag) else { return };
@@ -36,7 +36,7 @@ fn warn(core: &Core, env: &Env<'_>, reply: &mut Builder, code: u16) {
     }
 }
 
-/// Passes the callee's failure on, perhaps with another code.
+/// Forwards the callee's failure, possibly with another status.
 pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, code: u16, q850: u16) {
     if message.code() != Some(code) {
         return refuse(core, env, code, q850);
@@ -45,7 +45,7 @@ pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, co
     let Some(mut reply) = core.reply_as(server, code, message.reason_phrase(), &tag) else { return };
     core.pass_headers(env, &mut reply, message, MediaSide::A);
     if code == 420 {
-        // What we required of the callee was the caller's wish (RFC 3261 §21.4.15).
+        // The extensions that we required of the callee came from the caller (RFC 3261 §21.4.15).
         reply.copy_ref(message, &[Name::Unsupported]);
     }
     if message.get(Name::Reason).is_none() {
@@ -85,7 +85,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Opt
     core.forget_invite();
 }
 
-/// Sends the 2xx of a former node once more, from this one: with another Contact and description, and else as it was.
+/// Resends the previous owner's 2xx from this node, changing only the Contact and SDP.
 pub(crate) fn answer_again(core: &mut Core, env: &Env<'_>, former: &Message, flow: Flow, sdp: Option<Bytes>) {
     let (code, cseq) = (former.code().unwrap_or(200), former.cseq().map_or(1, |cseq| cseq.number));
     let server = core.serve(env, MediaSide::A, &flow, &Arc::new(former.clone()));

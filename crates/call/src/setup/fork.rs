@@ -1,7 +1,7 @@
-//! Forks of the callee: each of its dialogs gets a dialog of its own towards the caller (RFC 3261 §13.2.2.4).
+//! Forking: each early dialog of the callee gets its own dialog towards the caller (RFC 3261 §13.2.2.4).
 //!
-//! Where it is we who fork, to the phones of a line, the caller hears of one of them, as long as that makes no difference: not a
-//! few user agents take an answer badly that comes in another dialog than what rang.
+//! When we fork to a SIP user's phones ourselves, the caller sees only one dialog where possible, because many user
+//! agents mishandle an answer in a different dialog from the ringing.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// Most early dialogs of one call.
 const MAX_PATHS: usize = 8;
 
-/// The path of the callee's dialog that a response names; made if it is new. `None` if it names none, or too many did.
+/// Finds or creates the path for a response's dialog. `None` if the response has no dialog, or there are too many.
 pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Option<usize> {
     let tag = message.to_tag().unwrap_or("");
     let is_2xx = message.code().is_some_and(|code| code >= 200);
@@ -53,24 +53,24 @@ fn make(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Opt
     Some(Path { legs: [a, b], early: None, attempt: attempt.number, invite: attempt.client, is_told: false })
 }
 
-/// The early dialog with the caller under a tag of ours.
+/// Creates the early dialog with the caller, with our tag.
 pub(crate) fn with_caller(core: &Core, invite: &Message, tag: &str) -> Option<Dialog> {
     let mut dialog = Dialog::uas(invite, tag)?;
-    // Former nodes may have spoken under the same tag, and none has left its numbers there.
+    // Previous owners may have used the same tag, and their CSeq numbers were not checkpointed.
     if core.takeovers > 0 {
         dialog.take_over(core.spare_of_all());
     }
     Some(dialog)
 }
 
-/// Whether the caller need not hear of a path's ringing: another phone of the same line rings already, and this one says nothing
-/// more.
+/// Whether a path's ringing need not be forwarded, because another phone of the same SIP user is already ringing.
 pub(crate) fn is_covered(core: &Core, path: usize) -> bool {
     let Some(own) = core.paths.get(path) else { return false };
     !own.is_told && core.paths.iter().any(|other| other.is_told && other.invite != own.invite)
 }
 
-/// A path has answered: if the caller has not heard of it, it comes in the dialog that rang, unless that one was more than a sound.
+/// Moves an answered path that the caller has not seen into the dialog that rang, unless that dialog carried more than
+/// ringing.
 pub(crate) fn reveal(core: &mut Core, path: usize) {
     let (Some(invite), Some(tag)) = (core.invite.clone(), core.caller.as_ref().map(|caller| caller.tag.clone())) else {
         return;
@@ -86,7 +86,7 @@ pub(crate) fn reveal(core: &mut Core, path: usize) {
 }
 
 impl Path {
-    /// Whether the caller was told of media in it, or something has passed there: nobody else can take its place.
+    /// Whether the caller's dialog has carried SDP or requests, so that no other path can take it over.
     fn is_bound(&self, invite: &Message) -> bool {
         let (first, dialog) = (invite.cseq().map(|cseq| cseq.number), &self.leg(MediaSide::A).dialog);
         self.is_told && (self.early.is_some() || dialog.remote_seq() != first || dialog.local_seq() > 0)
@@ -94,7 +94,7 @@ impl Path {
 }
 
 impl Core {
-    /// The early dialogs of one INVITE of several are gone; those of the others go on.
+    /// Removes the early dialogs of one of several parallel INVITEs.
     pub(crate) fn forget_fork(&mut self, env: &Env<'_>, invite: u32) {
         let caller = self.invite.clone();
         let is_gone = |path: &Path| path.invite == invite;

@@ -1,8 +1,8 @@
-//! One attempt whose INVITE is out: what its responses and its silence come to. It decides what follows at the place that
-//! was called (another INVITE, the trunk's next place, the next attempt), never what the caller hears of it.
+//! An attempt with an outstanding INVITE. Handles responses and timeouts, and decides the next step towards the callee:
+//! another INVITE, the trunk's next hop or the next attempt. It never decides what is sent to the caller.
 //!
-//! A line or a PBX that has registered from several places is called at all of them at once, those that it prefers first
-//! (RFC 3261 §16.6); the gateways of a trunk are called one after the other.
+//! A SIP user or PBX with several registered contacts is called at all of them in parallel, highest q-value first (RFC
+//! 3261 §16.6). A trunk's gateways are called in sequence.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -24,69 +24,70 @@ use std::collections::VecDeque;
 use std::time::Duration;
 use trunk::Failure;
 
-/// Tells the other phones of a line that they have missed nothing (RFC 3326).
+/// The CANCEL reason that keeps a SIP user's other phones from logging a missed call (RFC 3326).
 const ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
 
-/// One attempt under way.
+/// An attempt in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct OutgoingInvite {
-    /// One for each place that is called now; the last that is over stays.
+    /// One branch per hop being called. The last one is kept after it ends.
     branches: SmallVec<[Branch; 1]>,
-    /// The one that was heard last.
+    /// The branch that responded last.
     current: usize,
-    /// Places that are called when none of these takes the call, best first.
+    /// The hops to call if no current branch takes the call, best first.
     rest: VecDeque<Hop>,
     ring_until: Instant,
-    /// Nobody rings longer, whatever is heard.
+    /// The absolute ringing deadline, which no response extends.
     latest: Instant,
-    /// What the place said that has refused with the most telling answer so far.
+    /// The most informative rejection so far.
     refusal: Option<Refusal>,
 }
 
-/// One INVITE.
+/// One INVITE to one hop.
 #[derive(Clone, Debug)]
 struct Branch {
-    /// The attempt as this place knows it, which is the only one of its places.
+    /// A copy of the attempt with only this branch's hop.
     attempt: Try,
-    /// Until a provisional response has to be here, and after 100 one that says more.
+    /// The deadline for the first provisional response or, after 100, for a further one.
     silent_until: Option<Instant>,
-    /// Until when that one has to be here.
+    /// The deadline for a response beyond 100.
     progress_until: Instant,
-    /// The place has answered something.
+    /// The hop has sent a response.
     heard: bool,
-    /// It has said before that nobody is there, which may have been about its keys.
+    /// An earlier 480, which may really have been a rejection of the offered keys.
     absent: Option<Box<Message>>,
 }
 
-/// Why a place did not take the call.
+/// Why a hop did not take the call.
 #[derive(Clone, Debug)]
 struct Refusal {
     failure: Failure,
-    /// Its response, where it was not silence.
+    /// The response; `None` if there was none.
     message: Option<Box<Message>>,
 }
 
-/// What follows. Where the attempt is over, its channel has been given back, or goes back with the abandoned INVITE that holds it.
+/// The next step. If the attempt is over, its channel is already released, or will be with the abandoned INVITE that
+/// holds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
-    /// Nothing yet.
+    /// Keep waiting.
     Wait,
     /// A provisional response beyond 100.
     Rings,
     /// A 2xx.
     Answered,
-    /// The INVITE of [`OutgoingInvite::attempt`] is sent once more, as it now stands, by [`OutgoingInvite::again`].
+    /// Resend the INVITE of the updated [`OutgoingInvite::attempt`] with [`OutgoingInvite::again`].
     Again,
-    /// A 3xx is followed: the attempts that it asks for come next.
+    /// A 3xx is followed: its new attempts come next.
     Redirected,
-    /// All places have refused; [`OutgoingInvite::take_refusal`] has what is to be told of that.
+    /// All hops rejected the call. [`OutgoingInvite::take_refusal`] returns the response to forward.
     Refused(Failure),
-    /// The attempt ends without a response that says so, for this reason.
+    /// The attempt failed without a final response, for this reason.
     Failed(Failure, &'static str),
 }
 
 impl Branch {
-    /// Its INVITE has just gone out.
+    /// Creates the branch for an INVITE that was just sent.
     fn called(core: &mut Core, env: &Env<'_>, attempt: Try) -> Self {
         if let Some(client) = core.tx.client(attempt.client) {
             client.credentials = attempt.login.clone().or_else(|| Credentials::of(trunk_of(&attempt.plan.target)));
@@ -96,7 +97,7 @@ impl Branch {
         Self { attempt, silent_until: Some(silence), progress_until: progress, heard: false, absent: None }
     }
 
-    /// The carrier asks for our credentials (RFC 3261 §22.3): whether we have some.
+    /// Handles a carrier's digest challenge (RFC 3261 §22.3) and returns whether we can answer it.
     fn authorize(&mut self, core: &mut Core, message: &Message) -> bool {
         let attempt = &mut self.attempt;
         let seed = core.chance.next();
@@ -111,7 +112,7 @@ impl Branch {
         answers
     }
 
-    /// 422: the interval that the other side wants (RFC 4028 §7.3), if it names one.
+    /// Adopts the session interval that a 422 requests (RFC 4028 §7.3), if it has one.
     fn lengthen(&mut self, message: &Message) -> bool {
         let Some(session) = self.attempt.session.after_422(message) else { return false };
         self.attempt.session = session;
@@ -119,14 +120,16 @@ impl Branch {
         true
     }
 
-    /// Whether a place that has to encrypt, and was offered keys in the description, says at once that nobody is there, without a cause.
+    /// Whether an immediate 480 may mean a rejection of SDES: the hop requires SRTP, was offered SDES, and gave no
+    /// Q.850 cause.
     fn is_mute_on_keys(&self, message: &Message) -> bool {
         let attempt = &self.attempt;
         attempt.srtp == Srtp::Required && !attempt.shakes() && message.q850().is_none()
     }
 
-    /// A place that takes encrypted media alone refuses keys beside plain RTP (RFC 8643 §4): they are offered once more, without the choice.
-    /// One that refuses these as well may want them out of a handshake. And one that refuses a handshake is offered what its row says.
+    /// Selects the next key exchange to try after a rejection. A hop that accepts only SRTP rejects keys on plain RTP
+    /// (RFC 8643 §4), so it is offered mandatory SDES. If it rejects that too, it may want DTLS-SRTP. A hop that
+    /// rejects DTLS-SRTP is offered its configured policy.
     fn insist(&mut self, env: &Env<'_>) -> bool {
         let may_shake = env.settings.fingerprint.is_some();
         let attempt = &mut self.attempt;
@@ -139,13 +142,13 @@ impl Branch {
             attempt.is_plain = true;
             return !was_last;
         }
-        // Where keys must not be read none were offered.
+        // No keys were offered if they must not be sent over this transport.
         let may_offer = env.settings.key_secret.is_some() && !attempt.way(env).is_read;
         if may_offer && attempt.srtp == Srtp::Optional && !attempt.insists {
             attempt.insists = true;
             return true;
         }
-        // A carrier that may do without keys has refused something else.
+        // A carrier for which SRTP is optional has rejected something else.
         let wants_keys = attempt.srtp == Srtp::Required || (attempt.insists && attempt.is_registered());
         attempt.offers_handshake = may_shake && wants_keys && !attempt.is_plain;
         attempt.offers_handshake
@@ -153,7 +156,7 @@ impl Branch {
 }
 
 impl Try {
-    /// The same attempt at another place, which has asked for nothing yet.
+    /// Switches the attempt to another hop and resets the per-hop state.
     fn turn_to(&mut self, hop: Hop) {
         self.hops = VecDeque::from([hop]);
         self.login = None;
@@ -162,12 +165,12 @@ impl Try {
         self.refuses_feedback = false;
     }
 
-    /// Whether it goes to places that have registered.
+    /// Whether the attempt goes to registered contacts.
     const fn is_registered(&self) -> bool {
         !matches!(self.plan.target, Target::Trunk(_))
     }
 
-    /// The longest that it may ring.
+    /// The maximum ringing time.
     fn ring_time(&self, env: &Env<'_>) -> Duration {
         let own = self.plan.ring_seconds.map(|seconds| Duration::from_secs(u64::from(seconds)));
         own.map_or(env.settings.max_ring, |own| own.min(env.settings.max_ring))
@@ -175,7 +178,7 @@ impl Try {
 }
 
 impl OutgoingInvite {
-    /// The INVITE to the first place of an attempt has just gone out; `send` sends one to another.
+    /// Starts tracking an attempt whose INVITE to the first hop was just sent. `send` sends an INVITE to another hop.
     pub(crate) fn new(
         core: &mut Core,
         env: &Env<'_>,
@@ -192,29 +195,29 @@ impl OutgoingInvite {
         outgoing
     }
 
-    /// The attempt, as the place knows it that was heard last.
+    /// The attempt of the branch that responded last.
     pub(crate) fn attempt(&self) -> &Try {
         &self.branches[self.current].attempt
     }
 
-    /// The same once the others do not matter.
+    /// Like [`Self::attempt`], discarding the other branches.
     pub(crate) fn into_attempt(mut self) -> Try {
         self.branches.swap_remove(self.current).attempt
     }
 
-    /// One of the places rings: the attempt does since the first.
+    /// Records ringing on all branches. The attempt counts as ringing from the first one.
     pub(crate) fn rings(&mut self, now: Now) {
         for branch in &mut self.branches {
             branch.attempt.ringing.get_or_insert(now);
         }
     }
 
-    /// The places that were not called yet.
+    /// The hops not called yet.
     pub(crate) const fn rest(&self) -> &VecDeque<Hop> {
         &self.rest
     }
 
-    /// Whether a response or a silence is about one of its INVITEs.
+    /// Whether a client transaction is one of this attempt's INVITEs.
     pub(crate) fn awaits(&self, client: u32) -> bool {
         self.branches.iter().any(|branch| branch.attempt.client == client)
     }
@@ -224,7 +227,7 @@ impl OutgoingInvite {
         silences.fold(self.ring_until, Instant::min)
     }
 
-    /// Calls every place that is preferred as much as the one that is called now.
+    /// Forks to all contacts with the same q-value as the current one.
     fn call_beside(
         &mut self,
         core: &mut Core,
@@ -264,21 +267,21 @@ impl OutgoingInvite {
         Ok(())
     }
 
-    /// A response to one of its INVITEs came.
+    /// Handles a response to one of the INVITEs.
     pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Step {
         if !self.turn(client) {
             return Step::Wait;
         }
         let code = message.code().unwrap_or(0);
         let branch = &mut self.branches[self.current];
-        // 100 says that somebody is there, not that the call goes on.
+        // A 100 shows that the hop is alive, not that the call is progressing.
         branch.silent_until = branch.silent_until.filter(|_| code == 100).map(|_| branch.progress_until);
         let is_first = !branch.heard;
         if is_first && code > 100 && code != 503 {
             branch.heard = true;
             report(core, &branch.attempt, Outcome::Alive);
         }
-        // Who takes no handshake either has meant what it said first.
+        // The hop rejects DTLS-SRTP too, so its earlier 480 was genuine.
         let absent = branch.absent.take_if(|_| matches!(code, 415 | 488 | 606));
         let (message, code) = absent.as_deref().map_or((message, code), |first| (first, first.code().unwrap_or(code)));
         match code {
@@ -295,12 +298,12 @@ impl OutgoingInvite {
             401 | 407 if branch.authorize(core, message) => Step::Again,
             422 if !branch.attempt.raised && branch.lengthen(message) => Step::Again,
             415 | 488 | 606 if branch.insist(env) => Step::Again,
-            // So PJSIP refuses keys in a description where it wants a handshake for them.
+            // This is how PJSIP rejects SDES when it wants DTLS-SRTP.
             480 if is_first && branch.is_mute_on_keys(message) && branch.insist(env) => {
                 branch.absent = Some(Box::new(message.clone()));
                 Step::Again
             }
-            // Another carrier may be able to.
+            // Another carrier may support SRTP.
             415 | 488 | 606 if branch.attempt.srtp == Srtp::Required => {
                 core.unfit = Some(Unfit::Called);
                 let message = Some(Box::new(message.clone()));
@@ -315,8 +318,8 @@ impl OutgoingInvite {
         }
     }
 
-    /// A provisional response beyond 100. Each begins the ringing time anew, as of a queue that says once a minute that one still
-    /// waits (RFC 3261 §16.7 step 2); the one that a number sets is a total.
+    /// Handles a provisional response beyond 100. Each one restarts the ringing timer, as for a queue that responds
+    /// once a minute (RFC 3261 §16.7 step 2). A DID's own ringing time is a total and is not restarted.
     fn heard(&mut self, env: &Env<'_>, rang: bool) {
         if rang {
             self.branches.iter_mut().for_each(|branch| branch.attempt.rang = true);
@@ -328,7 +331,7 @@ impl OutgoingInvite {
 
     fn on_redirection(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Step {
         match redirect::follow(core, env, self.attempt(), message) {
-            // Whoever forwards its calls wants them there, whatever else of the line rings.
+            // Call forwarding takes precedence over the SIP user's other ringing phones.
             Followed::Yes => {
                 self.leave_others(core, env, None);
                 core.resources.surrender(&mut core.out, self.attempt().number);
@@ -349,14 +352,14 @@ impl OutgoingInvite {
         }
     }
 
-    /// Turns to the place whose INVITE this was; whether there is one.
+    /// Makes the branch of this INVITE current, and returns whether there is one.
     fn turn(&mut self, client: u32) -> bool {
         let found = self.branches.iter().position(|branch| branch.attempt.client == client);
         self.current = found.unwrap_or(self.current);
         found.is_some()
     }
 
-    /// The current place does not take the call: others may, now or next.
+    /// Handles the failure of the current hop. Parallel or later hops may still take the call.
     fn on_refusal(&mut self, core: &mut Core, env: &Env<'_>, refusal: Refusal) -> Step {
         let is_registered = self.attempt().is_registered();
         let is_final = refusal.failure.code() >= 600;
@@ -369,25 +372,25 @@ impl OutgoingInvite {
             core.forget_fork(env, gone.attempt.client);
             return Step::Wait;
         }
-        // RFC 3261 §16.7 step 5: who declines does so for all.
+        // RFC 3261 §16.7 step 5: a 6xx ends all branches.
         self.leave_others(core, env, None);
         let Some(Refusal { failure, message }) = &self.refusal else { return Step::Wait };
         let attempt = &self.branches[self.current].attempt;
-        // Another contact of a line may be there where this one is not; but busy and declined are answers of the person.
+        // Another contact of the SIP user may be reachable, but busy and declined are the user's own responses.
         let is_personal = matches!(failure.code(), 486 | 487 | 600..=699);
         let goes_on = attempt.urge.is_emergency
             || message.is_none()
             || (is_registered && !is_personal)
-            // One gateway of a carrier is overloaded, and not the person busy.
+            // One of the carrier's gateways is overloaded; the callee is not busy.
             || failure.reroutes(&[503], attempt.rang);
         if let Some(hop) = self.rest.pop_front_if(|_| goes_on) {
             let branch = &mut self.branches[self.current];
             branch.attempt.turn_to(hop);
-            // That nobody is there was said of the last place.
+            // The stored 480 belongs to the previous hop.
             branch.absent = None;
             return Step::Again;
         }
-        // An INVITE that was left and may still be answered keeps the channel until that is known.
+        // An abandoned INVITE that may still be answered keeps the channel until it completes.
         let number = attempt.number;
         let client = core.tx.client(attempt.client);
         if client.is_none_or(|client| client.purpose != Purpose::Abandoned || client.attempt != number) {
@@ -405,7 +408,7 @@ impl OutgoingInvite {
         self.refusal.take()?.message
     }
 
-    /// One of its INVITEs got no answer.
+    /// Handles an INVITE that got no response.
     pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) -> Step {
         if !self.turn(client) {
             return Step::Wait;
@@ -419,21 +422,22 @@ impl OutgoingInvite {
         self.on_silence(core, env, failure)
     }
 
-    /// The current place has not answered. A phone that has left without a word is as one that is not registered: nothing of ours or
-    /// of a carrier's is down.
+    /// Handles a lack of response from the current hop. An unresponsive phone counts as unregistered, because neither
+    /// the switch nor a carrier is down.
     fn on_silence(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) -> Step {
         let failure = if self.attempt().is_registered() { Failure::Absent } else { failure };
         self.on_refusal(core, env, Refusal { failure, message: None })
     }
 
-    /// Time has passed.
+    /// Processes expired timers.
     pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) -> Step {
         let now = env.now.mono;
         let is_silent = |branch: &Branch| branch.silent_until.is_some_and(|until| now >= until);
         if let Some(at) = self.branches.iter().position(is_silent) {
             self.current = at;
             report(core, self.attempt(), Outcome::Timeout);
-            // It lives on as an abandoned INVITE, so that a late answer is met. The channel stays with the attempt where another place is left.
+            // Keep the INVITE as abandoned, to handle a late answer. The attempt keeps its channel if another hop
+            // remains.
             let goes_on = self.branches.len() > 1 || !self.rest.is_empty();
             leave(core, env, self.attempt(), goes_on, None);
             return self.on_silence(core, env, Failure::Timeout);
@@ -441,7 +445,7 @@ impl OutgoingInvite {
         if now >= self.ring_until {
             self.give_up(core, env, Some("Q.850;cause=19"));
             return match self.attempt() {
-                // Nothing says that it has rung.
+                // There is no sign that the callee rang.
                 attempt if !attempt.rang && !attempt.is_registered() => {
                     Step::Failed(Failure::Timeout, Failure::Timeout.reject().reason)
                 }
@@ -451,7 +455,7 @@ impl OutgoingInvite {
         Step::Wait
     }
 
-    /// Nobody wants it any more.
+    /// Abandons all INVITEs of the attempt.
     pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
         let current = self.attempt().client;
         for attempt in self.branches.iter().map(|branch| &branch.attempt) {
@@ -459,7 +463,7 @@ impl OutgoingInvite {
         }
     }
 
-    /// Only the current place still counts.
+    /// Abandons all branches except the current one.
     fn leave_others(&mut self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
         let current = std::mem::take(&mut self.current);
         self.branches.swap(0, current);
@@ -477,12 +481,12 @@ impl Refusal {
         Self { failure, message: Some(Box::new(message.clone())) }
     }
 
-    /// How much it tells the caller: the less the more (RFC 3261 §16.7 step 6).
+    /// How informative the rejection is to the caller; lower is better (RFC 3261 §16.7 step 6).
     const fn rank(&self) -> u8 {
         match self.failure.code() {
             600.. => 0,
             486 => 1,
-            // The same phone by another way.
+            // The same phone, reached by another route.
             482 => 5,
             408 | 500..=599 => 4,
             480 => 3,
@@ -491,7 +495,7 @@ impl Refusal {
     }
 }
 
-/// Gives one INVITE up, with or without the channel of its attempt.
+/// Abandons one INVITE. With `keeps_channel`, the attempt keeps its channel.
 fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, reason: Option<&str>) {
     if let Some(client) = core.tx.client(attempt.client) {
         if keeps_channel {
@@ -504,7 +508,7 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
     abandoned_invite::give_up(core, env, attempt.client, reason);
 }
 
-/// Tells the gateway's health what became of a request.
+/// Reports a request's outcome for gateway health tracking.
 fn report(core: &mut Core, attempt: &Try, outcome: Outcome) {
     if let (Some(trunk), Some(gateway)) = (trunk_of(&attempt.plan.target), attempt.gateway()) {
         core.out.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });

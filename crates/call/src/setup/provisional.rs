@@ -1,7 +1,7 @@
-//! Provisional responses of the callee on their way to the caller.
+//! Forwards the callee's provisional responses to the caller.
 //!
-//! Reliability (RFC 3262) is passed from end to end: each early dialog of the callee has one of its own towards the
-//! caller, so RSeq stays as it is, the callee's retransmissions drive ours, and PRACK goes back through [`crate::dialog::forward`].
+//! Reliability (RFC 3262) works end to end. Each early dialog of the callee has its own towards the caller, so RSeq is
+//! unchanged, the callee's retransmissions drive ours, and PRACK goes back through [`crate::dialog::forward`].
 
 use crate::context::Env;
 use crate::core::Core;
@@ -12,7 +12,7 @@ use crate::setup::fork;
 use bytes::Bytes;
 use sip::{Message, Name};
 
-/// Passes a 18x on.
+/// Forwards an 18x.
 pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
     let code = message.code().unwrap_or(180);
     let path = fork::path_of(core, env, attempt, message);
@@ -53,7 +53,7 @@ pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Mes
     core.respond(env, server, code, bytes);
 }
 
-/// What the caller is told of the callee's media.
+/// Rewrites the callee's SDP for the caller.
 fn describe(core: &mut Core, message: &Message, reliable: bool) -> Option<Bytes> {
     let body = message.sdp()?;
     let caller_offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());

@@ -1,13 +1,14 @@
 //! Redirections (RFC 3261 §8.1.3.4): what a 3xx makes of the plan, where the trunk's policy is to follow it.
 //!
-//! A carrier's 3xx names a number: the new attempt calls the number of the Contact through the same trunk, whatever host
-//! the Contact names, and the payer still pays for the number that it asked for. The Contact of a customer (a user or a
-//! PBX) is planned as that customer's own call. Both pass the outbound gate. Contacts without a number are not followed.
+//! A carrier's 3xx names a number: the new attempt calls the number of the Contact through the same trunk, whatever
+//! host the Contact names, and the payer still pays for the number that it asked for. The Contact of a customer (a user
+//! or a PBX) is planned as that customer's own call. Both pass the outbound gate. Contacts without a number are not
+//! followed.
 //!
-//! No place is called twice for the same (RFC 3261 §8.1.3.4). A number with its routing number (RFC 4694) is not the same as
-//! without: servers for ported numbers answer so, and the carrier sends the call on by it. Nor is a number with a signature:
-//! services for STIR answer with one (RFC 8224), in a header of their 3xx or of its Contact (RFC 3261 §19.1.1). Every later
-//! attempt to call that number carries it, through whatever trunk.
+//! No place is called twice for the same (RFC 3261 §8.1.3.4). A number with its routing number (RFC 4694) is not the
+//! same as without: servers for ported numbers answer so, and the carrier sends the call on by it. Nor is a number with
+//! a signature: services for STIR answer with one (RFC 8224), in a header of their 3xx or of its Contact (RFC 3261
+//! §19.1.1). Every later attempt to call that number carries it, through whatever trunk.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -23,7 +24,7 @@ use sip::uri::{Uri, unescape};
 use sip::{Message, Name};
 use trunk::Failure;
 
-/// Contacts of one response that are followed.
+/// The most Contacts followed per response.
 const MOST: usize = 4;
 
 /// The outcome of a customer's redirect to a number that it may not call: call rejected.
@@ -31,20 +32,20 @@ const FORBIDDEN: Failure = Failure::Response { code: 403, q850: Some(21) };
 /// The outcome of a carrier's: no route to destination, so that the next carrier is tried with the original number.
 const UNAVAILABLE: Failure = Failure::Response { code: 503, q850: Some(3) };
 
-/// What becomes of a 3xx.
+/// The outcome of a 3xx.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Followed {
-    /// There are new attempts, before those that were left.
+    /// New attempts were inserted before the remaining ones.
     Yes,
-    /// It is for the caller.
+    /// The response is for the caller.
     No,
     /// The outbound gate refused its targets; the attempt fails with this.
     Refused(Failure),
-    /// It leads back to where the call has been.
+    /// The redirection is a loop.
     InCircles,
 }
 
-/// Puts the attempts that a 3xx asks for before those that are left.
+/// Inserts the attempts that a 3xx requests before the remaining ones.
 pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
     let policy = trunk_of(&attempt.plan.target).map_or(Redirect::Follow, |trunk| trunk.redirect);
     let seed = core.chance.next();
@@ -60,7 +61,7 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
     for contact in preferred(message) {
         let Some(uri) = contact.parsed_uri() else { continue };
         let Some(dialled) = uri.number() else { continue };
-        // A carrier redirects to numbers only: names mean something within one account.
+        // A carrier redirects only to numbers, because names are local to an account.
         let number = trunk::translate::shown(&dialled, &notation);
         let is_gateway = matches!(redirected.target, Target::Trunk(_));
         let is_same_number = is_gateway && number.as_deref() == Some(number_of(&redirected.called));
@@ -95,7 +96,7 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
     if found.is_empty() {
         return Followed::InCircles;
     }
-    // What another redirection has named already keeps its place.
+    // A target that another redirection already added keeps its position.
     found.retain(|next| !route.attempts.iter().any(|later| is_same(later, next)));
     route.redirects += 1;
     found.into_iter().rev().for_each(|next| route.attempts.push_front(next));
@@ -110,10 +111,10 @@ fn preferred(message: &Message) -> impl Iterator<Item = NameAddr<'_>> {
     contacts.into_iter().take(MOST)
 }
 
-/// A number with what a look-up has found out about it, as the user part of a URI has it.
+/// Appends a URI's number portability parameters to a number, in user part syntax.
 fn ported(mut number: String, uri: &Uri<'_>) -> String {
     let own = uri.user.and_then(|user| user.split_once(';')).map_or("", |(_, params)| params);
-    // Some write them behind the host, where RFC 4694 does not have them.
+    // Some peers put them after the host, contrary to RFC 4694.
     let beside = uri.params.iter();
     let all = Params::new(own);
     for (name, value) in all.iter().chain(beside) {
@@ -151,8 +152,8 @@ fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
     has_plan && !is_emergency && (attempt.plan.is_none() || only_buys())
 }
 
-/// A line or PBX that redirects places the call on its own account. Carriers want to hear which number of ours has forwarded it
-/// (RFC 5806): the caller's own is none that we may show otherwise.
+/// Routes a redirection by a SIP user or PBX, which pays for the new call. Carriers need the DID that forwarded it (RFC
+/// 5806), because we may not otherwise present the original caller's number.
 fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attempt) -> Result<Vec<Attempt>, Refusal> {
     let origin = by.target.as_origin();
     let called = trunk::translate::called(env.view, origin, dialled).map_err(|_| Refusal::InvalidNumber)?.number;
@@ -170,7 +171,7 @@ fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attem
     Ok(plan.attempts.into_iter().map(led).collect())
 }
 
-/// The signatures that a 3xx brings for one of its Contacts: those in the Contact, or else its own.
+/// The Identity headers for one Contact of a 3xx: those embedded in the Contact, or else the response's own.
 fn identities(message: &Message, uri: &Uri<'_>) -> Vec<Box<str>> {
     let headers = uri.headers.split('&').filter_map(|header| header.split_once('='));
     let embedded = headers.filter(|(name, _)| name.eq_ignore_ascii_case("Identity"));
@@ -178,12 +179,12 @@ fn identities(message: &Message, uri: &Uri<'_>) -> Vec<Box<str>> {
     if found.is_empty() { message.lines(Name::Identity).take(MOST).map(Into::into).collect() } else { found }
 }
 
-/// A called number without what is known of it.
+/// A called number without its parameters.
 fn number_of(called: &str) -> &str {
     called.split_once(';').map_or(called, |(number, _)| number)
 }
 
-/// The signatures that go with a call to a number; none to those who may not know who calls.
+/// The Identity headers for a call to a number; none if the callee may not see the caller ID.
 pub(crate) fn signatures(core: &Core, called: &str, is_known: bool) -> Vec<Box<str>> {
     let route = core.route.iter().filter(|_| is_known);
     let all = route.flat_map(|route| &route.signatures).filter(|signature| *signature.called == *number_of(called));
@@ -191,7 +192,7 @@ pub(crate) fn signatures(core: &Core, called: &str, is_known: bool) -> Vec<Box<s
 }
 
 impl Route {
-    /// Takes the signatures for a number; whether they are its first.
+    /// Stores the Identity headers for a number, and returns whether it had none before.
     fn sign(&mut self, called: &str, identities: Vec<Box<str>>) -> bool {
         if identities.is_empty() {
             return false;

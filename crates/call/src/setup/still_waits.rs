@@ -1,6 +1,6 @@
-//! Whether the caller still waits for a call that another node has begun. A caller that gives up tells only the node that it knows (RFC 3261
-//! §9.1), and hears 487 from there at best; where that node dies, the call would ring on for nobody. So the caller is asked now and then
-//! within its early dialog, and whoever answers 481 knows the call no more (§12.2.1.2).
+//! Probes whether the caller is still waiting, for a call taken over during setup. A caller sends CANCEL only to the
+//! node that it called (RFC 3261 §9.1), and at best gets a 487 from there. If that node fails, the callee would keep
+//! ringing. So the caller is probed periodically in its early dialog, and a 481 means that it has given up (§12.2.1.2).
 
 use crate::context::Env;
 use crate::core::leg::Leg;
@@ -12,30 +12,32 @@ use clock::Instant;
 use sip::{Method, Name};
 use std::time::Duration;
 
-/// The first question, once the phone that is called again has had time to ring.
+/// The delay before the first probe, which gives the re-called phone time to ring.
 const FIRST: Duration = Duration::from_secs(1);
 
-/// Between two questions. A caller whose CANCEL meets nobody gives its call up after 32 s, and says 481 only then. pjsip goes on knowing a dialog for
-/// as long as it remembers a question within it, which are 32 s as well: whoever asked more often would never hear that it has gone.
+/// The interval between probes. A caller whose CANCEL is unanswered gives up after 32 s, and only then responds
+/// with 481. pjsip keeps a dialog for 32 s after each request in it, so more frequent probes would never get a 481.
 const EVERY: Duration = Duration::from_secs(35);
 
-/// How long a caller is given to acknowledge an answer before it is asked whether it knows the call: it was sent five times by then.
+/// How long to wait for the caller's ACK before probing whether it knows the call. The 2xx has been sent five times by
+/// then.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(8);
 
 /// How long it is given before it gets a re-INVITE instead: the answer was sent twice by then.
 const ACK_GRACE: Duration = Duration::from_secs(1);
 
-/// Asks the caller.
+/// Probes the caller while the callee rings.
 #[derive(Clone, Debug)]
 pub(crate) struct Vigil {
-    /// When it is asked next; never where its answers say nothing.
+    /// When to probe next; `None` if the caller's responses are uninformative.
     at: Option<Instant>,
-    /// In how many early dialogs of the former node it was asked after it had denied the one that rings now.
+    /// How many of the previous owner's early dialogs were probed after a 481 in the current one.
     asked: usize,
 }
 
 impl Vigil {
-    /// An INVITE is out; nothing where this node has had the call from its beginning, and would know.
+    /// Starts probing after an INVITE was sent. `None` without a takeover, because this node would then have received
+    /// any CANCEL.
     pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
         (core.takeovers > 0).then(|| Box::new(Self { at: Some(env.now.mono + FIRST), asked: 0 }))
     }
@@ -44,17 +46,17 @@ impl Vigil {
         self.at
     }
 
-    /// Asks, if it is time.
+    /// Sends a probe if one is due.
     pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) {
         if self.at.is_none_or(|at| env.now.mono < at) {
             return;
         }
         self.at = Some(env.now.mono + EVERY);
         let is_out = core.tx.clients.iter().any(|client| client.purpose == Purpose::StillWaits && client.is_needed());
-        // Of several early dialogs a phone may know the last alone.
+        // With several early dialogs, a phone may know only the last.
         let mut told = (0..core.paths.len()).filter(|path| core.paths[*path].is_told);
         let Some(path) = told.next() else {
-            // It does not ring yet.
+            // The callee is not ringing yet.
             self.at = Some(env.now.mono + FIRST);
             return;
         };
@@ -68,8 +70,8 @@ impl Vigil {
         ask_in(core, env, path);
     }
 
-    /// Takes the answer; whether the caller has gone. A phone may know nothing but the early dialog that it heard of first, so it has to deny
-    /// those as well.
+    /// Processes a probe's response and returns whether the caller is gone. A phone may know only the first early
+    /// dialog that it received, so the earlier dialogs must return 481 too.
     pub(crate) fn has_gone(&mut self, core: &mut Core, env: &Env<'_>, code: u16) -> bool {
         if code != 481 {
             if code >= 200 && self.asked > 0 {
@@ -89,10 +91,10 @@ impl Vigil {
     }
 }
 
-/// Whether a caller that does not acknowledge its answer knows the call at all. The last word of a node that is gone may have been that the
-/// callee is busy: then the caller is through with the call, and who answers another node would listen to nobody for half a minute.
-/// Or it was an answer, and the caller still sends there. A re-INVITE settles both; where the ACK has to bring the SDP answer
-/// none can be sent, and the caller is only asked.
+/// Whether a caller that does not acknowledge its answer knows the call at all. The last word of a node that is gone
+/// may have been that the callee is busy: then the caller is through with the call, and who answers another node would
+/// listen to nobody for half a minute. Or it was an answer, and the caller still sends there. A re-INVITE settles both;
+/// where the ACK has to bring the SDP answer none can be sent, and the caller is only asked.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Doubt {
     at: Option<Instant>,
@@ -101,7 +103,7 @@ pub(crate) struct Doubt {
 }
 
 impl Doubt {
-    /// The answer has gone out; nothing where this node has had the call from its beginning.
+    /// Starts waiting after the 2xx was sent. `None` without a takeover.
     pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Box<Self>> {
         let at = Some(env.now.mono + if is_late_offer { UNACKNOWLEDGED } else { ACK_GRACE });
         (core.takeovers > 0).then(|| Box::new(Self { at, question: None, is_late_offer }))
@@ -120,13 +122,13 @@ impl Doubt {
         is_due && !self.is_late_offer
     }
 
-    /// Takes the answer to a request; whether it says that the caller knows no such call.
+    /// Whether a response shows that the caller does not know the call.
     pub(crate) fn is_confirmed(&self, client: u32, code: Option<u16>) -> bool {
         self.question == Some(client) && code == Some(481)
     }
 }
 
-/// Asks within the caller's dialog of a path.
+/// Sends an OPTIONS probe in the caller's dialog of a path.
 fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
     let request = Request {
         path,
@@ -139,7 +141,7 @@ fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
     core.request(env, MediaSide::A, request, |options| Core::sign(env, options, Name::UserAgent))
 }
 
-/// One of the early dialogs that a former node has told the caller of, beside that which rings now.
+/// One of the early dialogs that a previous owner created with the caller, other than the current one.
 fn former_dialog(core: &Core, env: &Env<'_>, at: usize) -> Option<Leg> {
     let (caller, invite) = (core.caller.as_ref()?, core.invite.as_ref()?);
     let is_ours = |tag: &str| core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == tag);

@@ -1,5 +1,5 @@
-//! Leg B's INVITE: our own dialog, the caller's headers byte for byte where they name no hop, the identity by policy
-//! (RFC 3323, RFC 3325). It never shows the callee anything of the caller's network.
+//! Builds leg B's INVITE: a new dialog, the caller's end-to-end headers byte for byte, and the identity according to
+//! policy (RFC 3323, RFC 3325). It reveals nothing of the caller's network to the callee.
 
 use crate::capabilities;
 use crate::context::Env;
@@ -28,7 +28,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 use trunk::{Failure, translate};
 
-/// Prepares an attempt whose places are known: numbers, dialog identifiers, session timer and codecs.
+/// Prepares an attempt whose hops are known: numbers, dialog identifiers, session timer and codecs.
 pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     let Some(caller) = core.caller.take() else { return };
     core.codecs_to = prepare_for(core, env, &caller, MediaSide::B, attempt);
@@ -50,7 +50,8 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
     core.media.renew_callee(seed);
 }
 
-/// Prepares an attempt on behalf of `caller` for the leg on `side`; answers the codecs that may be offered to leg A and B.
+/// Prepares an attempt on behalf of `caller` for the leg on `side`. Returns the codecs that may be offered to legs A
+/// and B.
 pub(crate) fn prepare_for(
     core: &mut Core,
     env: &Env<'_>,
@@ -63,14 +64,14 @@ pub(crate) fn prepare_for(
     attempt.asks_session = asked > 0;
     let seconds = if asked > 0 { asked } else { env.settings.session_expires.max(env.settings.min_se) };
     attempt.session = Policy { seconds, min_seconds: env.settings.min_se };
-    // The high bits are set so that no digit is left out.
+    // Set the high bits so that the hexadecimal has a fixed length.
     let mut call_id = String::with_capacity(24);
     push_hex(&mut call_id, core.chance.next() | 1 << 63);
     push_hex(&mut call_id, core.chance.next() >> 32 | 1 << 31);
     attempt.call_id = call_id.into();
     attempt.tag = core.tag(side);
     let theirs = codecs_of(trunk_of(&attempt.plan.target).map(|trunk| &**trunk));
-    // No list of codecs stands between a caller and help.
+    // Codec lists do not restrict emergency calls.
     let (ours, theirs) = if caller.emergency { (&None, None) } else { (&caller.codecs, theirs) };
     let to_caller = common(ours, &theirs);
     let to_callee = common(&theirs, ours);
@@ -80,14 +81,14 @@ pub(crate) fn prepare_for(
     }
 }
 
-/// Writes the numbers of an attempt as its place wants them.
+/// Formats an attempt's numbers in its target's notation.
 pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut Try) {
     let notation = notation_of(env, attempt);
     let prefix = match &attempt.plan.target {
         Target::Trunk(trunk) => trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix),
         Target::Registered(_) | Target::User(_) => "",
     };
-    // What a redirection has found out about a number stands in the Request-URI alone (RFC 4694).
+    // Portability parameters from a redirection go only in the Request-URI (RFC 4694).
     let (called, ported) =
         attempt.plan.called.split_at(attempt.plan.called.find(';').unwrap_or(attempt.plan.called.len()));
     let called_out = translate::egress(called, prefix, &notation, caller.emergency);
@@ -96,7 +97,7 @@ pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut Try) {
     (attempt.called_out, attempt.ported, attempt.caller_out) = (called_out.into(), ported.into(), caller_out.into());
 }
 
-/// How the place of an attempt writes numbers.
+/// The number notation of an attempt's target.
 fn notation_of(env: &Env<'_>, attempt: &Try) -> Notation {
     env.view.notation(attempt.plan.target.as_origin())
 }
@@ -116,7 +117,7 @@ pub(crate) fn common(first: &Codecs, second: &Codecs) -> Codecs {
     }
 }
 
-/// Sends the INVITE of an attempt to the first of its places, with what the caller's INVITE says.
+/// Sends an attempt's INVITE to its first hop, based on the caller's INVITE.
 pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
     let refused = |code| Failure::Response { code, q850: None };
     let (Some(invite), Some(_)) = (core.invite.clone(), attempt.hops.front()) else { return Err(Failure::Transport) };
@@ -136,7 +137,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
     let said = Said::of(&invite);
     let callee = Source::at(&attempt.plan.target);
-    // Whoever may not know the number may not read it in a signature.
+    // A signature contains the caller ID, so omit it if that is withheld from this callee.
     let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);
     let sent = send(core, env, &caller, &said, attempt, &content, |builder, host| {
         TopologyHiding::of_setup(env, &caller, &invite, host, &callee).copy(builder, &invite);
@@ -146,7 +147,7 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     sent
 }
 
-/// What it comes to that an offer cannot be passed on. Its codecs may suit another trunk.
+/// The failure for an offer that cannot be forwarded. Another trunk may support its codecs.
 pub(crate) const fn failure_of(error: &sip::sdp::Error) -> Failure {
     if let sip::sdp::Error::NoCommonCodec = error {
         return Failure::Unfit;
@@ -154,7 +155,7 @@ pub(crate) const fn failure_of(error: &sip::sdp::Error) -> Failure {
     Failure::Response { code: error.status(), q850: None }
 }
 
-/// What goes into an INVITE beside its parties.
+/// The contents of an INVITE other than its parties.
 pub(crate) struct Content<'a> {
     /// The leg that it opens.
     pub(crate) side: MediaSide,
@@ -164,7 +165,8 @@ pub(crate) struct Content<'a> {
     pub(crate) body: &'a [u8],
 }
 
-/// Sends the INVITE of an attempt on behalf of `caller`; `fill` adds what passes from elsewhere, with our host in addresses.
+/// Sends an attempt's INVITE on behalf of `caller`. `fill` adds the forwarded headers, and is given our host for their
+/// addresses.
 pub(crate) fn send(
     core: &mut Core,
     env: &Env<'_>,
@@ -177,7 +179,7 @@ pub(crate) fn send(
     let hop = attempt.hops.front().cloned().ok_or(Failure::Transport)?;
     let flow = flow_to(env, &hop).ok_or(Failure::Transport)?;
     let number = core.number();
-    // What is known of a number does not hold for another one that the call is led to.
+    // The called number's parameters do not apply if the call is routed to another number.
     let is_same = matches!(attempt.plan.target, Target::Trunk(_)) && *attempt.plan.called == *caller.called;
     let known = if is_same { &*said.parameters } else { &*attempt.ported };
     let notation = notation_of(env, attempt);
@@ -214,7 +216,7 @@ pub(crate) fn send(
     Ok(())
 }
 
-/// The flow to a place: that of a registration, or a new one from the listener that reaches it.
+/// The flow to a hop: that of its registration, or a new one from a listener that can reach it.
 pub(crate) fn flow_to(env: &Env<'_>, hop: &Hop) -> Option<Flow> {
     if let Some(flow) = hop.flow {
         return Some(flow);
@@ -240,14 +242,14 @@ pub(crate) fn request_uri(hop: &Hop, called: &str, parameters: &str, notation: &
     }
 }
 
-/// A registered contact with the called number in place of its own name: PBXs that look for it there know their lines by it.
+/// Replaces a registered contact's user part with the called number, for PBXs that route by the Request-URI.
 fn with_number(contact: &str, called: &str) -> String {
     let Some((scheme, rest)) = contact.split_once(':') else { return contact.to_owned() };
     let host = rest.split_once('@').map_or(rest, |(_, host)| host);
     [scheme, ":", &*escaped(called), "@", host].concat()
 }
 
-/// From. A carrier that does not look for the caller there finds the name of our account with it, as in our REGISTER.
+/// Writes From. For a carrier that does not read the caller ID there, it holds our account name, as in our REGISTER.
 pub(crate) fn write_from(
     builder: &mut Builder,
     caller: &Caller,
@@ -272,7 +274,7 @@ pub(crate) fn write_from(
     }
 }
 
-/// To. A contact that registered with us is known by its number here, not where it happens to be.
+/// Writes To. A registered contact is addressed by its number at our host, not by its current address.
 pub(crate) fn write_to(builder: &mut Builder, attempt: &Try, host: &str, hop: &Hop) {
     let called = &attempt.called_out;
     if called.starts_with("urn:") {
@@ -282,13 +284,13 @@ pub(crate) fn write_to(builder: &mut Builder, attempt: &Try, host: &str, hop: &H
     builder.add_pieces(Name::To, &["<sip:", &escaped(called), "@", at, phone_mark(called), ">"]);
 }
 
-/// A name of the caller's, if its policy lets it be shown and the other side wants it.
+/// The caller's display name, if its policy allows it and the callee accepts names.
 fn name_of<'a>(caller: &Caller, display: &'a str, notation: &Notation) -> Cow<'a, str> {
     let text = NameAddr { display, uri: "", params: Params::default() }.display_text();
     if caller.identity.shows(&text) && !notation.is_nameless { name_before(display) } else { Cow::Borrowed("") }
 }
 
-/// Who calls, beside From. Hidden numbers are told to those only who honour Privacy (RFC 3325 §5).
+/// Writes the asserted identity headers. Withheld numbers go only to peers that honour Privacy (RFC 3325 §5).
 fn write_identity(
     builder: &mut Builder,
     caller: &Caller,
@@ -313,7 +315,7 @@ fn write_identity(
     }
 }
 
-/// Diversion (RFC 5806): the numbers of ours that have sent the call on, and nobody else.
+/// Writes Diversion (RFC 5806), listing only our own DIDs that forwarded the call.
 fn write_forwarders(
     builder: &mut Builder,
     env: &Env<'_>,
@@ -355,12 +357,12 @@ fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, att
     }
 }
 
-/// Whether the media of an attempt is to be encrypted. Where it bypasses us that is up to the ends.
+/// The SRTP policy of an attempt. If the media bypasses the relay, encryption is up to the endpoints.
 pub(crate) fn srtp_between(other: Option<&Arc<Trunk>>, attempt: &Try, is_emergency: bool) -> Srtp {
     if is_relayed(other, attempt) { wish_of(&Source::at(&attempt.plan.target), is_emergency) } else { Srtp::Off }
 }
 
-/// Whether the media between these two passes through the relay: it does unless both ends let it bypass, and neither needs keys of ours.
+/// Whether media between the two is relayed. It is, unless both allow bypass and neither requires SRTP.
 pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
     let bypasses = |trunk: Option<&Arc<Trunk>>| {
         trunk.is_some_and(|trunk| trunk.media == model::Media::Bypass && trunk.srtp != Srtp::Required)

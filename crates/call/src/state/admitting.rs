@@ -8,10 +8,10 @@ use crate::record::EndedBy;
 use crate::state::{Clearing, Seizing, State};
 use clock::Instant;
 
-/// Waiting for the answer.
+/// Waiting for the ingress channel or the caller ID check.
 #[derive(Clone, Debug)]
 pub(crate) struct Admitting {
-    /// Since when the caller waits.
+    /// When the caller started waiting.
     since: Instant,
     pub(crate) until: Instant,
     /// The channel has not been requested yet.
@@ -19,7 +19,7 @@ pub(crate) struct Admitting {
 }
 
 impl Admitting {
-    /// Of a caller that waits since `since`.
+    /// Creates the state for a caller that has been waiting since `since`.
     pub(crate) fn new(env: &Env<'_>, since: Instant) -> Self {
         Self { since, until: env.now.mono + env.settings.max_wait, is_checking_delivery: false }
     }

@@ -1,5 +1,5 @@
-//! Ports of the relay, asked for once a channel is there; then leg B's INVITE. An attempt after the first needs others only
-//! where its place speaks another family of addresses.
+//! Allocates relay ports once the attempt has a channel, then sends leg B's INVITE. A later attempt needs new ports
+//! only if its hop uses another address family.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -40,9 +40,9 @@ impl Anchoring {
                 core.media.anchor(ports);
                 start(core, env, self.attempt)
             }
-            // Those of the attempt before have to do.
+            // Fall back to the previous attempt's ports.
             Event::Anchored(None) if core.resources.is_anchored() => start(core, env, self.attempt),
-            // Another trunk would need ports as well.
+            // Do not fail over: another trunk would need ports too.
             Event::Anchored(None) => {
                 Clearing::refused_at(core, env, Some(&self.attempt), 503, 47, "no media port free")
             }
@@ -68,14 +68,14 @@ impl Anchoring {
     }
 }
 
-/// The ports that an attempt needs; none where the media bypasses us.
+/// The ports that an attempt needs; none if the media bypasses the relay.
 fn wanted(core: &mut Core, attempt: &Try) -> Wanted {
     let (Some(caller), Some(hop)) = (&core.caller, attempt.hops.front()) else { return Wanted::new() };
     if !core.resources.is_anchored() && !write_invite::is_relayed(caller.source.trunk(), attempt) {
         return Wanted::new();
     }
     let heard = caller.flow.remote.ip();
-    // One that cannot be read is refused where it would be passed on; one that is yet to come has one stream at least.
+    // An unparsable offer is rejected later, when it would be forwarded. A late offer will have at least one stream.
     let offer = core.callers_offer().ok().flatten();
     let streams = offer.as_ref().map_or(1, |offer| offer.media_count());
     let caller = place(heard, offer.as_deref());

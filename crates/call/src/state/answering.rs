@@ -1,4 +1,4 @@
-//! The callee answered: the record is opened, the caller gets its 200, and its ACK is waited for.
+//! The callee has answered: opens the CDR, sends 200 to the caller and waits for its ACK.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -26,20 +26,20 @@ use trunk::Failure;
 #[derive(Clone, Debug)]
 pub(crate) struct Answering {
     pub(crate) call: Box<Connected>,
-    /// How many channels of callees were taken as its state was written down with the answer.
+    /// The number of egress channels held when the answer was checkpointed.
     channels: usize,
     doubt: Option<Box<Doubt>>,
 }
 
 impl Answering {
-    /// Takes the 2xx of the callee's dialog at `path`.
+    /// Handles the 2xx of the callee's dialog at `path`.
     pub(super) fn enter(core: &mut Core, env: &Env<'_>, attempt: Try, path: usize, message: &Message) -> State {
         let kept = core.paths.swap_remove(path);
         core.paths.clear();
         core.paths.push(kept);
         let b = core.paths[0].leg_mut(MediaSide::B);
         let agreed = attempt.session.answered(env.now.mono, message);
-        // One that knows no session timers is asked all the same, where we want to know that it lives (RFC 4028 §7.2).
+        // If we want a session timer, refresh even a callee that does not support one (RFC 4028 §7.2).
         let own = attempt.asks_session.then(|| SessionTimer::new(env.now.mono, attempt.session.seconds, true));
         b.start_timer(env.now.mono, agreed.or(own));
         let offered = core.invite.as_ref().is_some_and(|invite| invite.has_sdp());
@@ -52,7 +52,8 @@ impl Answering {
         };
         core.route = None;
         let call = open(core, env, &attempt);
-        // Not before the call is protected: a callee without ACK ends by itself, one with it waits for a BYE.
+        // Send the ACK only after the checkpoint: a callee without an ACK hangs up by itself, but one with it waits for
+        // a BYE.
         if late.is_none() {
             ack::acknowledge(core, env, attempt.client, 0, "", b"");
         }
@@ -82,8 +83,8 @@ impl Answering {
             Event::Acknowledged { side: MediaSide::A, late, message } => {
                 core.must_move_caller =
                     self.doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
-                // What was held back for this goes on in the same turn, and says more than that the answer is acknowledged; so does a
-                // channel that a carrier has given back since, who was asked before this one.
+                // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds in this turn,
+                // or an earlier attempt's channel was released meanwhile.
                 let has_changed = core.held.is_some() || core.resources.seized_targets().len() != self.channels;
                 let mut point = if has_changed { Point::C4 } else { Point::C3 };
                 if let Some(client) = late {
@@ -100,14 +101,14 @@ impl Answering {
             Event::Response { about, message }
                 if self.doubt.as_ref().is_some_and(|doubt| doubt.is_confirmed(about.client, message.code())) =>
             {
-                // It knows no call, so there is nothing that it could acknowledge or end.
+                // The caller does not know the call, so expect no ACK and send no BYE.
                 core.tx.answers.clear();
                 core.paths[0].leg_mut(MediaSide::A).gone = true;
                 let ending = Ending::new(200, 102, EndedBy::Switch, "no ack");
                 Clearing::release(core, env, &self.call, None, &ending, Why::Unsaid)
             }
             other => match self.call.on_event(core, env, other) {
-                // Until the ACK the state stays this one, whatever passes through the dialog.
+                // Stay in this state until the ACK, whatever else happens in the dialog.
                 State::Connected(call) => State::Answering(Self { call, ..self }),
                 state => state,
             },
@@ -115,20 +116,20 @@ impl Answering {
     }
 }
 
-/// What the caller is told of the callee's media.
+/// Rewrites the callee's SDP for the caller.
 fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     let offer = core.callers_offer().ok().flatten();
     if let Some(offer) = offer.filter(|offer| !core.media.awaits_answer(MediaSide::A, offer)) {
-        // An UPDATE has followed the reliable answer of a fork. If it was this one, its 2xx says nothing new, whatever it says
-        // (RFC 3261 §13.2.1, RFC 6337 §3.1.1).
+        // An UPDATE followed a fork's reliable answer. If it was this fork, ignore any SDP in its 2xx (RFC 3261
+        // §13.2.1, RFC 6337 §3.1.1).
         if core.paths[0].early.take().is_some() {
             return Ok(core.media.last(MediaSide::A));
         }
         core.media.reopen(MediaSide::A, offer);
     }
     let Some(body) = message.sdp() else {
-        // RFC 3261 §13.2.1: what an early response of this fork said, the 2xx need not repeat; but the caller may not have
-        // heard it, and another fork may have steered the relay since.
+        // RFC 3261 §13.2.1: the 2xx need not repeat this fork's early SDP. Apply it again, because the caller may have
+        // missed it and another fork may have reconfigured the relay since.
         let early = core.paths[0].early.take().filter(|_| offered);
         if let Some(Ok(sdp)) = early.map(|body| core.media.answer(&mut core.out, MediaSide::B, &body, true, true)) {
             return Ok(Some(sdp));
@@ -143,7 +144,7 @@ fn describe(core: &mut Core, offered: bool, message: &Message) -> Result<Option<
     core.media.offer(MediaSide::B, &body, &codecs).map(Some)
 }
 
-/// The answer cannot be used: the callee is thanked and left.
+/// Handles an unusable SDP answer: sends ACK and BYE to the callee.
 fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message, error: sip::sdp::Error) -> State {
     ack::acknowledge(core, env, attempt.client, 0, "", b"");
     core.bye(env, MediaSide::B, &Why::Ours("SIP;cause=488".into()));
@@ -151,14 +152,14 @@ fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message,
     let has_certificate =
         || message.sdp().and_then(|said| Session::from_bytes(said).ok()).as_ref().is_some_and(is_certified);
     if is_unkeyed && env.settings.fingerprint.is_some() && !attempt.shakes() && has_certificate() {
-        // baresip answers our keys so where it wants them out of a handshake: it is called once more, with one.
+        // baresip answers SDES this way when it wants DTLS-SRTP, so call it again with that.
         attempt.offers_handshake = true;
         core.forget_paths(env);
         return Anchoring::enter(core, env, attempt);
     }
     core.resources.surrender(&mut core.out, attempt.number);
     if is_unkeyed {
-        // Another carrier may have some.
+        // Another carrier may support SRTP.
         core.unfit = Some(Unfit::Called);
         return Seizing::after_failure(core, env, &attempt, Failure::Unfit, Unfit::Called.reason());
     }
@@ -167,7 +168,7 @@ fn unusable(core: &mut Core, env: &Env<'_>, mut attempt: Try, message: &Message,
     Seizing::after_failure(core, env, &attempt, failure, "answer cannot be used")
 }
 
-/// Opens the record, before the caller hears that it is connected.
+/// Opens the CDR, before the 200 is sent to the caller.
 fn open(core: &mut Core, env: &Env<'_>, attempt: &Try) -> Box<Connected> {
     let mut callee = Callee::of(attempt);
     callee.answer(core, env, attempt);

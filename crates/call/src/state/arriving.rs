@@ -1,4 +1,4 @@
-//! The INVITE that makes the call: who sends it, what it may, whom it wants.
+//! Handles the initial INVITE: identifies the sender, validates the request and reads the called number.
 
 use crate::capabilities;
 use crate::context::Env;
@@ -18,7 +18,7 @@ use sip::session_timer::Policy;
 use sip::{Flow, Message, Method, Name};
 use std::sync::Arc;
 
-/// The name under which metrics count those that nobody knows.
+/// The metrics label for unknown sources.
 const STRANGER: &str = "unknown";
 
 pub(super) fn on_event(core: &mut Core, env: &Env<'_>, event: Event) -> State {
@@ -85,7 +85,7 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
     }
 }
 
-/// Refuses what cannot become a call of ours whoever sends it.
+/// Rejects an INVITE that cannot become a call, regardless of its sender.
 fn refuse_unfit(core: &mut Core, env: &Env<'_>, invite: &Message) -> Option<State> {
     if invite.max_forwards() == Some(0) {
         return Some(Clearing::refused(core, env, 483, 25, "too many hops"));
@@ -100,7 +100,7 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, invite: &Message) -> Option<Stat
     if let Some(why) = core.caller.as_ref().and_then(|caller| caller::unread(env, caller)) {
         let (server, tag) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone()))?;
         let mut reply = core.reply(server, 404, &tag)?;
-        // Whoever looks after the PBX finds there what it would have to dial.
+        // The reason text shows the PBX's administrator the expected number format.
         reply.add(Name::Reason, format_args!("Q.850;cause=28;text=\"{why}\""));
         core.respond(env, server, 404, reply.finish());
         return Some(Clearing::refused(core, env, 404, 28, &why.to_string()));
@@ -125,14 +125,14 @@ fn refuse_unfit(core: &mut Core, env: &Env<'_>, invite: &Message) -> Option<Stat
     None
 }
 
-/// Whether the caller has to encrypt its media and offers no keys for that. One that offers nothing yet is offered some.
+/// Whether the caller must use SRTP but offers no keys. A caller without an offer is offered keys later.
 fn lacks_keys(core: &mut Core, env: &Env<'_>) -> bool {
     let needs = |caller: &Caller| caller.source.srtp() == Srtp::Required && !env.view.is_emergency(&caller.called);
     let offer = if core.caller.as_deref().is_some_and(needs) { core.callers_offer() } else { return false };
     env.settings.key_secret.is_none() || offer.is_ok_and(|offer| offer.is_some_and(|offer| !is_keyed(&offer)))
 }
 
-/// Refuses one that is nobody to us: no record, no channel.
+/// Rejects an unauthenticated sender, without a CDR or a channel.
 fn turn_away(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow, code: u16) -> State {
     core.count_failure(STRANGER.into(), Direction::Ingress, code);
     core.note(Note::TurnedAway { code });

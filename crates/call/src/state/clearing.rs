@@ -1,5 +1,5 @@
-//! The end of a call is known. Channels and ports go back at once, the final row follows the media figures, and the call
-//! stays until nobody can be left waiting.
+//! The call has ended. Channels and ports are released at once, the final CDR is written after the media statistics,
+//! and the call remains until no peer can be waiting for a response.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -18,38 +18,37 @@ use sip::{Message, Method};
 use std::time::Duration;
 use trunk::Failure;
 
-/// How long the end of an exchange is remembered, so that a retransmission is answered as before. T4 and one more T2: after
-/// that nothing of it is on its way any more.
+/// How long a finished call keeps answering retransmissions. After T4 plus T2, no message can still be in flight.
 const LINGER: Duration = Duration::from_secs(9);
 
-/// The longest that anything is waited for, whoever owes an answer: longer than any chain of transactions takes.
+/// The overall timeout for clearing. It is longer than any chain of transactions.
 const PATIENCE: Duration = Duration::from_secs(150);
 
-/// Waiting for the last things.
+/// Waiting for the last transactions and statistics.
 #[derive(Clone, Debug)]
 pub(crate) struct Clearing {
-    /// The final row, until the figures are here or `figures_until`.
+    /// The final CDR row, held until the statistics arrive or until `figures_until`.
     row: Option<Box<Row>>,
     figures_until: Instant,
-    /// Until when retransmissions are answered; none: nothing had begun.
+    /// Until when retransmissions are answered, if there were any transactions.
     linger_until: Instant,
     patience_until: Instant,
-    /// The caller's BYE waits for the ACK of its 200 (RFC 3261 §15).
+    /// A BYE to the caller that must wait for the ACK of our 200 (RFC 3261 §15).
     bye_waits: Option<Why>,
 }
 
 impl Clearing {
-    /// Ends what never became a call for us: strangers and challenges leave no record.
+    /// Ends a request that never became a call. Unknown sources and challenges produce no CDR.
     pub(super) fn silent(core: &mut Core, env: &Env<'_>) -> State {
         Self::enter(core, env, None, None)
     }
 
-    /// We refuse the call before any attempt.
+    /// Rejects the call before any attempt.
     pub(super) fn refused(core: &mut Core, env: &Env<'_>, code: u16, q850: u16, reason: &str) -> State {
         Self::refused_at(core, env, None, code, q850, reason)
     }
 
-    /// We refuse the call at an attempt.
+    /// Rejects the call during an attempt.
     pub(super) fn refused_at(
         core: &mut Core,
         env: &Env<'_>,
@@ -80,7 +79,7 @@ impl Clearing {
         Self::ended_early_at(core, env, None, code, q850, by, reason)
     }
 
-    /// The call ends before its answer: the caller hears `code`.
+    /// Ends the call before the answer, responding to the caller with `code`.
     pub(super) fn ended_early_at(
         core: &mut Core,
         env: &Env<'_>,
@@ -93,7 +92,7 @@ impl Clearing {
         let ending = Ending::new(code, q850, by, reason);
         if by == EndedBy::Caller {
             core.is_ended_by_party = true;
-            // The caller has left already: no other node may go on calling for it.
+            // The caller is gone, so checkpoint the end first: no other node may continue the call.
             conclude(core, env, attempt, &ending, code);
             final_response::refuse(core, env, code, q850);
         } else {
@@ -103,7 +102,7 @@ impl Clearing {
         Self::enter(core, env, None, None)
     }
 
-    /// The last attempt failed.
+    /// Ends the call after its last attempt failed.
     pub(super) fn failed(
         core: &mut Core,
         env: &Env<'_>,
@@ -121,7 +120,7 @@ impl Clearing {
         Self::enter(core, env, None, None)
     }
 
-    /// An answered call ends: BYE to whoever did not send one.
+    /// Ends an answered call, sending BYE to each party that did not send one.
     pub(crate) fn release(
         core: &mut Core,
         env: &Env<'_>,
@@ -146,7 +145,7 @@ impl Clearing {
             }
         }
         if from == Some(MediaSide::A) {
-            // Its BYE says that the 200 came; no ACK will follow.
+            // The caller's BYE shows that the 200 arrived, and no ACK will follow.
             core.tx.answers.clear();
         }
         for side in [MediaSide::A, MediaSide::B] {
@@ -159,8 +158,8 @@ impl Clearing {
         Self::enter(core, env, last, bye_waits)
     }
 
-    /// Notes how an answered call ends, before it is certain that this node may say so: a party has hung up and is about to hear that we know, or
-    /// nobody pays any more.
+    /// Records the end of an answered call before it is certain that this node may finalise it: a party's BYE is about
+    /// to be answered, or credit has run out.
     pub(crate) fn note_end(core: &mut Core, env: &Env<'_>, call: &Connected, from: Option<MediaSide>, ending: &Ending) {
         let rows = last_rows(core, env, call, from, ending);
         core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(Record::End(row))));
@@ -187,7 +186,7 @@ impl Clearing {
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         let figures = self.row.is_some().then_some(self.figures_until);
-        // While something is needed its own machine wakes us.
+        // An unfinished transaction has its own timer.
         let linger = (!core.tx.is_needed() && !core.resources.is_waiting()).then_some(self.linger_until);
         figures.into_iter().chain(linger).chain([self.patience_until]).min()
     }
@@ -213,7 +212,7 @@ impl Clearing {
                 core.refuse(env, server, code);
             }
             Event::Response { about, message } => core.meet_stray(env, about.client, &message),
-            // What was asked for before the end comes late: it goes back at once.
+            // A request made before the end was granted late, so release the result at once.
             Event::Admitted(_) | Event::Seized { .. } => core.resources.release_channels(&mut core.out),
             Event::Anchored(_) => {
                 core.resources.free_media(&mut core.out);
@@ -243,12 +242,12 @@ impl Clearing {
         }
     }
 
-    /// Whether something has to come yet: figures, an answer, an acknowledgement.
+    /// Whether statistics, a response or an ACK are still outstanding.
     pub(crate) fn waits(&self, core: &Core) -> bool {
         self.row.is_some() || self.bye_waits.is_some() || core.tx.is_needed() || core.resources.is_waiting()
     }
 
-    /// Over, if nothing is left to wait for.
+    /// Moves to `Over` if nothing is outstanding.
     fn settle(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
         let waits = self.waits(core);
         if !waits {
@@ -264,7 +263,7 @@ impl Clearing {
     }
 }
 
-/// The rows that the end of an answered call closes: that of the other leg, where that was called as well, and the last one.
+/// The rows to close when an answered call ends: the other leg's, if we called that leg too, and the final one.
 fn last_rows(
     core: &Core,
     env: &Env<'_>,
@@ -273,7 +272,7 @@ fn last_rows(
     ending: &Ending,
 ) -> [Option<Box<Row>>; 2] {
     let row = |side: MediaSide, callee: &Callee, is_final| {
-        // A row is that of a called leg: to each, the one on the other side called it.
+        // Each row describes a called leg, so the party on the other side counts as its caller.
         let by = match from {
             Some(from) if from == side => EndedBy::Callee,
             Some(_) => EndedBy::Caller,
@@ -286,7 +285,8 @@ fn last_rows(
     [other, row(call.side, &call.callee, true)]
 }
 
-/// The end and the final row of a call that was not answered, at once: nobody asks how it sounded. The caller has heard `told`.
+/// Ends an unanswered call and writes its final CDR at once, without media statistics. `told` is the status sent to the
+/// caller.
 fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending, told: u16) {
     let callee = attempt.map(Callee::of).unwrap_or_default();
     if let Some(attempt) = attempt {

@@ -1,4 +1,4 @@
-//! The call is up: requests pass from leg to leg, session timers and limits run, until somebody ends it.
+//! The established call: forwards requests between the legs and runs session timers and limits until the call ends.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -20,11 +20,12 @@ use sip::{Message, Method};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long after the answer a silence may be one of before.
+/// How long after the answer an RTP timeout may still stem from the ringing phase.
 const RANG: Duration = Duration::from_secs(10);
 
 impl Connected {
-    /// Whether a silence may be one of while it rang, which is none: the relay tells again of one that lasts.
+    /// Whether an RTP timeout may stem from the ringing phase and should be ignored. The relay reports it again if it
+    /// persists.
     pub(super) fn has_just_begun(&self, env: &Env<'_>) -> bool {
         env.now.mono.since(self.answered) < RANG
     }
@@ -37,7 +38,7 @@ impl Connected {
         session_timers::poll_timeout(core).into_iter().chain(owed).chain([self.until]).min()
     }
 
-    /// Whether the call came back from a checkpoint without the transfer for which one party had left it.
+    /// Whether the call was restored from a checkpoint without the transfer for which a party had already hung up.
     pub(crate) fn is_lost(&self, core: &Core) -> bool {
         self.left.is_none() && core.paths.first().is_some_and(|path| path.legs.iter().any(|leg| leg.gone))
     }
@@ -97,7 +98,7 @@ impl Connected {
         }
     }
 
-    /// A request of ours got no answer.
+    /// Handles an outgoing request that got no response.
     fn on_lost(self: Box<Self>, core: &mut Core, env: &Env<'_>, about: About) -> State {
         match about.purpose {
             Purpose::Bridge { server } => {
@@ -172,15 +173,15 @@ impl Connected {
     ) -> State {
         let joins = core.attended.as_ref().is_some_and(|attended| attended.by == side);
         let goes_on = joins || replaces::is_under_way(core, side);
-        // Who that was to each row, release finds out.
+        // `release` determines `ended_by` for each row.
         let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, "bye");
         if !goes_on {
-            // Whoever has the answer is charged no longer, whatever becomes of this node.
+            // Record the end before the 200, so that charging stops even if this node fails.
             Clearing::note_end(core, env, &self, Some(side), &ending);
         }
         core.refuse(env, server, 200);
         if goes_on {
-            // Who has asked to be replaced may hang up before that is done.
+            // A party that is being replaced may hang up before that completes.
             if joins {
                 core.left(env, side)
             } else {
@@ -192,7 +193,7 @@ impl Connected {
         Clearing::release(core, env, &self, Some(side), &ending, Why::Passed(Arc::clone(message)))
     }
 
-    /// The code for a request when a party has hung up to be replaced: nobody is there to hear it.
+    /// The status for rejecting a request while a party has hung up and its replacement is pending.
     pub(super) fn unheard(&self, side: MediaSide, method: Method) -> Option<u16> {
         let (gone, _) = self.left?;
         let asks = matches!(method, Method::Invite | Method::Update | Method::Refer);
@@ -205,7 +206,7 @@ impl Connected {
         })
     }
 
-    /// Another call was asked for a party of its own.
+    /// Handles the other call's result in an attended transfer.
     fn on_joined(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, joined: Joined) -> State {
         match joined {
             Joined::Pending => State::Connected(self),
@@ -217,7 +218,7 @@ impl Connected {
         }
     }
 
-    /// An exchange has gone on; one that `replaces` the party on a side may have put another one in its place, or may have failed.
+    /// Follows up on a forwarded request. If it `replaces` the party on a side, it may have succeeded or failed by now.
     fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, replaces: Option<MediaSide>) -> State {
         let replaced = core.replaced.take();
         let is_replaced = replaced.is_some();
@@ -235,13 +236,13 @@ impl Connected {
         }
     }
 
-    /// The place of a party is taken.
+    /// Completes the replacement of a party.
     fn succeeded(&mut self, core: &mut Core, env: &Env<'_>, side: MediaSide, old: &Leg) {
         core.count_end(&self.end_of(side, env), old, side, self);
         self.left = None;
     }
 
-    /// Nobody takes the place of a party: if that has hung up, the call is over.
+    /// Handles a failed replacement: ends the call if the party has already hung up.
     fn unless_left(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
         match self.left {
             Some((side, _)) => {
@@ -252,7 +253,8 @@ impl Connected {
         }
     }
 
-    /// Our refresh of a leg got no answer. RFC 4028 §10 holds the other side for gone then; one answer may get lost on the way.
+    /// Handles an unanswered session refresh. RFC 4028 §10 would end the call now, but a single response may have been
+    /// lost.
     fn on_silence(self: Box<Self>, core: &mut Core, env: &Env<'_>, side: MediaSide) -> State {
         if session_timers::unanswered(core, env, side) {
             return State::Connected(self);
@@ -260,7 +262,7 @@ impl Connected {
         self.end(core, env, 102, "session refresh unanswered")
     }
 
-    /// Our refresh of a leg was answered.
+    /// Handles the response to our session refresh.
     fn on_refreshed(
         self: Box<Self>,
         core: &mut Core,
@@ -308,13 +310,13 @@ impl Connected {
         }
     }
 
-    /// We end it. Both legs are cleared, also where one is gone: it may be there all the same.
+    /// Ends the call from the switch. Both legs get a BYE, because one that seems gone may still be there.
     pub(crate) fn end(self: Box<Self>, core: &mut Core, env: &Env<'_>, q850: u16, reason: &str) -> State {
         let ending = Ending::new(200, q850, EndedBy::Switch, reason);
         Clearing::release(core, env, &self, None, &ending, Why::cause(q850))
     }
 
-    /// Nothing is wrong with either party's line, so they hear in words why they are parted.
+    /// Ends the call with a reason text in the BYE, because neither party is at fault.
     fn cut_off(self: Box<Self>, core: &mut Core, env: &Env<'_>, reason: &str) -> State {
         let ending = Ending::new(200, 16, EndedBy::Switch, reason);
         let why = Why::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());

@@ -1,5 +1,5 @@
-//! A text message between lines (RFC 3428): neither a call nor a record comes of it. It goes to every phone of the line that it is
-//! for, and its sender hears the first that takes it. Nothing is kept for a phone that is not there.
+//! Text messages between SIP users (RFC 3428), which produce neither a call nor a CDR. A message is forked to all of
+//! the recipient's phones, and the first 2xx is returned to the sender. Messages are not stored for offline phones.
 
 use crate::capabilities;
 use crate::context::Env;
@@ -22,22 +22,22 @@ use routing::Target;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::sync::Arc;
 
-/// A message on its way.
+/// A MESSAGE being forwarded.
 #[derive(Clone, Debug)]
 pub(crate) struct Paging {
     message: Arc<Message>,
     sender: Box<Caller>,
     attempt: Try,
-    /// Phones that have not answered.
+    /// The number of phones that have not responded.
     awaited: usize,
-    /// What the first of the others said.
+    /// The first failure status received.
     refused: Option<u16>,
-    /// A sender that hears nothing for half a minute believes that we are gone.
+    /// The deadline for our response, because the sender gives up after half a minute.
     pub(super) until: Instant,
 }
 
 impl Paging {
-    /// Takes in a message of somebody who is known.
+    /// Handles a MESSAGE from an authenticated sender.
     pub(super) fn begin(core: &mut Core, env: &Env<'_>, source: Source, message: &Arc<Message>, flow: &Flow) -> State {
         let server = core.serve(env, MediaSide::A, flow, message);
         let tag = core.tag(MediaSide::A);
@@ -103,7 +103,7 @@ impl Paging {
         }
     }
 
-    /// Over, once every phone has refused it.
+    /// Responds with a failure once every phone has rejected the message.
     fn settle(self, core: &mut Core, env: &Env<'_>) -> State {
         match self.awaited {
             0 => answer(core, env, &self.sender, self.refused.unwrap_or(480)),
@@ -142,7 +142,7 @@ impl Paging {
     }
 }
 
-/// The line, or the PBX that has registered, which the message is for. Carriers take none.
+/// Routes a message to a SIP user or registered PBX. Messages are not sent to carriers.
 fn plan(core: &mut Core, env: &Env<'_>, sender: &Caller) -> Result<Route, u16> {
     let plan = gate::plan(env, sender, core.chance.next()).map_err(|refusal| refusal.sip_code())?;
     let is_there = |target: &Target| !matches!(target, Target::Trunk(_));
@@ -150,7 +150,7 @@ fn plan(core: &mut Core, env: &Env<'_>, sender: &Caller) -> Result<Route, u16> {
     Ok(Route::new(attempts, env.now.mono))
 }
 
-/// Tells the sender; nothing else is left to do but to answer what comes again.
+/// Responds to the sender. After that, only retransmissions are answered.
 fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, code: u16) -> State {
     if let Some(mut reply) = core.reply(sender.server, code, &sender.tag) {
         Core::sign(env, &mut reply, Name::Server);

@@ -1,4 +1,4 @@
-//! The plan, and the channel of its next attempt.
+//! Selects routes and acquires the egress channel for the next attempt.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -25,8 +25,8 @@ pub(crate) struct Seizing {
 }
 
 impl Seizing {
-    /// Plans the call and asks for the first channel. `admitted` says whether the ingress trunk had one: only an emergency
-    /// call goes on without. The caller waits since `since`.
+    /// Routes the call and requests the first egress channel. `admitted` is the result for the ingress channel; only an
+    /// emergency call continues without one. The caller has been waiting since `since`.
     pub(crate) fn plan(core: &mut Core, env: &Env<'_>, admitted: Result<(), Refused>, since: Instant) -> State {
         let seed = core.chance.next();
         let Some(caller) = &mut core.caller else { return State::Over };
@@ -39,7 +39,7 @@ impl Seizing {
                 Refused::NoLeader => (41, "the trunk's limits cannot be asked"),
                 Refused::Channels | Refused::NotRegistered | Refused::Gone => (34, "no channel free"),
                 Refused::Unresolvable | Refused::Unanswered | Refused::Down => (34, "no channel free"),
-                // Money is asked for with an attempt.
+                // Credit is requested per attempt, not at admission.
                 Refused::Credit | Refused::NoBooks => (34, "no channel free"),
             };
             return Clearing::refused(core, env, 503, q850, reason);
@@ -68,8 +68,8 @@ impl Seizing {
         Some(State::Seizing(Box::new(Self { until, attempt })))
     }
 
-    /// Goes on with an attempt of a former node, whose channel is taken here already if it was there. Places that are reached
-    /// by a connection of that node have to be asked for again, and so have the contacts of a line.
+    /// Resumes a previous owner's attempt. Any channel that it held there is already acquired here. Hops that used that
+    /// node's connections, and a SIP user's contacts, must be looked up again.
     pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> State {
         attempt.urge = core.urge();
         let number = attempt.number;
@@ -84,7 +84,7 @@ impl Seizing {
         State::Seizing(Box::new(Self { until: env.now.mono + env.settings.max_wait, attempt }))
     }
 
-    /// An attempt failed by a final response: the next one, or the caller hears of it.
+    /// Handles an attempt that got a failure response: fails over, or forwards the failure to the caller.
     pub(super) fn after_refusal(
         core: &mut Core,
         env: &Env<'_>,
@@ -105,7 +105,7 @@ impl Seizing {
         Self::after(core, env, attempt, failure, Some(message), ending)
     }
 
-    /// An attempt failed without a word of the callee's that says so: the switch has ended it, and this is why.
+    /// Handles an attempt that the switch ended for `reason`, without a failure response from the callee.
     pub(super) fn after_failure(
         core: &mut Core,
         env: &Env<'_>,
@@ -129,7 +129,7 @@ impl Seizing {
         if core.reroute(env, &dialled, attempt, failure)
             && let Some(state) = Self::next(core, env)
         {
-            // Whoever takes the call over does not make this attempt again.
+            // Checkpoint, so that a node that takes over does not repeat this attempt.
             core.out.push_back(Effect::Checkpoint(Point::C1));
             core.close_attempt(env, attempt, &ending);
             core.count_failed_attempt(attempt, ending.code);
@@ -181,7 +181,7 @@ impl Seizing {
 }
 
 impl Core {
-    /// Early dialogs of an attempt that failed are gone; what comes next is a fork of its own to the caller.
+    /// Drops a failed attempt's early dialogs. The next attempt appears to the caller as a new fork.
     pub(crate) fn forget_paths(&mut self, env: &Env<'_>) {
         self.refuse_open(env);
         if self.paths.is_empty() {
@@ -191,7 +191,7 @@ impl Core {
         let tag = self.tag(MediaSide::A);
         if let Some(caller) = &mut self.caller {
             caller.tag = tag;
-            // The caller may know a call by the first early dialog alone that it heard of.
+            // The caller may identify the call only by the first early dialog that it received.
             let told = paths.iter().filter(|path| path.is_told).map(|path| path.leg(MediaSide::A).dialog.local_tag());
             caller.remember(told);
         }

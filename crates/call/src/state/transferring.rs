@@ -1,5 +1,5 @@
-//! One party of an answered call is being transferred (RFC 3515, RFC 5589): the call goes on, while beside it a leg is
-//! called that is to take the place of the one who asked. What happens to the call happens as in a connected one.
+//! A transfer in an answered call (RFC 3515, RFC 5589). The call continues while a new leg is called to replace the
+//! transferor. Events for the call are handled as in the connected state.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -22,7 +22,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use trunk::Failure;
 
-/// A transfer beside a call.
+/// A call with a transfer in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Transferring {
     call: Box<Connected>,
@@ -30,14 +30,14 @@ pub(crate) struct Transferring {
     stage: Stage,
 }
 
-/// How far the new leg has come.
+/// The setup stage of the new leg.
 #[derive(Clone, Debug)]
 enum Stage {
-    /// A channel is asked for.
+    /// Waiting for a channel.
     Seizing { attempt: Box<Try>, until: Instant },
-    /// Ports are asked for.
+    /// Waiting for relay ports.
     Anchoring { attempt: Box<Try>, until: Instant },
-    /// Its INVITE is out.
+    /// The INVITE is outstanding.
     Trying(Box<OutgoingInvite>),
 }
 
@@ -51,7 +51,7 @@ impl Stage {
 }
 
 impl Transferring {
-    /// Takes a REFER that is to be followed: 202 and a first NOTIFY, or a refusal.
+    /// Handles a REFER that we follow ourselves: sends 202 and the first NOTIFY, or a rejection.
     pub(super) fn begin(
         call: Box<Connected>,
         core: &mut Core,
@@ -128,7 +128,7 @@ impl Transferring {
         }
     }
 
-    /// Lets the call take an event. When it ends by it, the new leg ends too.
+    /// Passes an event to the call. If that ends the call, the new leg ends too.
     fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         let Self { call, transfer, stage } = self;
         let before = core.out.len();
@@ -136,7 +136,7 @@ impl Transferring {
         if let State::Connected(call) = state {
             return State::Transferring(Box::new(Self { call, transfer, stage }));
         }
-        // The row of the new leg comes before the final one; what is sent stays in the order of its numbers.
+        // The new leg's CDR row precedes the final one, while messages stay in CSeq order.
         let end = core.out.split_off(before);
         close(core, env, &transfer, &stage);
         core.out.extend(end);
@@ -144,7 +144,7 @@ impl Transferring {
         state
     }
 
-    /// The call ends by this event: the new leg first, so that its sender hears of it before the BYE.
+    /// Ends the call with this event. The new leg ends first, so that the transferor is notified before the BYE.
     fn end_with(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         close(core, env, &self.transfer, &self.stage);
         give_up(core, env, &self.transfer, &self.stage);
@@ -162,7 +162,7 @@ impl Transferring {
     ) -> State {
         let method = message.method();
         let gone = self.call.left.map(|(side, _)| side);
-        // One transfer at a time, also where its sender is to be replaced.
+        // Allow one transfer at a time. This includes an INVITE with Replaces.
         let is_another = method == Method::Refer || message.to_tag().is_none();
         let code = if method == Method::Bye {
             (side == self.transfer.by).then_some(200)
@@ -197,7 +197,7 @@ impl Transferring {
                 self.follow(core, env, step, None)
             }
         };
-        // A transfer holds up neither the limits of the call nor its refreshes.
+        // The call's limits and session refreshes keep running during a transfer.
         if let State::Transferring(state) = state { state.pass(core, env, Event::Alarm) } else { state }
     }
 
@@ -215,7 +215,7 @@ impl Transferring {
         State::Transferring(Box::new(self))
     }
 
-    /// Sends the INVITE of the attempt to the first of its places.
+    /// Sends the attempt's INVITE to its first hop.
     fn send(mut self, core: &mut Core, env: &Env<'_>) -> State {
         let mut attempt = self.stage.attempt().clone();
         let sent = self.transfer.invite(core, env, &mut attempt);
@@ -228,7 +228,7 @@ impl Transferring {
         State::Transferring(Box::new(self))
     }
 
-    /// The same attempt with another INVITE.
+    /// Sends another INVITE for the same attempt.
     fn again(mut self, core: &mut Core, env: &Env<'_>) -> State {
         let Stage::Trying(outgoing) = &mut self.stage else { return State::Transferring(Box::new(self)) };
         let transfer = &mut self.transfer;
@@ -274,7 +274,7 @@ impl Transferring {
         }
     }
 
-    /// The carrier of the attempt is known to be down: the others come first.
+    /// Defers an attempt whose carrier is known to be down.
     fn put_off(mut self, core: &mut Core, env: &Env<'_>) -> State {
         core.put_off(self.stage.attempt());
         let Some(next) = core.begin_attempt(env, Some(self.transfer.payer())) else { return self.end(core, env, 503) };
@@ -283,7 +283,7 @@ impl Transferring {
         State::Transferring(Box::new(self))
     }
 
-    /// The attempt came to nothing: the next one, or the end of the transfer.
+    /// Handles a failed attempt: fails over, or ends the transfer.
     fn failed(mut self, core: &mut Core, env: &Env<'_>, failure: Failure, reason: &str) -> State {
         let dialled = self.transfer.payer().called.clone();
         let goes_on = core.reroute(env, &dialled, self.stage.attempt(), failure);
@@ -306,7 +306,8 @@ impl Transferring {
         self.end(core, env, code)
     }
 
-    /// The transfer failed: its sender hears of it, and the call is as it was, unless the sender has left it.
+    /// Ends a failed transfer and notifies the transferor. The call continues unchanged unless the transferor has hung
+    /// up.
     fn end(self, core: &mut Core, env: &Env<'_>, code: u16) -> State {
         core.route = None;
         core.free_spare_ports();
@@ -323,12 +324,12 @@ impl Transferring {
     }
 }
 
-/// The row of a new leg that nobody waits for any more.
+/// Closes the CDR row of an abandoned new leg.
 fn close(core: &mut Core, env: &Env<'_>, transfer: &Transfer, stage: &Stage) {
     transfer.close_attempt(core, env, stage.attempt(), &Ending::new(487, 16, EndedBy::Caller, "cancelled"));
 }
 
-/// The call has ended: nobody is left to be joined with the new leg.
+/// Abandons the new leg because the call has ended.
 fn give_up(core: &mut Core, env: &Env<'_>, transfer: &Transfer, stage: &Stage) {
     let attempt = stage.attempt();
     match stage {
@@ -341,7 +342,7 @@ fn give_up(core: &mut Core, env: &Env<'_>, transfer: &Transfer, stage: &Stage) {
     }
 }
 
-/// Reads and plans what a REFER asks for, answers it, and begins the first attempt.
+/// Parses and routes a REFER, accepts it, and starts the first attempt.
 fn accept(
     core: &mut Core,
     env: &Env<'_>,
@@ -361,7 +362,7 @@ fn accept(
     Ok((transfer, attempt))
 }
 
-/// Plans the call on the account of whoever asked for it: what that one may not call, nobody is transferred to.
+/// Routes the new leg as a call by the transferor, so that it can transfer only to numbers that it may call.
 fn plan(core: &mut Core, env: &Env<'_>, transfer: &mut Transfer) -> Result<(), Refused> {
     let seed = core.chance.next();
     let payer = transfer.payer();

@@ -1,4 +1,4 @@
-//! An INVITE is out on leg B: provisional responses, the answer, failures, and the caller who changes its mind.
+//! An INVITE is outstanding on leg B: handles provisional responses, the answer, failures and the caller's CANCEL.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -21,16 +21,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use trunk::Failure;
 
-/// One attempt under way.
+/// An attempt in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Trying {
     outgoing: OutgoingInvite,
-    /// Only where another node has begun the call.
+    /// Probes the caller. Only set after a takeover.
     vigil: Option<Box<Vigil>>,
 }
 
 impl Trying {
-    /// An INVITE has just gone out.
+    /// Enters the state after an INVITE was sent.
     pub(super) fn enter(core: &mut Core, env: &Env<'_>, attempt: Try) -> State {
         let outgoing =
             OutgoingInvite::new(core, env, attempt, |core, attempt| write_invite::invite(core, env, attempt));
@@ -41,7 +41,7 @@ impl Trying {
         self.outgoing.attempt()
     }
 
-    /// The places that were not called yet.
+    /// The hops not called yet.
     pub(crate) const fn rest(&self) -> &VecDeque<Hop> {
         self.outgoing.rest()
     }
@@ -103,7 +103,7 @@ impl Trying {
         }
     }
 
-    /// Does what a response or a silence asks for.
+    /// Executes the step that follows from a response or timeout.
     fn follow(
         mut self: Box<Self>,
         core: &mut Core,
@@ -112,7 +112,7 @@ impl Trying {
         response: Option<(About, &Message)>,
     ) -> State {
         if let (Step::Rings | Step::Answered, Some((about, _))) = (step, response) {
-            // Of several phones each is judged by what it was offered itself.
+            // With parallel forks, check each phone's answer against its own offer.
             core.media.wish(MediaSide::B, self.attempt().wish());
             core.media.reach(MediaSide::B, self.attempt().way(env));
             core.recall_offer(about.client);
@@ -150,7 +150,7 @@ impl Trying {
             heard = Some(client.to);
         }
         let Some(path) = fork::path_of(core, env, &attempt, message) else {
-            // Without a dialog there is nothing to acknowledge and nothing to talk through.
+            // Without a dialog we can neither send an ACK nor continue the call.
             let failure = Failure::Response { code: 502, q850: Some(111) };
             core.resources.surrender(&mut core.out, attempt.number);
             return Seizing::after_failure(core, env, &attempt, failure, "answer forms no dialog");
@@ -162,7 +162,7 @@ impl Trying {
         Answering::enter(core, env, attempt, path, message)
     }
 
-    /// The same attempt with another INVITE.
+    /// Sends another INVITE for the same attempt.
     fn again(mut self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
         core.out.push_back(Effect::Checkpoint(Point::C0));
         match self.outgoing.again(core, env, |core, attempt| write_invite::invite(core, env, attempt)) {

@@ -1,4 +1,4 @@
-//! The state of a call is written down, for the node that may have to go on with it.
+//! Creates checkpoints of a call, for the node that may have to take it over.
 
 use crate::core::Core;
 use crate::core::attempt::{Route, Try};
@@ -26,11 +26,11 @@ use routing::{Attempt, Target};
 use std::cell::RefCell;
 use std::sync::Arc;
 
-/// The state of a call at one moment, not yet written down: most are replaced by a later one before anybody reads them.
+/// A snapshot of a call, not yet serialised, because most are superseded before they are read.
 pub struct Checkpoint(Snapshot);
 
 impl Checkpoint {
-    /// The state as bytes, for [`crate::Call::restore`]. Empty if it cannot be written, which no state is known to be.
+    /// Serialises the checkpoint for [`crate::Call::restore`]. Empty if that fails, which is not known to happen.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         ROOM.with_borrow_mut(|room| {
@@ -40,7 +40,7 @@ impl Checkpoint {
         })
     }
 
-    /// The state of a call whose caller has acknowledged the answer since these bytes were written: what [`Point::C3`] stands for.
+    /// Updates a serialised checkpoint for the caller's ACK of the answer, as [`Point::C3`] specifies.
     ///
     /// # Errors
     /// As [`crate::Call::restore`].
@@ -56,11 +56,12 @@ impl Checkpoint {
 }
 
 thread_local! {
-    /// Where states are written before their size is known: it stays in the caches, and none has to be moved while it grows.
+    /// A reusable buffer for serialising checkpoints of unknown size. Reuse keeps it in the CPU cache and avoids
+    /// reallocation.
     static ROOM: RefCell<Vec<u8>> = RefCell::default();
 }
 
-/// Writes into room that is used again. A state has a hundred numbers of a byte or two.
+/// Writes into the reusable buffer. Optimised for a checkpoint's hundred or so numbers of one or two bytes.
 struct Writer<'a>(&'a mut Vec<u8>);
 
 impl Flavor for Writer<'_> {
@@ -74,7 +75,7 @@ impl Flavor for Writer<'_> {
 
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        /// Up to here it costs less to copy than to ask the system's library to.
+        /// Up to this length, pushing bytes is cheaper than calling the system's copy routine.
         const FEW: usize = 4;
         if bytes.len() <= FEW {
             bytes.iter().for_each(|byte| self.0.push(*byte));
@@ -89,8 +90,8 @@ impl Flavor for Writer<'_> {
     }
 }
 
-/// The state of a call, which may be `moving` to this node; `None` before there is anything worth protecting, and once only the
-/// clearing is left.
+/// The checkpoint of a call, which may be `moving` to this node. `None` before there is anything worth replicating, and
+/// once the call is clearing.
 pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Option<Checkpoint> {
     snapshot(core, state, moving, now).map(Checkpoint)
 }
@@ -173,7 +174,7 @@ fn reserved(progress: &Progress) -> Vec<Money> {
     callees.filter(|_| is_held).map(reserved).collect()
 }
 
-/// The INVITEs that are out.
+/// The outstanding INVITEs.
 fn invites(core: &Core) -> Vec<Out> {
     let out = core.tx.clients.iter().filter_map(|client| {
         let given_up = match client.purpose {
@@ -195,7 +196,7 @@ fn invites(core: &Core) -> Vec<Out> {
     out.collect()
 }
 
-/// The same of a call that moves: a 2xx of its former node, repeated from here or still to be repeated.
+/// Like [`answer_out`], during a takeover: the previous owner's 2xx, already resent from here or still to be resent.
 fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
     let repeated = answer_out(core).and_then(|answer| {
         let (invite, late) = moving.owed()?;
@@ -204,7 +205,7 @@ fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
     repeated.or_else(|| moving.answer().cloned())
 }
 
-/// The caller's 2xx, while it waits for its ACK.
+/// The 2xx sent to the caller, while it waits for its ACK.
 fn answer_out(core: &Core) -> Option<AnswerPart> {
     let answer = core.tx.answers.iter().find(|answer| answer.side == MediaSide::A && !answer.machine.is_over())?;
     let callee = core.tx.clients.iter().find(|client| client.purpose == Purpose::Setup && client.won.is_some());

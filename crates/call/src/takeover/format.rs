@@ -1,6 +1,7 @@
-//! What of a call outlives its node, as it is written: enough to hold an answered call, or to end one that was not answered yet.
+//! The serialised format of a call checkpoint: enough to keep an answered call up, or to end an unanswered one.
 //!
-//! Times are carried as durations, trunks by name: the node that takes over has its own clock and the same tables.
+//! Times are stored as durations and trunks by name, because the node that takes over has its own clock but the same
+//! tables.
 
 use crate::core::attempt::Signature;
 use crate::core::chance::Chance;
@@ -37,7 +38,7 @@ pub(crate) struct Snapshot {
     pub(crate) takeovers: u32,
     pub(crate) attempts: u32,
     pub(crate) caller: CallerPart,
-    /// INVITEs that are out without a final response: that of the attempt under way, and those that were given up.
+    /// INVITEs without a final response: the current attempt's and abandoned ones.
     pub(crate) invites: Vec<Out>,
     pub(crate) progress: Progress,
     // The remaining fields were appended to version 3 one by one. A checkpoint of an older release ends before any of
@@ -101,18 +102,18 @@ pub(crate) struct CallerPart {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Progress {
-    /// Not answered: enough to refuse the caller and to take the callee's INVITE back, and to route the call again.
+    /// Not answered: enough to reject the caller, cancel the callee's INVITE and route the call again.
     Setup(Box<Setup>),
     /// Answered.
     Held(Box<Held>),
 }
 
-/// An INVITE that is out.
+/// An outstanding INVITE.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Out {
     /// The number of its branch.
     pub(crate) branch: u32,
-    /// Nobody waits for it any more.
+    /// The INVITE was abandoned.
     pub(crate) given_up: bool,
     pub(crate) bytes: Bytes,
     pub(crate) flow: Flow,
@@ -127,18 +128,18 @@ pub(crate) struct Held {
     pub(crate) media: Media,
     pub(crate) anchored: bool,
     pub(crate) callee: Callee,
-    /// The side of its leg, and the row of the other one.
+    /// The side of `callee`'s leg. `other` is the other leg's row.
     pub(crate) side: MediaSide,
     pub(crate) other: Option<Box<Callee>>,
-    /// Since the answers that the rows count from, and since the first one.
+    /// The time since the answer of each of the two rows, and since the first answer.
     pub(crate) talked: [Duration; 3],
-    /// Until the duration limit.
+    /// The time left until the duration limit.
     pub(crate) left: Duration,
-    /// Channels that are taken, by attempt.
+    /// The channels held, by attempt.
     pub(crate) targets: Vec<(u32, TargetPart)>,
-    /// Who transferred the call and was not left yet.
+    /// The transferor's leg, if it has not been ended yet.
     pub(crate) transferor: Option<(MediaSide, LegPart)>,
-    /// Who has to hear whom it was joined with.
+    /// The side that still needs a re-INVITE with its new peer's SDP.
     pub(crate) reinvite: Option<MediaSide>,
     pub(crate) transfer: Option<TransferPart>,
     /// The 2xx to the caller that was not acknowledged yet.
@@ -149,13 +150,13 @@ pub(crate) struct Held {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AnswerPart {
     pub(crate) bytes: Bytes,
-    /// The number of the callee's INVITE, which may not have been acknowledged either.
+    /// The CSeq number of the INVITE to the callee, whose 2xx may be unacknowledged too.
     pub(crate) invite: u32,
-    /// The ACK has to bring the answer to the callee's offer.
+    /// The ACK must carry the answer to the callee's offer.
     pub(crate) late: bool,
 }
 
-/// A transfer under way: enough to take it back.
+/// A transfer in progress: enough to roll it back.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TransferPart {
     pub(crate) subscription: Option<Subscription>,
@@ -183,27 +184,27 @@ pub(crate) enum TargetPart {
 /// A call that is not answered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Setup {
-    /// The caller's, with its Via stack.
+    /// The caller's INVITE, with its Via stack.
     pub(crate) invite: Bytes,
     pub(crate) anchored: bool,
-    /// Channels that are taken, by attempt.
+    /// The channels held, by attempt.
     pub(crate) targets: Vec<(u32, TargetPart)>,
-    /// The attempt under way; absent while the caller's channel is asked for.
+    /// The current attempt; `None` while waiting for the ingress channel.
     pub(crate) attempt: Option<TryPart>,
     pub(crate) route: RoutePart,
-    /// Our tags in what the caller was told, the early dialogs of the attempt.
+    /// Our tags of the early dialogs with the caller.
     pub(crate) told: Vec<Box<str>>,
-    /// The caller was told of media, or reliably, in them: they cannot be gone on with.
+    /// Those dialogs carried SDP or reliable responses, so they cannot be continued.
     pub(crate) bound: bool,
-    /// The same dialogs as the callee has them.
+    /// The corresponding early dialogs with the callee.
     pub(crate) early: Vec<LegPart>,
-    /// They stand behind everything else in the checkpoint.
+    /// Stored separately, at the end of the checkpoint.
     #[serde(skip)]
     pub(crate) signatures: Vec<Signature>,
 }
 
 impl Setup {
-    /// Time has passed since it was written.
+    /// Adds the checkpoint's age to its durations.
     pub(crate) fn grow_older(&mut self, age: Duration) {
         if let Some(attempt) = &mut self.attempt {
             attempt.started.1 += age;
@@ -231,13 +232,13 @@ impl Setup {
         }
     }
 
-    /// The number of the attempt under way.
+    /// The number of the current attempt.
     pub(crate) fn attempt(&self) -> Option<u32> {
         self.attempt.as_ref().map(|attempt| attempt.number)
     }
 }
 
-/// What is left of the plan.
+/// The remaining routes.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RoutePart {
     pub(crate) attempts: Vec<AttemptPart>,
@@ -245,18 +246,18 @@ pub(crate) struct RoutePart {
     pub(crate) redirects: u32,
 }
 
-/// The attempt under way.
+/// The current attempt.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TryPart {
     pub(crate) number: u32,
     pub(crate) plan: AttemptPart,
     pub(crate) hops: Vec<Hop>,
-    /// By both clocks: when, and how long ago.
+    /// The wall-clock time, and the monotonic time elapsed since.
     pub(crate) started: (Wall, Duration),
     pub(crate) ringing: Option<(Wall, Duration)>,
 }
 
-/// One thing to try, its target by name.
+/// A planned attempt, with its target by name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct AttemptPart {
     pub(crate) target: TargetPart,

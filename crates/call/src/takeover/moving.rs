@@ -1,5 +1,5 @@
-//! An answered call was taken over from a node that is gone: ports are asked for, then both legs are asked in parallel to follow.
-//! What happens to the call meanwhile happens as in any connected one, but for new offers, which come at a bad time.
+//! Takeover of an answered call from a failed node: allocates ports, then re-invites both legs in parallel. Meanwhile
+//! events are handled as in a connected call, except that new offers are rejected as glare.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -28,28 +28,29 @@ use std::time::Duration;
 
 const SIDES: [MediaSide; 2] = [MediaSide::A, MediaSide::B];
 
-/// How long the ACK of a repeated 200 is waited for before the caller is asked.
+/// How long to wait for the ACK of a resent 200 before re-inviting the caller.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// What the record says of a call whose end nobody was there to hear.
+/// The CDR reason for a call that ended while its node was down.
 const ENDED_WHILE_DOWN: &str = "ended_while_down";
 
-/// Both legs on their way.
+/// The progress of moving both legs to this node.
 #[derive(Clone, Debug)]
 pub(crate) struct Moving {
-    /// Until when ports are waited for, before anything is sent.
+    /// The deadline for the port allocation, which precedes any re-INVITE.
     ports_until: Option<Instant>,
-    /// When the former owner was last known to carry the media.
+    /// When the previous owner was last known to relay the media.
     heard: Now,
     legs: [TakeoverReinvite; 2],
-    /// The 200 of the former node, which the caller may not have heard.
+    /// The previous owner's 200, which the caller may not have received.
     answer: Option<Box<AnswerPart>>,
-    /// The callee's INVITE where the caller's 200 was not acknowledged, and whether it waits for the caller's answer.
+    /// If the 200 to the caller was unacknowledged: the CSeq of the INVITE to the callee, and whether its ACK must wait
+    /// for the caller's SDP answer.
     owed: Option<(u32, bool)>,
 }
 
 impl Moving {
-    /// Goes on with an answered call of another node. `None` where nobody has to follow: the call is lost.
+    /// Starts the takeover of an answered call. Returns `None` if the call is lost and no leg needs to move.
     pub(crate) fn begin(
         core: &mut Core,
         env: &Env<'_>,
@@ -77,7 +78,7 @@ impl Moving {
             undone.take_back(core, env, Restored::Elsewhere);
         }
         transferor::end_now(core, env);
-        // What it would tell the one who stays, moving tells as well.
+        // The takeover re-INVITE makes a pending transfer re-INVITE redundant.
         core.reinvite = None;
         if call.is_lost(core) {
             return None;
@@ -101,8 +102,9 @@ impl Moving {
         Some(Box::new(moving))
     }
 
-    /// Moves only the caller of a call that this node has placed again and answered. The former node may have answered it
-    /// too, after its last checkpoint; the caller then takes this node's 2xx for a retransmission and does not read it.
+    /// Moves only the caller of a call that this node has placed again and answered. The former node may have answered
+    /// it too, after its last checkpoint; the caller then takes this node's 2xx for a retransmission and does not read
+    /// it.
     pub(crate) fn of_caller(core: &mut Core, env: &Env<'_>) -> Box<Self> {
         core.media.renumber(MediaSide::A, core.spare_of_all());
         core.events.push_back(Event::Alarm);
@@ -112,12 +114,12 @@ impl Moving {
         Box::new(Self { ports_until: None, heard, legs, answer: None, owed: None })
     }
 
-    /// The 200 that was not repeated yet.
+    /// The 200 that has not been resent yet.
     pub(crate) fn answer(&self) -> Option<&AnswerPart> {
         self.answer.as_deref()
     }
 
-    /// The callee's INVITE, and whether it waits for the answer to its offer.
+    /// The CSeq of the INVITE to the callee, and whether its ACK must wait for an SDP answer.
     pub(crate) const fn owed(&self) -> Option<(u32, bool)> {
         self.owed
     }
@@ -126,7 +128,7 @@ impl Moving {
         self.owed.is_some_and(|(_, late)| late)
     }
 
-    /// Whether both legs have followed.
+    /// Whether both legs have moved.
     pub(crate) fn is_done(&self) -> bool {
         self.ports_until.is_none() && self.legs.iter().all(TakeoverReinvite::is_done)
     }
@@ -139,7 +141,7 @@ impl Moving {
         own.map_or(call.until, |own| own.min(call.until))
     }
 
-    /// Handles one event for a call whose legs have not followed yet.
+    /// Handles an event while the legs are still moving.
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, event: Event) -> State {
         match event {
@@ -161,7 +163,7 @@ impl Moving {
                 let step = self.leg(about.purpose, about.client).map(|leg| leg.on_lost(core, env, loss));
                 self.follow(core, env, call, about.purpose, step)
             }
-            // One that was given up, answered all the same.
+            // A response to an abandoned re-INVITE.
             Event::Response { about, message } if matches!(about.purpose, Purpose::AfterTakeover(_)) => {
                 core.meet_stray(env, about.client, &message);
                 State::Connected(call)
@@ -184,7 +186,8 @@ impl Moving {
         }
     }
 
-    /// The caller gets the 200 from here: if it has not heard the former one, it follows by that; else it is asked.
+    /// Resends the 200 from this node. A caller that missed the original moves here with it; otherwise it is
+    /// re-invited.
     fn answer_again(&mut self, core: &mut Core, env: &Env<'_>) {
         let Some(former) = self.answer.take().and_then(|answer| Message::parse(answer.bytes).ok()) else { return };
         if let Some(leg) = core.paths.first().map(|path| path.leg(MediaSide::A)) {
@@ -196,7 +199,7 @@ impl Moving {
         }
     }
 
-    /// The caller's answer to the callee's offer, which the callee's ACK brings to it.
+    /// Passes the caller's SDP answer to the callee in the ACK.
     fn pass_answer(&mut self, env: &Env<'_>, body: Bytes) {
         if let Some((invite, late)) = &mut self.owed {
             *late = false;
@@ -206,7 +209,7 @@ impl Moving {
         }
     }
 
-    /// The leg whose re-INVITE this is about.
+    /// The leg that a re-INVITE transaction belongs to.
     fn leg(&mut self, purpose: Purpose, client: u32) -> Option<&mut TakeoverReinvite> {
         let Purpose::AfterTakeover(side) = purpose else { return None };
         Some(&mut self.legs[side.index()]).filter(|leg| leg.awaits(client))
@@ -224,12 +227,12 @@ impl Moving {
         let offers = method == Method::Invite || (method != Method::Ack && message.has_sdp());
         let is_joined = core.paths.get(path).is_some_and(|path| path.leg(side).flow.is_between_calls());
         if method == Method::Invite && is_joined && self.ports_until.is_none() && message.to_tag().is_some() {
-            // The other call is on its way as well. If each waited for the other, neither would come.
+            // The other call is being taken over too. Answer locally, or each would wait for the other.
             forward::renew(core, env, server, path, &message);
             return State::Connected(call);
         }
         let transfers = refer::policy(core, side) == Referral::Follow || replaces::names_dialog(&message);
-        // Both legs have our own offer, or are about to; the transfer can be asked for again.
+        // Both legs have our own offer open, or soon will. A transfer can be requested again later.
         if offers || (method == Method::Refer && transfers) {
             core.refuse(env, server, 491);
             return State::Connected(call);
@@ -242,7 +245,8 @@ impl Moving {
         call.on_event(core, env, Event::Request { server, side, path, message })
     }
 
-    /// Session timers rest: a leg that follows begins its session anew, and one that does not is over.
+    /// Processes timers. Session timers are suspended: a leg that moves restarts its timer, and one that does not ends
+    /// the call.
     fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>) -> State {
         if env.now.mono >= call.until {
             return call.end(core, env, 16, "duration limit");
@@ -284,7 +288,7 @@ impl Moving {
         }
     }
 
-    /// Once both legs have followed, one hears of what the other has said that is news to it.
+    /// Once both legs have moved, re-invites one party if the other's answer changed the session.
     fn settle(&self, core: &mut Core, call: Box<Connected>) -> State {
         let legs = core.paths.iter_mut().flat_map(|path| &mut path.legs).zip(&self.legs);
         legs.filter(|(_, reinvite)| reinvite.is_done()).for_each(|(leg, _)| leg.previous = None);
@@ -296,12 +300,12 @@ impl Moving {
         State::Connected(call)
     }
 
-    /// A party does not follow: the other one is left too. The call was over when its media was last heard of.
+    /// Ends the call because a party did not move. Its end time is when its media was last seen.
     fn lose(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, side: MediaSide, step: Step) -> State {
         let call = self.over_since(call);
         let why = Why::cause(41);
         match step {
-            // It knows the dialog no more, so it has hung up.
+            // The party no longer knows the dialog, so it has hung up.
             Step::Gone => {
                 let ending = Ending::new(200, 16, EndedBy::Switch, ENDED_WHILE_DOWN);
                 Clearing::release(core, env, &call, Some(side), &ending, why)
@@ -317,18 +321,18 @@ impl Moving {
         }
     }
 
-    /// The call cannot go on here.
+    /// Ends a call that cannot continue on this node.
     fn end(&self, core: &mut Core, env: &Env<'_>, call: Box<Connected>, q850: u16, reason: &str) -> State {
         self.over_since(call).end(core, env, q850, reason)
     }
 
-    /// A call that was over when its media was last heard of, but not before it was answered.
+    /// Sets the call's end time to when its media was last seen, but not before the answer.
     fn over_since(&self, call: Box<Connected>) -> Box<Connected> {
         call.ended_at(self.heard)
     }
 }
 
-/// The rows of an answered call are opened here as well: those of the former owner may never be closed.
+/// Opens the call's CDR rows on this node too, because the previous owner's may never be closed.
 fn open_rows(core: &mut Core, env: &Env<'_>, call: &Connected) {
     let Some(caller) = &core.caller else { return };
     let ending = Ending::new(200, 16, EndedBy::Switch, "");

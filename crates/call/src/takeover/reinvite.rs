@@ -1,7 +1,8 @@
-//! The re-INVITE that moves one leg to the node that has taken the call over, and what the party says to it. Never an
-//! UPDATE, which some user agents refuse.
+//! The re-INVITE that moves one leg to the node that has taken over the call, and the handling of its responses. UPDATE
+//! is never used, because some user agents reject it.
 //!
-//! Each leg is moved by itself, beside the exchanges of [`crate::media::Media`]: nothing is negotiated anew.
+//! Each leg moves independently, outside the offer/answer exchanges of [`crate::media::Media`]. Nothing is
+//! renegotiated.
 
 use crate::context::Env;
 use crate::core::event::Loss;
@@ -15,22 +16,22 @@ use sip::session_timer::{Policy, SessionTimer};
 use sip::{Message, Method, Name, Outline};
 use std::time::Duration;
 
-/// How often a leg is asked, whatever it answers.
+/// The most re-INVITEs per leg, regardless of the responses.
 const MAX_TRIES: u8 = 8;
 
-/// How often the network may refuse before nobody is there.
+/// The number of transport errors after which the party counts as unreachable.
 const MAX_UNREACHABLE: u8 = 3;
 
-/// Wait before the next try where the party names none.
+/// The retry delay if the response has no Retry-After.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// The longest wait that a party may ask for.
+/// The longest Retry-After that is honoured.
 const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 
 /// A party that has not responded for so long has had no audio since the takeover.
 const MISSING: Duration = Duration::from_secs(5);
 
-/// One leg on its way.
+/// The takeover state of one leg.
 #[derive(Clone, Debug)]
 pub(crate) struct TakeoverReinvite {
     side: MediaSide,
@@ -38,43 +39,43 @@ pub(crate) struct TakeoverReinvite {
     began: Instant,
     tries: u8,
     unreachable: u8,
-    /// A 422 was heeded.
+    /// The session interval adopted from a 422.
     interval: Option<Policy>,
-    /// The codecs that were agreed did not do: everything that the other side offered is repeated.
+    /// The negotiated codecs were rejected, so all codecs that the other side offered are included.
     broad: bool,
-    /// The body of an ACK that the party may not have had, with the number of its INVITE. It goes out before each try, since
-    /// a party without it takes no other INVITE.
+    /// The INVITE's CSeq and the body of an ACK that the party may have missed. It is sent before each try, because a
+    /// party still waiting for it accepts no other INVITE.
     owed: Option<(u32, Bytes)>,
-    /// What it answered to the offer of the other side.
+    /// The party's answer to the other side's offer.
     pub(crate) answered: Option<Bytes>,
-    /// The party has answered with what is news to the other one.
+    /// The party's answer changed the session for the other side.
     pub(crate) turned: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// It waits for the other leg.
+    /// Waiting for the other leg.
     Waiting,
-    /// It goes out then.
+    /// The re-INVITE is due at this time.
     Due(Instant),
-    /// It is out, and answered by then.
+    /// The re-INVITE is outstanding and times out at `until`.
     Out { client: u32, until: Instant, heard: bool },
-    /// The leg has followed.
+    /// The leg has moved.
     Done,
 }
 
-/// What an answer or a silence comes to.
+/// The result of a response or timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
-    /// Nothing yet, or once more later.
+    /// Still pending, or to be retried later.
     Wait,
-    /// The leg has followed, or had nothing to be told.
+    /// The leg has moved, or needed no re-INVITE.
     Done,
     /// The party has ended the call meanwhile.
     Gone,
-    /// It says nothing.
+    /// The party does not respond.
     Silent,
-    /// It will not follow.
+    /// The party rejects the move.
     Refused,
 }
 
@@ -99,17 +100,17 @@ impl TakeoverReinvite {
         Self { stage: Stage::Done, ..Self::new(side, Instant::ORIGIN) }
     }
 
-    /// The ACK of an INVITE of the former owner is not known to have gone out.
+    /// Records an ACK that the previous owner may not have sent.
     pub(crate) fn owe(&mut self, invite: u32, body: Bytes) {
         self.owed = Some((invite, body));
     }
 
-    /// Nothing can be asked of the party before the other one has answered its offer.
+    /// Suspends the re-INVITE until the other party has answered this party's offer.
     pub(crate) const fn wait(&mut self) {
         self.stage = Stage::Waiting;
     }
 
-    /// The answer that it waits for has come.
+    /// Resumes once that answer has arrived.
     pub(crate) const fn go_on(&mut self, now: Instant) {
         self.stage = Stage::Due(now);
     }
@@ -123,7 +124,7 @@ impl TakeoverReinvite {
         matches!(self.stage, Stage::Out { heard: false, .. }) && now.since(self.began) >= MISSING
     }
 
-    /// Whether a response or a silence is about the re-INVITE that is out.
+    /// Whether a client transaction is the outstanding re-INVITE.
     pub(crate) fn awaits(&self, client: u32) -> bool {
         matches!(self.stage, Stage::Out { client: out, .. } if out == client)
     }
@@ -136,8 +137,8 @@ impl TakeoverReinvite {
         }
     }
 
-    /// The caller has acknowledged a 200. One that has read this node's is here; one that had the former node's, and sends its ACK once
-    /// more, has read nothing in it and may have hung up: it is asked.
+    /// Handles the caller's ACK of a 200. A caller that processed this node's 200 has moved. One that only repeats its
+    /// ACK of the previous owner's 200 has ignored ours and may have hung up, so it is re-invited.
     pub(crate) fn acknowledged(&mut self, core: &mut Core, now: Instant, has_read: bool) {
         match self.stage {
             Stage::Due(_) if has_read => {
@@ -149,7 +150,7 @@ impl TakeoverReinvite {
         }
     }
 
-    /// Time has passed.
+    /// Processes expired timers.
     pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) -> Step {
         match self.stage {
             Stage::Due(at) if env.now.mono >= at => self.send(core, env),
@@ -164,7 +165,7 @@ impl TakeoverReinvite {
     fn send(&mut self, core: &mut Core, env: &Env<'_>) -> Step {
         let allowed = core.codecs_to[self.side.index()].clone();
         let Some(body) = core.media.repeat(self.side, !self.broad, &allowed) else {
-            // Nothing was ever described to it.
+            // No SDP was ever sent to this party.
             self.stage = Stage::Done;
             return Step::Done;
         };
@@ -205,12 +206,12 @@ impl TakeoverReinvite {
         core.send(Outline::request(Method::Ack, &ack), ack, flow, 0);
     }
 
-    /// A response to the re-INVITE that is out.
+    /// Handles a response to the outstanding re-INVITE.
     pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Step {
         let code = message.code().unwrap_or(0);
         match code {
             0..200 => {
-                // Once more time, and only once, whatever the party goes on to say.
+                // Extend the timeout only once, however many provisional responses follow.
                 if let Stage::Out { client, heard: false, .. } = self.stage {
                     let until = env.now.mono + env.settings.timers.give_up();
                     self.stage = Stage::Out { client, until, heard: true };
@@ -245,13 +246,13 @@ impl TakeoverReinvite {
             entry.won = Some(message.to_tag().unwrap_or("").into());
         }
         self.count(core, Moved::Answered);
-        // Who answers this has had its 200 from the former node.
+        // A party that accepts the re-INVITE has received the previous owner's 200.
         core.tx.answers.retain(|answer| answer.side != self.side);
         session_timers::refreshed(core, env, self.side, message);
         ack::acknowledge(core, env, client, 0, "", b"");
         if let Some(body) = message.sdp() {
             let before = core.media.terms();
-            // An answer that does not fit changes nothing: the party goes on as it was.
+            // An incompatible answer changes nothing; the session continues as before.
             self.answered = core.media.repeated(&mut core.out, self.side, &body).ok().flatten();
             self.turned |= !before.is_empty() && core.media.terms() != before;
         }
@@ -260,7 +261,7 @@ impl TakeoverReinvite {
         Step::Done
     }
 
-    /// 422: the interval that the other side wants (RFC 4028 §7.3), if it names one.
+    /// Adopts the session interval that a 422 requests (RFC 4028 §7.3), if it has one.
     fn lengthen(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> bool {
         let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
         let Some(timer) = leg.timer else { return false };
@@ -272,7 +273,7 @@ impl TakeoverReinvite {
         self.interval.is_some()
     }
 
-    /// Not now: once more a little later, within limits.
+    /// Schedules a retry after a temporary rejection, up to the retry limit.
     fn postpone(&mut self, core: &mut Core, env: &Env<'_>, message: &Message, code: u16) -> Step {
         if code == 503 {
             self.count(core, Moved::Busy);
@@ -282,7 +283,7 @@ impl TakeoverReinvite {
         }
         let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return Step::Refused };
         if code == 500 {
-            // Perhaps another node has taken the call over before us, and its numbers are behind ours.
+            // Another node may have taken over before us and used higher CSeq numbers.
             leg.dialog.take_over(0);
         }
         let owns = leg.attempt > 0;
@@ -298,7 +299,7 @@ impl TakeoverReinvite {
         Step::Wait
     }
 
-    /// The re-INVITE that is out got no answer.
+    /// Handles a re-INVITE that got no response.
     pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: Loss) -> Step {
         self.unreachable += u8::from(loss != Loss::Timeout);
         if loss != Loss::Timeout && self.unreachable < MAX_UNREACHABLE {

@@ -1,5 +1,5 @@
-//! A call that was not answered yet, on another node: the callee's INVITE is taken back, and the call is routed again, the
-//! same attempt first. The caller's transaction goes on from here: it is the same INVITE, and gets one final response.
+//! Takeover of an unanswered call: cancels the INVITE to the callee and routes the call again, starting with the same
+//! attempt. The caller's transaction continues on this node, and its INVITE gets one final response.
 
 use crate::context::Env;
 use crate::core::attempt::{Route, Try};
@@ -20,7 +20,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Goes on with it.
+/// Restarts the call's setup on this node.
 pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Option<Box<Undone>>) -> State {
     let Some(undone) = undone else { return State::Admitting(state) };
     let Some(setup) = undone.setup else { return State::Admitting(state) };
@@ -31,7 +31,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     let current = setup.attempt().unwrap_or(0);
     surrender_spare(core, &undone.invites, Some(current));
     for out in undone.invites {
-        // The channel of the attempt under way stays with it.
+        // The current attempt keeps its channel.
         let attempt = if out.attempt == current { 0 } else { out.attempt };
         recall(core, env, Out { attempt, ..out }, Restored::Elsewhere);
     }
@@ -52,7 +52,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     }
 }
 
-/// Nothing had been sent for it: it is met as one that has just come.
+/// Admits a call for which no attempt had started, like a new call.
 fn admit(core: &mut Core, env: &Env<'_>, state: Admitting) -> State {
     let caller = core.caller.as_ref().filter(|caller| !env.view.is_emergency(&caller.called));
     let place = caller.and_then(|caller| caller.source.place(env.view));
@@ -65,10 +65,10 @@ fn admit(core: &mut Core, env: &Env<'_>, state: Admitting) -> State {
     }
 }
 
-/// The caller as its INVITE describes it, and the way back to it from this node.
+/// Rebuilds the caller from its INVITE, with a flow to it from this node.
 fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     let (Some(former), Some(invite)) = (core.caller.take(), core.invite.clone()) else { return };
-    // To a browser, or a phone over TLS, there is no way until it comes back.
+    // A WebRTC client, or a phone over TLS, is unreachable until it reconnects.
     let is_met = match former.flow.transport {
         Transport::Udp | Transport::Tcp => true,
         Transport::Tls => former.source.is_certified(),
@@ -90,8 +90,7 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     }));
 }
 
-/// RFC 3261 §18.2.2: where the connection of a request is gone, a new one goes to the address that it came from, at the
-/// port that its Via names.
+/// RFC 3261 §18.2.2: if a request's connection is gone, open a new one to its source address, at the port in its Via.
 fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
     let mut flow = moved(flow, env.locals);
     if flow.transport.is_reliable()
@@ -103,8 +102,8 @@ fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
     flow
 }
 
-/// Says once more how far the call is, from where it is now. Whoever wants provisional responses to be reliable hears only
-/// what the next callee says.
+/// Repeats the last provisional response from this node. A caller that requires reliable provisional responses gets
+/// only 100 until the next callee responds.
 fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     let Some(caller) = &core.caller else { return };
     let (server, flow, tag) = (caller.server, caller.flow, caller.tag.clone());
@@ -125,7 +124,7 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     core.respond(env, server, 180, reply.finish());
 }
 
-/// BYE beside the CANCEL: it meets a callee that has answered meanwhile, whose 2xx went to the former node.
+/// Sends BYE in addition to the CANCEL, in case the callee has answered and its 2xx went to the previous owner.
 fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
     leg.take_over(env.locals, core.spare(), false);
     let number = core.number();

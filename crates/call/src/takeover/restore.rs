@@ -1,4 +1,4 @@
-//! A call from its checkpoint: on the node that wrote it, after its actor was lost, or on the one that takes it over.
+//! Restores a call from its checkpoint: on the same node after its actor failed, or on the node that takes over.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -27,15 +27,15 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A call from its checkpoint.
+/// The parts of a restored call.
 pub(crate) struct Parts {
     pub(crate) core: Core,
     pub(crate) state: State,
-    /// What was under way.
+    /// The operations that were in progress.
     pub(crate) undone: Option<Box<Undone>>,
 }
 
-/// Brings a call back that was written down `age` ago.
+/// Restores a call from a checkpoint that is `age` old.
 pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts {
     let mut core = Core::new(snapshot.id, 0);
     core.chance = snapshot.chance;
@@ -61,7 +61,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             setup.signatures = snapshot.signatures;
             setup.set_payers(&snapshot.extension.attempt_payers);
             undone.setup = Some(setup);
-            // Which is told by the clock that nodes share.
+            // Use the wall clock, which is comparable across nodes.
             let waited = Duration::from_millis(env.now.wall.0.saturating_sub(caller.started.0));
             State::Admitting(Admitting::new(env, past(env.now.mono, waited)))
         }
@@ -85,7 +85,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     Parts { core, state, undone }
 }
 
-/// Prices stay those of the beginning.
+/// Restores the rates that applied when the call began.
 fn restore_deals(held: &mut Held, deals: Vec<Option<Arc<Deal>>>, caller: &Caller, env: &Env<'_>) {
     if deals.is_empty() {
         let called = numbers::called(env, &caller.source, &caller.called_in).unwrap_or_default();
@@ -183,7 +183,7 @@ pub(crate) fn restore_target(part: &TargetPart, env: &Env<'_>) -> Target {
     }
 }
 
-/// The trunk of this name, or where the tables have dropped it since, one that has only the name: the record needs it.
+/// The trunk with this name or, if it has since been deleted, a placeholder with only the name, which the CDR needs.
 fn trunk_named(env: &Env<'_>, name: &Arc<str>) -> Arc<Trunk> {
     env.view.trunk(name).cloned().unwrap_or_else(|| {
         Arc::new(Trunk {

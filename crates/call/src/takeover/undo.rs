@@ -1,4 +1,4 @@
-//! What was under way when a checkpoint was written is taken back: INVITEs that nobody waits for any more, and transfers.
+//! Rolls back operations that were in progress at the checkpoint: outstanding INVITEs and transfers.
 
 use crate::context::{Env, Locals};
 use crate::core::Core;
@@ -8,7 +8,7 @@ use crate::takeover::format::{AnswerPart, Out, Setup, TransferPart};
 use sip::{Builder, Flow, Message};
 use smallvec::SmallVec;
 
-/// What was under way when the checkpoint was written.
+/// The operations that were in progress at the checkpoint.
 #[derive(Clone, Debug)]
 pub(crate) struct Undone {
     pub(crate) invites: Vec<Out>,
@@ -21,13 +21,13 @@ pub(crate) struct Undone {
 }
 
 impl Undone {
-    /// Takes it back; on the node that wrote the checkpoint, or on another one.
+    /// Rolls the operations back, on the node that wrote the checkpoint or on another.
     pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: Restored) {
         surrender_spare(core, &self.invites, self.setup.as_deref().and_then(Setup::attempt));
         for out in self.invites {
             recall(core, env, out, place);
         }
-        // A transfer does not outlive its node: its INVITE is taken back, its sender hears that it failed.
+        // A transfer does not survive a restore: its INVITE is cancelled and the transferor is notified of the failure.
         if let Some(transfer) = self.transfer {
             core.free_spare_ports();
             if let Some(subscription) = transfer.subscription {
@@ -41,16 +41,16 @@ impl Undone {
     }
 }
 
-/// Where a restored call goes on.
+/// Where a restored call continues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Restored {
     /// On the node that wrote the checkpoint.
     Here,
-    /// On another one: what is sent to the old one's address is lost.
+    /// On another node. Messages sent to the old node's address are lost.
     Elsewhere,
 }
 
-/// Gives channels back that neither a leg nor an INVITE nor the attempt under way needs.
+/// Releases channels that no leg, outstanding INVITE or current attempt needs.
 pub(crate) fn surrender_spare(core: &mut Core, invites: &[Out], attempt: Option<u32>) {
     let legs = core.paths.iter().flat_map(|path| &path.legs).map(|leg| leg.attempt);
     let kept: SmallVec<[u32; 3]> = legs.chain(invites.iter().map(|out| out.attempt)).chain(attempt).collect();
@@ -61,8 +61,8 @@ pub(crate) fn surrender_spare(core: &mut Core, invites: &[Out], attempt: Option<
     }
 }
 
-/// The callee's INVITE comes back as one that nobody waits for: sent again it brings the last response again, and then
-/// CANCEL, or ACK and BYE, may go out. On another node the response would go to the old one, so CANCEL goes at once.
+/// Restores an INVITE to a callee as abandoned. Retransmitting it elicits the last response, after which CANCEL, or ACK
+/// and BYE, can be sent. On another node that response would go to the old one, so CANCEL is sent at once.
 pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) {
     let flow = match place {
         Restored::Here => out.flow,
@@ -76,7 +76,7 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) 
     client.outline = client.outline.proving(true);
     let request = client.request.as_ref().and_then(sip::Sent::message);
     if let Some(heard) = request.filter(|_| place == Restored::Elsewhere).and_then(|request| {
-        // As if it had been heard: it is not sent again, and may be cancelled.
+        // Feed in a synthetic 100, which stops retransmission and allows CANCEL.
         Message::parse(Builder::response(&request, 100, None, "").finish()).ok()
     }) {
         let _ = client.handle_response(env.now.mono, &heard);
@@ -88,7 +88,7 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) 
     }
 }
 
-/// The same way from a listener of this node, unless a third node holds its connection.
+/// The same flow from a listener of this node, unless a third node holds its connection.
 pub(crate) fn moved(flow: Flow, locals: &Locals) -> Flow {
     if flow.edge != 0 || flow.is_between_calls() {
         return flow;

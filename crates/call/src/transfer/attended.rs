@@ -1,6 +1,7 @@
-//! Attended transfer (RFC 5589 §7): whoever talks to two parties in two calls of ours asks us to join them. The other call is asked by INVITE
-//! with Replaces, as any user agent would ask it, over the way between calls ([`Flow::between_calls`]), so it may live on another node.
-//! Each call stays what it was, with its rows: the one who made them pays for both, as if it had joined the two on its own phone.
+//! Attended transfer (RFC 5589 §7): a transferor with two calls through this switch asks us to join its peers. Like any
+//! user agent, this call sends the other an INVITE with Replaces. It uses the internal flow ([`Flow::between_calls`]),
+//! so the other call may be on another node. Both calls keep their CDRs, and the party that placed them pays for both,
+//! as if its own phone had bridged them.
 
 use crate::context::Env;
 use crate::core::leg::{GUEST, Leg};
@@ -22,20 +23,21 @@ use sip::session_timer::SessionTimer;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::time::Duration;
 
-/// How long the other call may take. Its own party has some 32 s to answer; a node that dies in between says nothing any more.
+/// The timeout for the other call's response. Its party has about 32 s to answer, and a node that fails meanwhile sends
+/// nothing.
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// What an answer came to.
+/// The result of the INVITE with Replaces.
 pub(crate) enum Joined {
-    /// Nothing yet.
+    /// Still pending.
     Pending,
-    /// The parties are joined; this leg has left this side.
+    /// The parties are joined, and this leg was removed from this side.
     Done(MediaSide, Box<Leg>),
-    /// The call is as it was.
+    /// The transfer failed and the call is unchanged.
     Failed,
 }
 
-/// Takes a REFER that names a dialog of another call.
+/// Handles a REFER that names a dialog of another call.
 pub(crate) fn begin(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Message) {
     if let Err(refused) = ask(core, env, server, by, message) {
         refer::refuse(core, env, server, refused);
@@ -44,7 +46,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, 
 
 fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Message) -> Result<(), Refused> {
     let asked = refer::read(message)?;
-    // A dialog that is none of ours cannot be reached from here.
+    // Only our own dialogs can be reached from here.
     let replaces = asked.replaces.as_deref().and_then(Replaces::parse);
     let other = replaces.and_then(|replaces| CallId::in_tag(replaces.to_tag.as_bytes()));
     let other = other.filter(|other| *other != core.id).ok_or(Refused::Code(603))?;
@@ -70,7 +72,7 @@ fn ask(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, message: &Mes
     Ok(())
 }
 
-/// Sends the INVITE. It says of each party what number the other one knows.
+/// Sends the INVITE with Replaces. From and To have each party's number as the other party knows it.
 fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &Asked, offer: &Bytes) -> u32 {
     let (flow, number) = (Flow::between_calls(), core.number());
     let here = advertised(env, &flow);
@@ -99,7 +101,7 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
     number
 }
 
-/// The other call has answered.
+/// Handles the other call's response.
 pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Joined {
     let code = message.code().unwrap_or(0);
     let Some(attended) = core.attended.take_if(|attended| code >= 200 && attended.client == client) else {
@@ -122,7 +124,7 @@ pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: 
     Joined::Done(by, Box::new(old))
 }
 
-/// The other call has not answered.
+/// Handles an INVITE to the other call that got no response.
 pub(crate) fn on_lost(core: &mut Core, env: &Env<'_>, client: u32) -> Joined {
     match core.attended.take_if(|attended| attended.client == client) {
         Some(attended) => fail(core, env, *attended, 408),
@@ -130,7 +132,7 @@ pub(crate) fn on_lost(core: &mut Core, env: &Env<'_>, client: u32) -> Joined {
     }
 }
 
-/// The other call has had its time.
+/// Fails the transfer if the other call's timeout has expired.
 pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Joined {
     let Some(attended) = core.attended.take_if(|attended| attended.until <= env.now.mono) else {
         return Joined::Pending;
@@ -139,7 +141,7 @@ pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Joined {
     fail(core, env, *attended, 408)
 }
 
-/// This call ends: nobody is left to be joined.
+/// Abandons the transfer because this call is ending.
 pub(crate) fn give_up(core: &mut Core, env: &Env<'_>) {
     if let Some(attended) = core.attended.take() {
         abandoned_invite::give_up(core, env, attended.client, None);
@@ -147,7 +149,7 @@ pub(crate) fn give_up(core: &mut Core, env: &Env<'_>) {
     }
 }
 
-/// The one who asked hears of it, unless it has hung up.
+/// Notifies the transferor of the failure, unless it has hung up.
 fn fail(core: &mut Core, env: &Env<'_>, attended: AttendedTransfer, code: u16) -> Joined {
     let is_there = core.paths.first().is_some_and(|path| !path.leg(attended.by).gone);
     if let Some(subscription) = attended.subscription.filter(|_| is_there) {
@@ -156,7 +158,7 @@ fn fail(core: &mut Core, env: &Env<'_>, attended: AttendedTransfer, code: u16) -
     Joined::Failed
 }
 
-/// The leg to the other call. We refresh its session, to hear of it if that call is lost.
+/// Creates the leg to the other call. We refresh its session, to detect the loss of that call.
 fn new_leg(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Option<Leg> {
     let client = core.tx.client(client)?;
     let dialog = Dialog::uac_of(client.request.as_ref()?, message)?;

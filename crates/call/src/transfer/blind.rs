@@ -1,8 +1,8 @@
-//! A transfer that the switch carries out: on whose account, what the new leg is offered, and how it takes the place of
-//! the one who asked for it.
+//! A blind transfer that the switch performs itself: the paying account, the offer to the new leg, and the replacement
+//! of the transferor.
 //!
-//! The new party is offered what the one that stays has said last, not an INVITE without a description: every user agent
-//! takes an offer, and not a few gateways refuse to make one. The one that stays then hears by re-INVITE what was answered.
+//! The new party is offered the remaining party's last SDP rather than an offerless INVITE, because every user agent
+//! accepts an offer and many gateways refuse to make one. The remaining party then gets the answer in a re-INVITE.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -34,22 +34,22 @@ use std::sync::Arc;
 use trunk::Failure;
 use trunk::caller::Presented;
 
-/// A transfer under way.
+/// A transfer in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct Transfer {
-    /// The side that asked for it, and whose place is taken.
+    /// The transferor's side, which will be replaced.
     pub(crate) by: MediaSide,
-    /// The one who asked, as the caller of the new leg: its plan, its identity, its account.
+    /// The transferor as the caller of the new leg, which uses its routing plan, identity and account.
     payer: Box<Caller>,
     pub(crate) subscription: Option<Subscription>,
     referred_by: Option<Box<str>>,
     pub(crate) handover: Handover,
-    /// What may be offered to each side once it is done.
+    /// The codecs allowed towards each side after the transfer.
     codecs: [Codecs; 2],
 }
 
 impl Transfer {
-    /// For a REFER whose wish can be met; the codes that it is refused with otherwise.
+    /// Creates the transfer for a REFER, or returns the status for rejecting it.
     pub(crate) fn new(
         core: &mut Core,
         env: &Env<'_>,
@@ -72,12 +72,12 @@ impl Transfer {
         })
     }
 
-    /// Who may be called on whose account.
+    /// The transferor, whose permissions and account apply to the new leg.
     pub(crate) const fn payer(&mut self) -> &mut Caller {
         &mut self.payer
     }
 
-    /// Prepares an attempt whose places are known; whether it needs ports of the relay that the call does not have.
+    /// Prepares an attempt whose hops are known. Returns whether it needs relay ports that the call does not have.
     pub(crate) fn prepare(&mut self, core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> bool {
         self.codecs = write_invite::prepare_for(core, env, &self.payer, self.by, attempt);
         let seed = core.chance.next();
@@ -131,31 +131,31 @@ impl Transfer {
         })
     }
 
-    /// The one who asked has left: who stays hears the new party before it answers, unless that one may encrypt its first words.
+    /// After the transferor has hung up, blocks the new party's early media if it may be encrypted.
     pub(crate) fn await_keys(&self, core: &mut Core) {
         if !self.handover.is_plain() {
             core.media.await_keys();
         }
     }
 
-    /// The row of an attempt that came to nothing, and its place in the figures.
+    /// Closes the CDR row of a failed attempt and counts it in the metrics.
     pub(crate) fn close_attempt(&self, core: &mut Core, env: &Env<'_>, attempt: &Try, ending: &Ending) {
         let callee = Callee::paid_by(attempt, Some(Payer::of(&self.payer)));
         core.count_failed_attempt(attempt, ending.code);
-        // Nobody gives the number of this row to another one.
+        // Checkpoint first, so that this row's attempt number is never reused.
         core.out.push_back(Effect::Checkpoint(Point::C4));
         core.close_row(env, &callee, ending);
     }
 
-    /// Tells the one who asked of a provisional response.
+    /// Notifies the transferor of a provisional response.
     pub(crate) fn progress(&mut self, core: &mut Core, env: &Env<'_>, code: u16) {
         if let Some(subscription) = &mut self.subscription {
             subscription.progress(core, env, code);
         }
     }
 
-    /// The new party has answered: it takes the place of the one who asked. An error leaves the call as it was, and the
-    /// new leg acknowledged and ended.
+    /// Replaces the transferor with the new party, which has answered. On error the call is unchanged, and the new leg
+    /// gets ACK and BYE.
     pub(crate) fn join(
         self,
         core: &mut Core,
@@ -165,7 +165,7 @@ impl Transfer {
         message: &Message,
     ) -> Result<Box<Connected>, Box<(Self, Box<Connected>)>> {
         let mut handover = self.handover.clone();
-        // Several phones may have been called: this one is judged by what it was offered itself.
+        // With parallel forks, check this phone's answer against its own offer.
         handover.wish(attempt.wish(), attempt.way(env));
         if let Some(offer) = core.offered(attempt.client) {
             handover.recall(&offer);
@@ -185,8 +185,8 @@ impl Transfer {
         Ok(call)
     }
 
-    /// Closes the row of the leg that leaves, and opens the new one. The row of a leg that was called and stays goes on
-    /// beside it: its carrier counts on.
+    /// Closes the departing leg's CDR row and opens the new one. If we called the remaining leg, its row stays open
+    /// too, because its carrier keeps charging.
     fn records(
         &self,
         core: &mut Core,
@@ -221,7 +221,8 @@ impl Transfer {
     }
 }
 
-/// The one who asked, as the caller of a new call: the number of the party that stays is shown, where its policy lets it.
+/// The transferor as the caller of a new call. The caller ID is the remaining party's number, if the transferor's
+/// policy allows it.
 fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Message) -> Option<Caller> {
     let source = core.party(by)?;
     let caller = core.caller.as_ref()?;
@@ -232,7 +233,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     let notation = party.as_ref().map(|party| numbers::notation(env, party)).unwrap_or_default();
     let presented = Presented { from: &shown, asserted: None, privacy: hidden, notation };
     let mut identity = trunk::caller::of_origin(env.view, numbers::origin(&source), &presented);
-    // That is the short number of the one who leaves.
+    // The extension is the transferor's, so do not present it.
     identity.extension = None;
     Some(Caller {
         called: refer::called(env, &source, &asked.number).unwrap_or_default().into(),
@@ -263,7 +264,7 @@ pub(crate) fn number_of(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<S
     if leg.attempt == 0 { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, env, leg) }
 }
 
-/// The number of a party that was called, which its remote address has as the party wanted it.
+/// A called party's number, converted back from the notation in its dialog's remote address.
 fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
     let to = sip::addr::NameAddr::parse(leg.dialog.remote())?;
     let number = to.parsed_uri()?.number()?;
@@ -286,8 +287,8 @@ fn new_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> 
 }
 
 impl Core {
-    /// The party that `client` has called takes the place of the one who asked for that. That one is told, unless it did not want to
-    /// be, and left. Answers its leg.
+    /// Replaces the transferor with the party that `client` called. The transferor is notified, unless it suppressed
+    /// the subscription, and its leg is ended. Returns that leg.
     pub(crate) fn take_place(
         &mut self,
         env: &Env<'_>,
@@ -314,7 +315,7 @@ impl Core {
         }
         self.give_back(&old);
         self.route = None;
-        // Whoever takes the call over finds its parties as its rows say.
+        // Checkpoint, so that after a takeover the parties match the CDR rows.
         self.out.push_back(Effect::Checkpoint(Point::C4));
         old
     }

@@ -1,7 +1,8 @@
 //! The outbound gate for a REFER under the policy `pass`.
 //!
 //! A phone or PBX that receives the REFER places the new call through this switch, where it is gated like any other. A
-//! carrier places it in its own network, without a CDR of ours, so the sender must be allowed to dial the target itself.
+//! carrier places it in its own network, without a CDR of ours, so the sender must be allowed to dial the target
+//! itself.
 
 use crate::context::Env;
 use crate::core::Core;

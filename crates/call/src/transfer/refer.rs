@@ -1,8 +1,8 @@
 //! REFER within a call (RFC 3515): whose policy counts, what it asks for, and what is wrong with it.
 //!
-//! `pass` hands the request to the other leg, which transfers itself (`passing.rs`); `refuse` is 603; `follow` is a transfer that the
-//! switch carries out by itself (`state/transferring.rs`). One that names another call of ours (`attended.rs`) is never passed: nobody
-//! else knows that call.
+//! `pass` hands the request to the other leg, which transfers itself (`passing.rs`); `refuse` is 603; `follow` is a
+//! transfer that the switch carries out by itself (`state/transferring.rs`). One that names another call of ours
+//! (`attended.rs`) is never passed: nobody else knows that call.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -18,20 +18,20 @@ use sip::{Message, Name};
 /// Options that a REFER may require of us.
 const KNOWN_OPTIONS: [&str; 1] = ["norefersub"];
 
-/// What a REFER asks for.
+/// A parsed REFER.
 #[derive(Clone, Debug)]
 pub(crate) struct Asked {
     /// The number or name to call, as Refer-To has it.
     pub(crate) number: String,
-    /// The dialog that the new call is to replace (RFC 3891), as the header says it.
+    /// The dialog that the new call is to replace (RFC 3891), as a header value.
     pub(crate) replaces: Option<String>,
-    /// Whether its sender wants to hear how that goes (RFC 4488).
+    /// Whether the sender wants progress notifications (RFC 4488).
     pub(crate) subscribes: bool,
     /// Referred-By, to be copied (RFC 3892 §2.3).
     pub(crate) referred_by: Option<Box<str>>,
 }
 
-/// Why it is refused.
+/// Why a REFER is rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
     /// With this code.
@@ -78,7 +78,7 @@ pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide,
     }
 }
 
-/// Refuses a REFER.
+/// Rejects a REFER.
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, server: u32, refused: Refused) {
     match refused {
         Refused::Code(code) => core.refuse(env, server, code),
@@ -90,20 +90,20 @@ pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, server: u32, refused: Refus
     }
 }
 
-/// Whether the call is too busy with its parties for another one to join it.
+/// Whether another transfer, a re-INVITE or an ACK is pending, so that no transfer can start.
 pub(crate) fn is_busy(core: &Core) -> bool {
     let is_acknowledged = core.tx.answers.iter().all(|answer| answer.machine.is_over());
     core.transferor.is_some() || core.reinvite.is_some() || core.attended.is_some() || !is_acknowledged
 }
 
-/// The policy for a REFER from this side: that of the trunk that sends it. A line has none of its own: what it sends goes
-/// by the trunk that it talks to, and between two lines it passes.
+/// The policy for a REFER from this side: that of the sending trunk. A SIP user has none, so its peer's trunk decides.
+/// Between two SIP users the REFER is forwarded.
 pub(crate) fn policy(core: &Core, side: MediaSide) -> Referral {
     let of = |side| core.party(side).and_then(|party| party.trunk().map(|trunk| trunk.refer));
     of(side).or_else(|| of(side.other())).unwrap_or(Referral::Pass)
 }
 
-/// The code that a REFER before the answer is refused with: what is not there yet cannot be transferred.
+/// The status for rejecting a REFER before the answer, when the switch has no call to transfer yet.
 pub(crate) fn early_refusal(core: &Core, side: MediaSide) -> Option<u16> {
     match policy(core, side) {
         Referral::Pass => None,
@@ -112,7 +112,8 @@ pub(crate) fn early_refusal(core: &Core, side: MediaSide) -> Option<u16> {
     }
 }
 
-/// The referred number as the switch writes it; a tech prefix may be there or not, and so may what its phone has been told of others.
+/// The Refer-To number in the switch's normalised form. It may be written as dialled, with any tech prefix, or as a
+/// caller ID that the phone received.
 pub(crate) fn called(env: &Env<'_>, source: &Source, number: &str) -> Option<String> {
     let notation = numbers::notation(env, source);
     let shown = || trunk::translate::shown(number, &notation);

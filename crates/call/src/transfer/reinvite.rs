@@ -1,6 +1,6 @@
-//! The re-INVITE that tells a party of the one that it was joined with: its codecs, and that a hold is over; or of what that one
-//! has changed where nobody had asked this one. It waits while an exchange of theirs is under way, and comes again after 491
-//! (RFC 3261 §14.1).
+//! The re-INVITE after a transfer: sends the new peer's SDP to the remaining party and takes it off hold. Also used
+//! when the peer changed the session without involving this party. It waits for a pending offer/answer exchange, and is
+//! retried after 491 (RFC 3261 §14.1).
 
 use crate::context::Env;
 use crate::core::pending::TransferReinvite;
@@ -12,14 +12,14 @@ use bytes::Bytes;
 use sip::{Message, Method, Name};
 use std::time::Duration;
 
-/// How often it is tried.
+/// The most tries.
 const MAX_TRIES: u8 = 6;
 
-/// How long an exchange of theirs is waited for before the next look.
+/// How long to wait before checking again whether a pending exchange has ended.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// The answer to an offer of our own that repeated what was agreed: it counts as any other (RFC 3264 §8). The relay follows it, and the
-/// other party hears of it if it is news there.
+/// Applies the answer to our own repeated offer, like any other answer (RFC 3264 §8). Updates the relay, and re-invites
+/// the other party if the session changed for it.
 pub(crate) fn take_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, body: &Bytes) {
     let before = core.media.terms();
     let is_taken = core.media.repeated(&mut core.out, side, body).is_ok();
@@ -28,7 +28,7 @@ pub(crate) fn take_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, body:
     }
 }
 
-/// It got no answer at all; whether the call can go on.
+/// Handles a re-INVITE that got no response. Returns whether the call can continue.
 pub(crate) fn on_lost(core: &mut Core) -> bool {
     let goes_on = core.reinvite.is_some_and(|reinvite| !reinvite.vital);
     if goes_on {
@@ -38,7 +38,7 @@ pub(crate) fn on_lost(core: &mut Core) -> bool {
     goes_on
 }
 
-/// Sends it if its time has come.
+/// Sends the re-INVITE if it is due.
 pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) {
     let Some(mut reinvite) = core.reinvite.filter(|reinvite| reinvite.at.is_some_and(|at| at <= env.now.mono)) else {
         return;
@@ -76,7 +76,7 @@ pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) {
     });
 }
 
-/// Whether some offer is open, or an INVITE with this leg.
+/// Whether an offer is open or an INVITE with this leg is pending.
 fn is_busy(core: &Core, side: MediaSide) -> bool {
     let sent = core.tx.clients.iter().any(|client| {
         let apart = matches!(client.purpose, Purpose::Abandoned | Purpose::Setup);
@@ -87,7 +87,7 @@ fn is_busy(core: &Core, side: MediaSide) -> bool {
     core.media.open_offer().is_some() || sent || came || late
 }
 
-/// Its answer. An error says that the leg cannot be talked to any more.
+/// Handles a response to the re-INVITE. An error means that the leg is no longer usable.
 pub(crate) fn on_response(
     core: &mut Core,
     env: &Env<'_>,
@@ -107,7 +107,7 @@ pub(crate) fn on_response(
         ack::acknowledge(core, env, client, 0, "", b"");
         session_timers::refreshed(core, env, side, message);
         let body = message.sdp();
-        // The new party was told where this one was before it moved; behind the relay that makes no difference.
+        // The new party has this party's old address. That only matters if the media bypasses the relay.
         let moved = core.media.bypasses() && body.as_ref().is_some_and(|body| core.media.moves(side, body));
         let answered = match body {
             Some(body) => core.media.answer(&mut core.out, side, &body, true, true).map(Some),
@@ -124,7 +124,8 @@ pub(crate) fn on_response(
         core.reinvite = None;
         return if reinvite.vital { Err("parties cannot be joined") } else { Ok(()) };
     }
-    // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side; to a 500 after its time.
+    // RFC 3261 §14.1: 2.1–4 s for the owner of the Call-ID, up to 2 s for the other side. After a 500, honour its
+    // Retry-After.
     let jitter = Duration::from_millis(core.chance.next() % 1_900);
     let owns = core.paths.first().is_some_and(|path| path.leg(side).attempt > 0);
     let least = if owns { Duration::from_millis(2_100) } else { Duration::ZERO };

@@ -1,4 +1,4 @@
-//! The subscription that a REFER makes (RFC 3515 §2.4.4): its sender hears by NOTIFY how the call goes that it asked for.
+//! The implicit subscription of a REFER (RFC 3515 §2.4.4): reports the new call's progress to the transferor by NOTIFY.
 
 use crate::context::Env;
 use crate::core::pending::Subscription;
@@ -8,7 +8,7 @@ use crate::effect::{Effect, Point};
 use sip::Name;
 
 impl Subscription {
-    /// Tells of a provisional response, once.
+    /// Reports a provisional response, unless it repeats the last one.
     pub(crate) fn progress(&mut self, core: &mut Core, env: &Env<'_>, code: u16) {
         if self.told != code {
             self.told = code;
@@ -17,7 +17,7 @@ impl Subscription {
         }
     }
 
-    /// Tells how it ended, and that nothing more will come.
+    /// Reports the final status and terminates the subscription.
     pub(crate) fn finish(self, core: &mut Core, env: &Env<'_>, code: u16) {
         self.notify(core, env, code, "terminated;reason=noresource");
     }
@@ -38,7 +38,7 @@ impl Subscription {
             builder.add(Name::Allow, crate::capabilities::ALLOW);
             Core::sign(env, builder, Name::UserAgent);
         });
-        // Whoever brings the call back must number its requests behind this one.
+        // A restored call must use higher CSeq numbers than this request.
         core.out.push_back(Effect::Checkpoint(Point::C4));
     }
 }

@@ -1,5 +1,5 @@
-//! The leg of one who transferred the call, while it is told how that went. It says BYE itself, as user agents do once the
-//! NOTIFY has told them of the success (RFC 5589 §6), or gets ours when that NOTIFY was answered or got lost.
+//! The transferor's leg while it is notified of the result. It sends BYE itself, as user agents do after a successful
+//! NOTIFY (RFC 5589 §6), or gets our BYE once that NOTIFY is answered or times out.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -7,7 +7,7 @@ use crate::core::transactions::{Client, Purpose};
 use clock::Instant;
 use sip::{Message, Method, Name};
 
-/// Whether a request is the BYE of that leg, which then is over.
+/// Whether a request is the transferor's BYE. If so, drops its leg.
 pub(crate) fn takes(core: &mut Core, message: &Message) -> bool {
     let takes = message.method() == Method::Bye
         && core.transferor.as_ref().is_some_and(|transferor| transferor.leg.dialog.matches(message));
@@ -17,7 +17,7 @@ pub(crate) fn takes(core: &mut Core, message: &Message) -> bool {
     takes
 }
 
-/// At once, when a transferor is there and no NOTIFY is on its way to it any more.
+/// Due immediately if the transferor's leg exists and no NOTIFY is pending.
 pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
     (core.transferor.is_some() && !is_notified(core)).then_some(Instant::ORIGIN)
 }
@@ -26,7 +26,7 @@ fn is_notified(core: &Core) -> bool {
     core.tx.clients.iter().any(|client| client.purpose == Purpose::Notify && client.is_needed())
 }
 
-/// Ends the leg if it has heard everything.
+/// Ends the leg unless a NOTIFY is pending.
 pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
     if !is_notified(core) {
         end_now(core, env);
