@@ -1,7 +1,7 @@
-//! Certificates and keys out of PEM files, for whoever shows them or checks others by them.
+//! Loads certificates and keys from PEM files, for presenting them or for verifying peers.
 //!
-//! A file that is of no use is told by the key of node.toml that names it, with what was expected there and how to mend it: alike when a
-//! node starts, when its file is only checked, and when new certificates are taken while it runs.
+//! An error names the node.toml key of the unusable file, what was expected and how to fix it. The messages are the
+//! same at startup, in a configuration check and on certificate reload.
 
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
@@ -12,7 +12,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// A file that is not what its key stands for.
+/// A file that does not contain what its node.toml key requires.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("[{section}] {key}: {path} {what}")]
 pub struct Unfit {
@@ -22,11 +22,11 @@ pub struct Unfit {
     pub key: &'static str,
     /// The file.
     pub path: PathBuf,
-    /// What is wrong and how to mend it, as it follows the name of the file.
+    /// The problem and its fix, worded to follow the file name.
     pub what: String,
 }
 
-/// A file as node.toml names it.
+/// A file path with its section and key in node.toml.
 #[derive(Clone, Copy, Debug)]
 pub struct Named<'p> {
     /// The section, such as `sip.tls`.
@@ -38,16 +38,16 @@ pub struct Named<'p> {
 }
 
 impl Named<'_> {
-    /// Says what is wrong with the file.
+    /// Creates an error for this file.
     #[must_use]
     pub fn unfit(self, what: impl Into<String>) -> Unfit {
         Unfit { section: self.section, key: self.key, path: self.path.to_owned(), what: what.into() }
     }
 
-    /// The bytes of the file.
+    /// Reads the file.
     ///
     /// # Errors
-    /// It cannot be read.
+    /// Fails if the file cannot be read.
     pub fn read(self) -> Result<Vec<u8>, Unfit> {
         std::fs::read(self.path).map_err(|error| {
             let is = |kind| error.kind() == kind;
@@ -62,10 +62,10 @@ impl Named<'_> {
         })
     }
 
-    /// All certificates of the file, at least one.
+    /// All certificates in the file; at least one.
     ///
     /// # Errors
-    /// It cannot be read, has none, or is cut off within one.
+    /// Fails if the file cannot be read, has no certificate or is truncated within one.
     pub fn certificates(self) -> Result<Vec<CertificateDer<'static>>, Unfit> {
         let pem = self.read()?;
         let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
@@ -79,10 +79,10 @@ impl Named<'_> {
         }
     }
 
-    /// The certificates of the file as those of authorities.
+    /// The file's certificates as trusted CAs.
     ///
     /// # Errors
-    /// As [`Named::certificates`], or one of them is damaged.
+    /// As [`Named::certificates`], or if a certificate is corrupt.
     pub fn authorities(self) -> Result<RootCertStore, Unfit> {
         let mut roots = RootCertStore::empty();
         for authority in self.certificates()? {
@@ -92,10 +92,10 @@ impl Named<'_> {
     }
 }
 
-/// A certificate, with those between it and its authority, and its key. Whom it is for and until when is not looked at.
+/// Loads a certificate with its intermediates and its private key. Names and expiry are not checked.
 ///
 /// # Errors
-/// What is wrong with which of the files, or that they do not belong together.
+/// Names the unusable file, or reports that the key does not match the certificate.
 pub fn pair(certificate: Named<'_>, key: Named<'_>) -> Result<Arc<CertifiedKey>, Unfit> {
     let (chain, pem) = (certificate.certificates()?, key.read()?);
     let Ok(private) = PrivateKeyDer::from_pem_slice(&pem) else {
