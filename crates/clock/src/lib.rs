@@ -1,4 +1,4 @@
-//! Time as the pure crates see it: a value that the caller hands in, never something that they read.
+//! Time for the pure crates, which receive it as an argument and never read a clock.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -56,11 +56,11 @@ impl fmt::Debug for Instant {
     }
 }
 
-/// Calendar time in milliseconds since 1970-01-01T00:00:00Z: for records, never for timers.
+/// Wall-clock time in milliseconds since 1970-01-01T00:00:00Z. Used for records, never for timers.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug, Serialize, Deserialize)]
 pub struct Wall(pub u64);
 
-/// The time at which something is handled: both clocks, read once at the edge.
+/// The current time on both clocks, read once per input by the I/O layer.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Now {
     /// For timers and durations.
@@ -70,7 +70,7 @@ pub struct Now {
 }
 
 impl Now {
-    /// Both clocks moved on by `by`: what tests and simulations use.
+    /// Both clocks advanced by `by`, for tests and simulations.
     #[must_use]
     pub fn after(self, by: Duration) -> Self {
         let ms = u64::try_from(by.as_millis()).unwrap_or(u64::MAX);
