@@ -1,6 +1,6 @@
-//! Names of codecs: those that SDP has registered, and what people and their phones call them besides.
+//! Codec names: the registered SDP encoding names and their common aliases.
 
-/// Encoding names that are met in SIP (RFC 3551, the RTP registry of IANA), the most frequent first.
+/// Encoding names seen in SIP (RFC 3551, IANA's RTP registry), most frequent first.
 pub const NAMES: [&str; 65] = [
     "PCMA",
     "PCMU",
@@ -69,10 +69,10 @@ pub const NAMES: [&str; 65] = [
     "MP4V-ES",
 ];
 
-/// The word of a codec policy that shuts out digits (RFC 4733), which pass whatever else it says.
+/// The codec list entry that excludes DTMF events (RFC 4733), which are otherwise always allowed.
 pub const NO_DIGITS: &str = "no-telephone-event";
 
-/// Other names of the same codecs, in lower case and without `.`, `-` and `_`.
+/// Aliases, in lower case and without `.`, `-` and `_`.
 const OTHERS: [(&str, &str); 38] = [
     ("alaw", "PCMA"),
     ("g711a", "PCMA"),
@@ -115,14 +115,14 @@ const OTHERS: [(&str, &str); 38] = [
     ("hevc", "H265"),
 ];
 
-/// The registered name of a codec that is written in any of its usual ways; `None` for one that nobody here knows.
+/// The registered name for any common spelling of a codec; `None` if it is unknown.
 #[must_use]
 pub fn codec_name(written: &str) -> Option<&'static str> {
     let registered = NAMES.into_iter().find(|name| same_letters(name, written));
     registered.or_else(|| OTHERS.into_iter().find(|(other, _)| same_letters(other, written)).map(|(_, name)| name))
 }
 
-/// Whether two names are the same but for case and for `.`, `-` and `_`, which people put where they like.
+/// Whether two names are equal, ignoring case, `.`, `-` and `_`.
 fn same_letters(one: &str, other: &str) -> bool {
     let letters = |name| str::bytes(name).filter(|byte| !matches!(byte, b'.' | b'-' | b'_'));
     letters(one).map(|byte| byte.to_ascii_lowercase()).eq(letters(other).map(|byte| byte.to_ascii_lowercase()))
