@@ -1,4 +1,4 @@
-//! What the ledger has of accounts, as the API shows it.
+//! Converts the ledger's account data to API types.
 
 use crate::api;
 use crate::problem::Problem;
@@ -14,7 +14,7 @@ use rating::exchange;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// Every account of the tables, and those that were taken out of them and have money left.
+/// All configured accounts, and removed accounts that still have a balance.
 pub(crate) fn all(tables: &Tables, ledger: &Ledger, now: Wall) -> Vec<api::Account> {
     let books = ledger.books();
     let mut all: Vec<api::Account> = tables.accounts().values().map(|account| standing(account, ledger, now)).collect();
@@ -38,7 +38,7 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     let today = Calendar::of(account.timezone.as_deref()).day(now);
     let spent = books.book(&account.name).map_or(Money::ZERO, |book| book.charged_on(today));
     let written = |limit: Option<_>| limit.map(|limit| amount(Money::of_charge(limit), currency));
-    // Nothing ends who pays afterwards, without a limit.
+    // A postpaid account without a credit limit never runs out.
     let left = match account.billing {
         Billing::Prepaid => Some(balance),
         Billing::Postpaid => account.credit_limit.map(|limit| balance + Money::of_charge(limit)),
@@ -56,7 +56,8 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     }
 }
 
-/// What the calls of an account may still cost by its balance and its limit of the day, as far as they are booked; nothing if it is held to neither.
+/// What an account may still spend under its credit and daily limits, counting posted charges only. `None` if it has
+/// neither limit.
 pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Money> {
     let (terms, book) = (ledger.books().terms(account), ledger.books().book(&account.name));
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
@@ -66,13 +67,13 @@ pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Mone
     balance.into_iter().chain(of_day).min()
 }
 
-/// For how many whole hours `left` lasts if it is spent as today, which is so many milliseconds old.
+/// How many whole hours `left` lasts at today's spending rate. `age_ms` is the time since midnight.
 fn lasts(left: Money, spent: Money, age_ms: u64) -> Option<u64> {
     if spent <= Money::ZERO {
         return None;
     }
     let (left, spent) = (u128::try_from(left.0).unwrap_or(0), u128::try_from(spent.0).ok()?);
-    // What was spent in the first minutes of a day says little of it.
+    // Spending in the first minutes of a day is not representative.
     let hours = left * u128::from(age_ms.max(HOUR_MS)) / (spent * u128::from(HOUR_MS));
     Some(u64::try_from(hours).unwrap_or(u64::MAX))
 }
@@ -96,7 +97,7 @@ pub(crate) fn payment(payment: &Payment, currency: Option<Currency>) -> api::Pay
     }
 }
 
-/// There is no such account; perhaps one with almost this name.
+/// The error for an unknown account, suggesting a similar name.
 pub(crate) fn unknown(tables: &Tables, name: &str) -> Problem {
     let known: Vec<&str> = tables.accounts().keys().map(|name| &**name).collect();
     let mend = match nearest(name, &known) {
@@ -106,12 +107,12 @@ pub(crate) fn unknown(tables: &Tables, name: &str) -> Problem {
     Problem::new(404, format!("there is no account `{name}`")).mend(mend)
 }
 
-/// What a change of the tables means for money that is in the ledger.
+/// The effects of a configuration change on ledger balances.
 #[derive(Debug, Default, PartialEq)]
 pub(crate) struct Advice {
-    /// Accounts that go and have some.
+    /// Removed accounts that still have a balance.
     pub(crate) losses: Vec<String>,
-    /// What does not do what it seems to.
+    /// Changes that do not have their apparent effect.
     pub(crate) warnings: Vec<String>,
 }
 

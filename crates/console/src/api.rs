@@ -1,6 +1,6 @@
-//! What goes over the wire, for both ends: the console writes it, the command line reads it.
+//! The API's JSON types, shared by the server and the command-line client.
 //!
-//! Times are RFC 3339 in UTC with milliseconds. A field that is absent is not known or does not apply.
+//! Times are RFC 3339 in UTC with milliseconds. An absent field is unknown or does not apply.
 
 mod accounts;
 mod cluster;
@@ -23,8 +23,8 @@ pub use tables::{
 
 pub use crate::problem::Problem;
 
-/// The most rows that a listing gives.
+/// The most rows in a listing.
 pub const LIMIT_MAX: usize = 10_000;
 
-/// The rows that a listing gives when nobody says how many.
+/// The default number of rows in a listing.
 pub const LIMIT_DEFAULT: usize = 1000;

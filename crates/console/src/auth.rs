@@ -1,4 +1,4 @@
-//! Tokens and what they may do.
+//! API tokens and their scopes.
 
 use crate::Error;
 use crate::problem::Problem;
@@ -11,11 +11,11 @@ use std::sync::Arc;
 /// What a token may do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Scope {
-    /// See what is alive, the history, and why a call goes where it goes.
+    /// Read live state, history and route explanations.
     Read,
-    /// See call records.
+    /// Read CDRs.
     Records,
-    /// See the tables with the secrets that stand in them, and change them.
+    /// Read the tables, including their secrets, and change them.
     Tables,
     /// End calls.
     Calls,
@@ -23,7 +23,7 @@ pub enum Scope {
     Metrics,
     /// Remove nodes from the cluster.
     Cluster,
-    /// Book payments.
+    /// Post payments.
     Accounts,
 }
 
@@ -32,7 +32,7 @@ impl Scope {
     pub const ALL: [Self; 7] =
         [Self::Read, Self::Records, Self::Tables, Self::Calls, Self::Metrics, Self::Cluster, Self::Accounts];
 
-    /// The word of node.toml.
+    /// The scope's name in node.toml.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -51,41 +51,41 @@ impl Scope {
     }
 }
 
-/// A token as node.toml has it.
+/// A token as configured in node.toml.
 #[derive(Clone, Default)]
 pub struct Token {
     /// The secret, sent as `Authorization: Bearer …`. At least 16 characters.
     pub token: String,
-    /// What it may do: words of [`Scope`], or `admin` for all of them.
+    /// The names of its [`Scope`]s, or `admin` for all of them.
     pub scopes: Vec<String>,
 }
 
-/// Without the secret.
+/// Omits the secret.
 impl std::fmt::Debug for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Token").field("scopes", &self.scopes).finish_non_exhaustive()
     }
 }
 
-/// The least length of a token.
+/// The minimum length of a token.
 const TOKEN_MIN: usize = 16;
 
-/// A secret and what it may do.
+/// A token's secret and scopes.
 type Allowed = (Vec<u8>, Vec<Scope>);
 
-/// Who may do what.
+/// Authorises requests by token.
 pub(crate) struct Guard {
     listen: SocketAddr,
     tokens: ArcSwap<Vec<Allowed>>,
 }
 
 impl Guard {
-    /// Checks the tokens, and that there are some where others than this machine can reach us.
+    /// Validates the tokens. At least one is required unless the listener is on loopback.
     pub(crate) fn new(listen: SocketAddr, tokens: &[Token]) -> Result<Self, Error> {
         Ok(Self { listen, tokens: ArcSwap::from_pointee(Self::read(listen, tokens)?) })
     }
 
-    /// From now on these tokens are taken and no others. Nothing changes if one of them is wrong.
+    /// Replaces all tokens. Changes nothing if one of them is invalid.
     pub(crate) fn renew(&self, tokens: &[Token]) -> Result<(), Error> {
         self.tokens.store(Arc::new(Self::read(self.listen, tokens)?));
         Ok(())
@@ -104,12 +104,12 @@ impl Guard {
         tokens.collect()
     }
 
-    /// Whether everybody on this machine may do everything.
+    /// Whether no token is configured, so that any local client has full access.
     pub(crate) fn is_open(&self) -> bool {
         self.tokens.load().is_empty()
     }
 
-    /// Whether the request may do what needs `scope`.
+    /// Checks that the request is authorised for `scope`.
     pub(crate) fn check(&self, headers: &HeaderMap, scope: Scope) -> Result<(), Problem> {
         let tokens = self.tokens.load();
         if tokens.is_empty() {
@@ -119,7 +119,7 @@ impl Guard {
         let Some(sent) = sent else {
             return Err(Problem::new(401, "no token").mend("send `Authorization: Bearer TOKEN`"));
         };
-        // Every token is compared in full, so that time tells nothing about any of them.
+        // Compare every token in full, to avoid a timing side channel.
         let mut allowed = None;
         for (token, scopes) in tokens.iter() {
             if same(token, sent) {
@@ -159,7 +159,7 @@ fn same(token: &[u8], sent: &[u8]) -> bool {
     std::hint::black_box(difference) == 0 && token.len() == sent.len()
 }
 
-/// Without tokens, a name that leads to this machine by a trick of DNS must not open it to a page in a browser.
+/// Checks the Host header against DNS rebinding, which would otherwise expose an API without tokens to web pages.
 fn local_host(headers: &HeaderMap) -> Result<(), Problem> {
     let Some(host) = headers.get(HOST).and_then(|value| value.to_str().ok()) else { return Ok(()) };
     let name =

@@ -1,5 +1,5 @@
-//! The listener: so many connections and no more, and none that stands still for ever. When all places are taken, one that asks for
-//! nothing makes room for the next: whoever keeps connections open keeps nobody else out.
+//! The HTTP listener, with a connection limit and idle timeouts. At the limit, an idle connection is evicted for each
+//! new one, so clients that hold connections open cannot lock others out.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -16,28 +16,28 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 
-/// The process has all descriptors that it may have (accept(2)), on every Linux.
+/// The errno for reaching the process's file descriptor limit (accept(2)). The same on every Linux.
 const EMFILE: i32 = 24;
 
-/// Connections at the same time; more wait in the queue of the system.
+/// The most concurrent connections. Further ones wait in the kernel's backlog.
 pub(crate) const CONNECTIONS: usize = 256;
 
-/// How long the listener waits when the system gives it no connection, as without free file descriptors, and between two looks for a
-/// place.
+/// The retry delay after a failed accept, such as for lack of file descriptors, and while waiting for a connection
+/// slot.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Descriptors that are kept for the moment in which the process has no others: whoever asks whether the node lives must be answered, or
-/// it is ended with all its calls.
+/// File descriptors held in reserve for when the process runs out. Liveness checks must still be answered, or the node
+/// is killed with all its calls.
 const SPARE: usize = 8;
 
-/// A peer that takes nothing of its answer for so long is gone.
+/// The write timeout: a peer that reads nothing of its response for this long is disconnected.
 const STUCK: Duration = Duration::from_secs(30);
 
-/// The head of a request may take so long to come, the first one and each further one. It is counted from the moment at which the answer
-/// before is wholly sent: whoever reads slowly has nothing to ask yet.
+/// The timeout for each request's headers. It starts when the previous response is fully sent, so it does not affect
+/// slow readers.
 pub(crate) const HEAD: Duration = Duration::from_secs(30);
 
-/// A listener whose connections are counted.
+/// A listener that limits its connections.
 pub(crate) struct Door {
     listener: TcpListener,
     places: Arc<Semaphore>,
@@ -48,25 +48,25 @@ pub(crate) struct Door {
 }
 
 impl Door {
-    /// A connection on which nothing moves for `idle` is closed.
+    /// Creates a listener that closes connections without traffic for `idle`.
     pub(crate) fn new(listener: TcpListener, idle: Duration) -> Self {
         let places = Arc::new(Semaphore::new(CONNECTIONS));
         Self { listener, places, guests: Mutex::default(), spare: Mutex::default(), opened: Instant::now(), idle }
     }
 
-    /// Takes descriptors back for [`SPARE`], where there are some again.
+    /// Refills the [`SPARE`] descriptors, as far as any are available.
     fn save(&self) {
         let mut spare = self.spare.lock();
         let missing = SPARE - spare.len();
         spare.extend((0..missing).map_while(|_| File::open("/dev/null").ok()));
     }
 
-    /// Gives one of them up; `false` if there is none.
+    /// Releases a spare descriptor; `false` if there is none.
     fn spend(&self) -> bool {
         self.spare.lock().pop().is_some()
     }
 
-    /// The next connection. Not to be dropped half way, or somebody who has connected is lost.
+    /// Accepts the next connection. Not cancel-safe: dropping the future may lose an accepted connection.
     pub(crate) async fn accept(&self) -> Connection {
         loop {
             self.save();
@@ -117,8 +117,8 @@ impl Door {
         guest
     }
 
-    /// Whoever has asked for nothing for longest, among those who come from where most of them come from: a flood from one place costs
-    /// the others nothing.
+    /// Evicts the longest-idle connection of the address with the most idle connections, so a flood from one address
+    /// does not affect others.
     fn ask_one_to_leave(&self) {
         let mut idle: Vec<Arc<Guest>> = self.guests.lock().iter().filter_map(Weak::upgrade).collect();
         idle.retain(|guest| guest.asked.load(Ordering::Acquire) == 0 && !guest.leaves.load(Ordering::Acquire));
@@ -132,23 +132,23 @@ impl Door {
     }
 }
 
-/// What is known of the other end of a connection.
+/// The activity state of one client connection.
 pub(crate) struct Guest {
     #[allow(dead_code, reason = "held as long as the connection is there")]
     place: OwnedSemaphorePermit,
     from: IpAddr,
-    /// Requests that are not wholly answered.
+    /// The number of requests not yet fully answered.
     asked: AtomicUsize,
-    /// Since when there is none, in microseconds since the door was opened.
+    /// When the connection became idle, in microseconds since the listener was created.
     since: AtomicU64,
     opened: Instant,
-    /// It was asked to leave.
+    /// The connection was selected for eviction.
     leaves: AtomicBool,
     leave: Notify,
 }
 
 impl Guest {
-    /// It has its answer, or has only just come.
+    /// Restarts the idle time, after a response or on connecting.
     pub(crate) fn rests(&self) {
         self.since.store(self.now(), Ordering::Release);
     }
@@ -157,7 +157,7 @@ impl Guest {
         u64::try_from(self.opened.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// Since when it has asked for nothing; nothing while it is answered.
+    /// When the connection became idle; `None` during a request.
     fn rests_since(&self) -> Option<Instant> {
         let since = || self.opened + Duration::from_micros(self.since.load(Ordering::Acquire));
         (self.asked.load(Ordering::Acquire) == 0).then(since)
@@ -167,19 +167,19 @@ impl Guest {
         self.now().saturating_sub(self.since.load(Ordering::Acquire))
     }
 
-    /// Returns when somebody else needs the place.
+    /// Returns when the connection is evicted.
     pub(crate) async fn has_to_leave(&self) {
         loop {
             self.leave.notified().await;
             if self.asked.load(Ordering::Acquire) == 0 {
                 return;
             }
-            // It has asked for something at the last moment.
+            // A request arrived at the last moment.
             self.leaves.store(false, Ordering::Release);
         }
     }
 
-    /// It has asked for something, and may stay until it has heard the whole answer.
+    /// Marks a request as active, which prevents eviction until its response is fully sent.
     pub(crate) fn asks(self: &Arc<Self>) -> Asking {
         self.asked.fetch_add(1, Ordering::AcqRel);
         Asking(Arc::clone(self))
@@ -196,15 +196,15 @@ impl Drop for Asking {
     }
 }
 
-/// A connection that ends by itself when nothing moves.
+/// A connection with idle, header and write timeouts.
 pub(crate) struct Connection {
     stream: TcpStream,
     alarm: Pin<Box<Sleep>>,
-    /// Since it takes nothing.
+    /// The write timeout, running while the peer reads nothing.
     stuck: Option<Pin<Box<Sleep>>>,
-    /// Until when the next request has to begin.
+    /// The deadline for the next request.
     head: Pin<Box<Sleep>>,
-    /// When something was sent last.
+    /// When data was last sent.
     sent: Instant,
     idle: Duration,
     patience: Duration,
@@ -217,29 +217,30 @@ impl Connection {
         Self { stream, alarm, stuck: None, head, sent: Instant::now(), idle, patience, guest }
     }
 
-    /// Whether it has had its answer for so long, and has not asked for more.
+    /// Whether the timeout for the next request has expired.
     fn is_silent(&mut self, cx: &mut Context<'_>) -> bool {
         let Some(since) = self.guest.rests_since().filter(|_| self.stuck.is_none()) else { return false };
         self.head.as_mut().reset(since.max(self.sent) + self.patience);
         self.head.as_mut().poll(cx).is_ready()
     }
 
-    /// Who is at the other end.
+    /// The connection's activity state.
     pub(crate) fn guest(&self) -> &Arc<Guest> {
         &self.guest
     }
 
-    /// Whether the peer begins with a handshake of TLS, by the type of the first record (RFC 8446 §5.1). Waits for its first byte.
+    /// Whether the peer starts with a TLS handshake, judged by the first record's type (RFC 8446 §5.1). Waits for the
+    /// first byte.
     ///
     /// # Errors
-    /// What the system says of the connection.
+    /// Returns the socket's I/O error.
     pub(crate) async fn begins_tls(&self) -> io::Result<bool> {
         const HANDSHAKE: u8 = 22;
         let mut first = [0];
         Ok(self.stream.peek(&mut first).await? == 1 && first[0] == HANDSHAKE)
     }
 
-    /// Passes on what the stream said, or says that it has stood still for too long.
+    /// Passes on the result of a read, or returns a timeout if the connection has been idle too long.
     fn heard<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if moved.is_ready() {
             self.alarm.as_mut().reset(Instant::now() + self.idle);
@@ -251,12 +252,12 @@ impl Connection {
         self.alarm.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
 
-    /// The same for what is sent, which nobody has a reason to leave lying.
+    /// Like [`Self::heard`] for writes, with the shorter write timeout.
     fn told<T>(&mut self, cx: &mut Context<'_>, moved: Poll<io::Result<T>>) -> Poll<io::Result<T>> {
         if moved.is_ready() {
             self.sent = Instant::now();
             if self.stuck.take().is_some() {
-                // From now on the next request is waited for, which is seen when it is read for.
+                // Wake the reader, which starts the timeout for the next request.
                 cx.waker().wake_by_ref();
             }
             self.alarm.as_mut().reset(self.sent + self.idle);

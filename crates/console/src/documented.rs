@@ -1,4 +1,5 @@
-//! The reference has every route with its scope and parameters, and every metric with its type and meaning.
+//! Tests that the reference documentation lists every route with its scope and parameters, and every metric with its
+//! type and description.
 
 use crate::process;
 use crate::recorder::{COUNTERS, GAUGES, HISTOGRAMS};
@@ -19,7 +20,7 @@ fn coded<'n>(names: impl Iterator<Item = &'n str>) -> String {
     if all.is_empty() { "—".to_owned() } else { all.join(", ") }
 }
 
-/// What is in one set and not in the other, as lines to write and to remove.
+/// Asserts that the sets are equal, listing the lines to add and to remove.
 fn compare(page: &str, documented: &BTreeSet<String>, known: &BTreeSet<String>) {
     let lines = |a: &BTreeSet<String>, b| a.difference(b).cloned().collect::<Vec<_>>().join("\n");
     let (missing, stale) = (lines(known, documented), lines(documented, known));
@@ -50,7 +51,7 @@ fn every_metric_is_in_the_reference() {
     let gauges = GAUGES.iter().map(|(name, meaning)| (*name, "gauge", *meaning));
     let histograms = HISTOGRAMS.iter().map(|(name, meaning, _)| (*name, "histogram", *meaning));
     let known = counters.chain(gauges).chain(histograms).chain(MEANINGS.iter().copied()).chain(of_process);
-    // Labels stand between type and meaning; they are not looked at.
+    // The labels column, between type and description, is not compared.
     let known = known.map(|(name, kind, meaning)| format!("| `{name}` | {kind} | {meaning} |")).collect();
     let rows = rows("metrics.md", |line| line.starts_with("| `tandem_") || line.starts_with("| `process_"));
     let without_labels = |row: &String| {

@@ -1,11 +1,11 @@
-//! Why the console does not start.
+//! Startup errors of the HTTP server.
 
 use std::net::SocketAddr;
 
-/// Everything that can go wrong at start.
+/// Why the HTTP server cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Anybody on the network could change the tables.
+    /// No token on a non-loopback address, so anyone on the network could change the tables.
     #[error(
         "[http] listen = \"{0}\" is not a loopback address, and no token is set; add `tokens` to [http], or listen on 127.0.0.1"
     )]
@@ -15,7 +15,7 @@ pub enum Error {
         "token {0} of [http] is shorter than 16 characters; make a longer one, for example with `openssl rand -hex 16`"
     )]
     ShortToken(usize),
-    /// A token that may do nothing, or a scope that does not exist.
+    /// A token without scopes, or with an unknown one.
     #[error("token {at} of [http]: {what}; scopes are {known}")]
     Scope {
         /// Which token, counted from 1.
@@ -25,18 +25,18 @@ pub enum Error {
         /// The scopes that exist.
         known: String,
     },
-    /// The port cannot be taken.
+    /// The port cannot be bound.
     #[error("[http] listen = \"{listen}\": {source}")]
     Bind {
         /// The address.
         listen: SocketAddr,
-        /// What the system says.
+        /// The operating system's error.
         source: std::io::Error,
     },
-    /// A file of `[http.tls]` is unreadable or not what it should be.
+    /// A file in `[http.tls]` is unreadable or invalid.
     #[error(transparent)]
     Tls(#[from] certificates::Unfit),
-    /// Another recorder of metrics is installed in this process, or a setting of ours is wrong.
+    /// Another metrics recorder is installed in this process, or one of our settings is invalid.
     #[error("failed to start the metrics recorder: {0}")]
     Recorder(String),
 }

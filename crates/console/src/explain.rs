@@ -1,4 +1,5 @@
-//! Why a call goes where it goes: `routing` plans it with every candidate noted, and this puts that into words.
+//! Explains a routing decision: `routing` plans the call and records every candidate, and this module formats the
+//! result.
 
 use crate::accounts;
 use crate::api;
@@ -46,7 +47,7 @@ pub(crate) fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> 
     Ok(api::Route { called: Some(read.number.clone()), steps, ..answer(view, &asked, &identity) })
 }
 
-/// Says of trunks whose gateways are all down that calls go to the others first.
+/// Notes on trunks whose gateways are all down that other trunks are tried first.
 pub(crate) fn with_health(mut route: api::Route, standing: &api::Trunks) -> api::Route {
     let is_down =
         |trunk: &api::Trunk| !trunk.gateways.is_empty() && trunk.gateways.iter().all(|gateway| gateway.state == "down");
@@ -59,7 +60,7 @@ pub(crate) fn with_health(mut route: api::Route, standing: &api::Trunks) -> api:
     route
 }
 
-/// Says who pays, and what is left there, if the account is held to its money.
+/// Adds the paying account and its remaining credit, if it has a limit.
 pub(crate) fn with_credit(mut route: api::Route, view: &View, ledger: &Ledger) -> api::Route {
     let account = route.attempts.first().and_then(|first| view.account(first.payer.as_deref()?));
     if let Some(account) = account
@@ -81,12 +82,12 @@ pub(crate) fn with_credit(mut route: api::Route, view: &View, ledger: &Ledger) -
     route
 }
 
-/// A `+` is a blank in the parameters of an address, unless it is written as `%2B`.
+/// Restores a leading `+`, which a query string decodes as a space unless it is written `%2B`.
 fn marked(number: &str) -> String {
     number.strip_prefix(' ').map_or_else(|| number.to_owned(), |digits| ["+", digits.trim_start()].concat())
 }
 
-/// How the numbers were read, in words.
+/// Describes how the numbers were interpreted.
 fn steps(dialled: &str, read: &Read, country: Option<Country>, caller: &str) -> Vec<String> {
     let place = country.map_or_else(|| "from anywhere".to_owned(), |country| format!("from {country}"));
     let how = match read.way {

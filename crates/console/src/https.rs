@@ -1,4 +1,4 @@
-//! TLS of the listener. Its certificate may be renewed while it serves.
+//! TLS for the HTTP listener. The certificate can be reloaded at run time.
 
 use crate::Error;
 use crate::connection::Connection;
@@ -15,13 +15,13 @@ use tokio_rustls::server::TlsStream;
 /// `[http.tls]` of node.toml: PEM files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tls {
-    /// The certificate, with those between it and its authority.
+    /// The certificate, with its intermediates.
     pub cert: PathBuf,
     /// Its key.
     pub key: PathBuf,
 }
 
-/// See the module.
+/// The listener's reloadable TLS configuration.
 pub(crate) struct Https {
     files: Tls,
     now: ArcSwap<ServerConfig>,
@@ -32,7 +32,7 @@ impl Https {
         Ok(Self { now: ArcSwap::from(read(files)?), files: files.clone() })
     }
 
-    /// Reads the files again; connections that are open stay as they are.
+    /// Reloads the files. Open connections are unaffected.
     pub(crate) fn renew(&self) -> Result<(), Error> {
         self.now.store(read(&self.files)?);
         Ok(())

@@ -1,7 +1,7 @@
-//! Imports: a file that comes in pieces while it is read, and how far each one is.
+//! Streams uploaded files to the importer and tracks each import's progress.
 //!
-//! The console moves bytes and keeps the figures; what the rows mean is the [`Switchboard`](crate::Switchboard)'s
-//! business. A file is never held as a whole here: pieces wait in a short queue, and the sender waits when it is full.
+//! The console only moves bytes and keeps counters; the [`Switchboard`](crate::Switchboard) interprets the rows. A file
+//! is never buffered whole: chunks wait in a short queue, which applies backpressure to the sender.
 
 use crate::api;
 use crate::problem::Problem;
@@ -18,11 +18,11 @@ use std::time::{Duration, Instant};
 use tables::Signature;
 use tokio::sync::mpsc;
 
-/// Imports at the same time: each may hold millions of rows.
+/// The most concurrent imports. Each may hold millions of rows.
 const RUNNING: usize = 2;
-/// Imports that ended and can still be looked at.
+/// How many imports are kept for status queries.
 const REMEMBERED: usize = 32;
-/// Pieces of a file that wait to be read.
+/// The capacity of the queue of unread chunks.
 const PIECES: usize = 16;
 
 /// What is imported.
@@ -30,31 +30,31 @@ const PIECES: usize = 16;
 pub enum ImportOf {
     /// Rates of a deck.
     Rates {
-        /// The deck, which must be in the tables: a file does not say its currency.
+        /// The rate deck. It must already exist, because a file does not specify its currency.
         deck: String,
-        /// From when rows are valid that do not say.
+        /// The effective date for rows without one.
         from: Option<clock::Wall>,
-        /// How dates of numbers are meant that the file itself leaves open.
+        /// The day and month order of numeric dates, if the file leaves it ambiguous.
         dates: Option<DateOrder>,
-        /// What a comma in a price is where the price leaves it open.
+        /// The decimal separator, if the prices leave it ambiguous.
         decimal: Option<DecimalSign>,
-        /// What becomes of codes that the file marks as deleted.
+        /// How to treat prefixes that the file marks as deleted.
         deleted: Deleted,
-        /// Calls that the prices are tried on.
+        /// Past calls on which to simulate the rates.
         past: Option<Past>,
     },
-    /// Numbers that we serve.
+    /// DIDs.
     Numbers(NumberOptions),
-    /// Numbers and where they were ported to, and the country of those that have none.
+    /// Ported numbers and their LRNs, with the country for numbers written without one.
     Ported(Option<Country>),
-    /// Lines.
+    /// SIP users.
     Users(UserOptions),
-    /// All tables, as a backup holds them.
+    /// All tables, from a backup.
     Backup,
 }
 
 impl ImportOf {
-    /// Calls that the rows are tried on.
+    /// The past calls on which to simulate the import.
     #[must_use]
     pub const fn past(&self) -> Option<&Past> {
         if let Self::Rates { past, .. } = self { past.as_ref() } else { None }
@@ -71,47 +71,48 @@ impl ImportOf {
     }
 }
 
-/// A file to import, whole or not at all.
+/// A file to import atomically.
 pub struct Import {
-    /// What its rows are.
+    /// The kind of rows.
     pub what: ImportOf,
     /// Its name, for messages only.
     pub file: String,
-    /// The sheet that is meant, if it is a workbook with several.
+    /// The sheet to read, if the file is a workbook with several.
     pub sheet: Option<String>,
     /// What the operator says about its columns, remarks and notes.
     pub profile: Profile,
-    /// Whether rows that it does not list go: those of the deck, or all numbers, or all ported numbers. Of a backup they always do.
+    /// Whether to delete rows that are not in the file: the deck's rates, all DIDs, or all ported numbers. A backup
+    /// always does.
     pub replace: bool,
-    /// Only say what would change.
+    /// Only report what would change.
     pub dry_run: bool,
     /// Refuse unless the tables are at this revision.
     pub expect: Option<u64>,
-    /// Who and why.
+    /// The author and comment of the revision.
     pub by: Signature,
-    /// Its text.
+    /// The file's contents.
     pub upload: Upload,
-    /// Where the one who imports says how far it is.
+    /// Where the importer reports its progress.
     pub progress: Arc<Progress>,
 }
 
-/// The text of a file as it comes. To be read on a thread that may block, never in the task that answers: the same task
-/// moves the pieces.
+/// A file's contents as they arrive. Read it on a blocking thread, never in the request's task, which also feeds the
+/// chunks.
 pub struct Upload {
     pieces: mpsc::Receiver<Option<Bytes>>,
 }
 
 impl Upload {
-    /// Waits for the next piece; `None` at the end of the file.
+    /// Waits for the next chunk; `None` at the end of the file.
     ///
     /// # Errors
-    /// The sender is gone in the middle of it: nothing may be made of what came.
+    /// Fails if the sender disconnects mid-file. The data received so far must then be discarded.
     pub fn read(&mut self) -> Result<Option<Bytes>, Problem> {
         self.pieces.blocking_recv().ok_or_else(|| Problem::new(400, "the upload was interrupted").mend("send it again"))
     }
 }
 
-/// How far an import is. Written by whoever imports, read by everybody.
+/// An import's progress. Written by the importer and read by status queries.
 #[derive(Debug, Default)]
 pub struct Progress {
     bytes: AtomicU64,
@@ -120,17 +121,17 @@ pub struct Progress {
     stage: AtomicU64,
 }
 
-/// The stages, in their order; what ended is told apart by its result.
+/// The stages of a running import, in order. A finished one is described by its result.
 const STAGES: [&str; 3] = ["reading", "checking", "writing"];
 
 impl Progress {
-    /// The file is read and holds so many rows, which are now checked against the tables.
+    /// Reports that the file has been read and its `rows` rows are being validated.
     pub fn checking(&self, rows: u64) {
         self.rows.store(rows, Relaxed);
         self.stage.store(1, Relaxed);
     }
 
-    /// A quorum of the cluster holds so many of the rows.
+    /// Reports how many rows are replicated to a quorum.
     pub fn written(&self, rows: u64) {
         self.written.store(rows, Relaxed);
         self.stage.store(2, Relaxed);
@@ -180,11 +181,11 @@ impl Entry {
 #[derive(Clone, Default)]
 pub(crate) struct Imports(Arc<Mutex<VecDeque<Arc<Entry>>>>);
 
-/// An import that runs, until this is dropped.
+/// Marks an import as running until it is dropped.
 pub(crate) struct Running(Arc<Entry>);
 
 impl Imports {
-    /// Takes a place.
+    /// Registers a new import, if a slot is free.
     pub(crate) fn begin(&self, id: &str, what: &ImportOf, file: &str, who: &str) -> Result<Running, Problem> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if entries.iter().filter(|entry| entry.runs()).count() >= RUNNING {
@@ -210,7 +211,7 @@ impl Imports {
         Ok(Running(entry))
     }
 
-    /// All that are remembered.
+    /// The state of all imports that are kept.
     pub(crate) fn list(&self) -> Vec<api::ImportState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).iter().map(|entry| entry.state()).collect()
     }
@@ -221,7 +222,7 @@ impl Running {
         self.0.progress.clone()
     }
 
-    /// Notes how it ended.
+    /// Records the result.
     pub(crate) fn end(&self, error: Option<&Problem>) {
         let mut end = self.0.end.lock().unwrap_or_else(PoisonError::into_inner);
         if end.is_none() {
@@ -236,7 +237,7 @@ impl Drop for Running {
     }
 }
 
-/// A queue for a file, and what fills it from a body.
+/// Creates the chunk queue for a file, and the pump that fills it from a body.
 pub(crate) fn upload(body: Body, most: usize, progress: Arc<Progress>) -> (Upload, Pump) {
     let (to, pieces) = mpsc::channel(PIECES);
     (Upload { pieces }, Pump { body, to, most, progress })
@@ -251,8 +252,8 @@ pub(crate) struct Pump {
 }
 
 impl Pump {
-    /// Moves all of it. When the reader has had enough, the rest is taken and thrown away: a client that is cut off while
-    /// it still sends would never see the answer.
+    /// Pumps the whole body. If the reader stops early, the rest is read and discarded, because a client that is
+    /// disconnected while sending would never see the response.
     pub(crate) async fn run(mut self) -> Result<(), Problem> {
         let mut left = self.most;
         loop {

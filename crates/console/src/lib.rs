@@ -1,7 +1,8 @@
-//! HTTP for operators and for machines: the API under `/api/v1`, `/metrics`, `/healthz` and `/readyz`.
+//! The HTTP server: the REST API under `/api/v1`, `/metrics`, `/healthz` and `/readyz`.
 //!
-//! It shows and asks, and decides nothing: the tables are asked through [`tables::Handle`], everything alive through a
-//! [`Switchboard`] that the composition root implements. It never touches a call itself, and no call ever waits for it.
+//! It contains no switch logic. It accesses the tables through [`tables::Handle`], and live state through a
+//! [`Switchboard`] that the composition root implements. It never accesses a call directly, and no call ever waits for
+//! it.
 
 mod accounts;
 pub mod api;

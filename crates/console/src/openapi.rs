@@ -1,4 +1,4 @@
-//! The description of the API for machines, made from the table of routes.
+//! The OpenAPI document, generated from the route table.
 
 mod schemas;
 

@@ -1,5 +1,5 @@
-//! The begin of a large document of tables, looked at while the rest still comes: whatever was named by mistake is refused before it fills the
-//! memory of a node that has calls.
+//! Validates the start of a large tables document while the rest is still uploading, so that a wrong file is rejected
+//! before it fills the memory of a node that carries calls.
 
 use crate::problem::Problem;
 use crate::request::is_json;
@@ -12,13 +12,13 @@ use std::future::poll_fn;
 use std::path::Path;
 use std::pin::Pin;
 
-/// From how many bytes on a body is looked at before it is here.
+/// The body size in bytes from which the start is validated early.
 const LARGE: usize = 1 << 20;
 
-/// So much of it tells what it is, and whether its first rows are right.
+/// How many bytes are enough to recognise the file and validate its first rows.
 const BEGIN: usize = 3 << 20;
 
-/// Whether a body says that it is large.
+/// Whether the request's Content-Length is large.
 pub(crate) fn is_large(request: &Request) -> bool {
     length(request).is_some_and(|length| length >= LARGE)
 }
@@ -27,15 +27,15 @@ fn length(request: &Request) -> Option<usize> {
     request.headers().get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
 }
 
-/// The request with its whole body of at most so many bytes, unless the first file in it cannot be tables.
+/// Reads the request's body, up to `most` bytes. Fails early if its first file is not a valid tables file.
 pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Problem> {
     let length = length(&request);
-    // Of another kind nobody reads a byte.
+    // A body of another content type is never read.
     if length.is_some_and(|length| length < LARGE) || !is_json(&request) {
         return Ok(request);
     }
     let (parts, mut body) = request.into_parts();
-    // At its whole length from the begin: what grows is held twice.
+    // Allocate the full length up front: a growing buffer is briefly held twice.
     let (mut whole, mut is_known) = (Vec::with_capacity(length.unwrap_or(BEGIN).min(most)), false);
     while let Some(piece) = next(&mut body).await? {
         if whole.len() + piece.len() > most {
@@ -54,7 +54,7 @@ pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Probl
         .await?;
         if let Some(problem) = problem {
             drop(whole);
-            // A client that is cut off while it still sends would never see the answer.
+            // A client that is disconnected while sending would never see the response.
             while next(&mut body).await?.is_some() {}
             return Err(problem);
         }
@@ -67,7 +67,7 @@ async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {
         match poll_fn(|cx| Pin::new(&mut *body).poll_frame(cx)).await {
             None => return Ok(None),
             Some(Err(error)) => return Err(Problem::new(400, error.to_string()).at("the body")),
-            // Anything but data says nothing here.
+            // Ignore frames other than data.
             Some(Ok(frame)) => {
                 if let Ok(bytes) = frame.into_data() {
                     return Ok(Some(bytes));
@@ -77,7 +77,7 @@ async fn next(body: &mut Body) -> Result<Option<Bytes>, Problem> {
     }
 }
 
-/// What is wrong with the first file of a document that begins so.
+/// The problem, if any, with the first file of a document that starts with these bytes.
 fn wrong(begin: &[u8]) -> Option<Problem> {
     let begin = begin.utf8_chunks().next()?.valid();
     let name = string_of(begin, "name").unwrap_or_default();
@@ -86,7 +86,7 @@ fn wrong(begin: &[u8]) -> Option<Problem> {
     Some(Problem::of_tables(&wrong.errors))
 }
 
-/// The first value of a key, as far as its lines are here.
+/// The first value of a JSON key, up to its last complete line.
 fn string_of(json: &str, key: &str) -> Option<String> {
     let (_, rest) = json.split_once(&format!("\"{key}\""))?;
     let rest = rest.trim_start().strip_prefix(':')?.trim_start().strip_prefix('"')?;

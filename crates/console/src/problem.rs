@@ -1,11 +1,11 @@
-//! An answer that says what is wrong, where, and how to mend it.
+//! Error responses that state the problem, its location and how to fix it.
 
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 
-/// What is wrong: the body of every answer that is no success.
+/// The body of every error response.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Problem {
     /// What is wrong.
@@ -13,10 +13,10 @@ pub struct Problem {
     /// Where: `file:line`, a row, a parameter.
     #[serde(rename = "where", default, skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
-    /// How to mend it.
+    /// How to fix it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mend: Option<String>,
-    /// What else is wrong, if it is several things; the first one stands above.
+    /// Further problems, after the first one above.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more: Vec<Problem>,
     /// The HTTP status; not part of the body.
@@ -31,19 +31,19 @@ impl Problem {
         Self { error: error.into(), status, ..Self::default() }
     }
 
-    /// With the place.
+    /// Sets the location.
     #[must_use]
     pub fn at(self, place: impl Into<String>) -> Self {
         Self { place: Some(place.into()), ..self }
     }
 
-    /// With the way to mend it.
+    /// Sets the suggested fix.
     #[must_use]
     pub fn mend(self, mend: impl Into<String>) -> Self {
         Self { mend: Some(mend.into()), ..self }
     }
 
-    /// Of what is wrong with a document or a change.
+    /// Converts the validation errors of a document or change.
     #[must_use]
     pub fn of_tables(errors: &[model::Error]) -> Self {
         let mut problems = errors.iter().map(|error| match error {

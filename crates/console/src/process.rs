@@ -1,15 +1,15 @@
-//! Figures of the process itself, read from `/proc` when somebody asks for them.
+//! Process metrics, read from `/proc` on each scrape.
 
 use std::fmt::Write;
 use std::fs;
 
-/// Ticks a second in `/proc/self/stat`: the same on every Linux that we build for.
+/// Ticks per second in `/proc/self/stat`. The same on every Linux that we build for.
 const TICKS: f64 = 100.0;
 
-/// Appends `process_*` in the form of Prometheus. What the system does not tell is left out.
+/// Appends the `process_*` metrics in Prometheus format. Unavailable values are omitted.
 pub(crate) fn render(text: &mut String) {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    // The name in parentheses may hold spaces; the fields behind it begin with the third.
+    // The name in parentheses may contain spaces. The first field after it is number 3.
     let fields: Vec<&str> = stat.rsplit_once(')').map_or("", |(_, rest)| rest).split_whitespace().collect();
     let field = |number: usize| fields.get(number - 3).and_then(|field| field.parse::<f64>().ok());
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();

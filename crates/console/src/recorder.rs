@@ -1,4 +1,4 @@
-//! The recorder of metrics: what each one means, and the buckets that fit it.
+//! The metrics recorder, with each metric's description and histogram buckets.
 
 use crate::sample::{self, Sample};
 use crate::{Error, process};
@@ -152,7 +152,7 @@ pub(crate) const HISTOGRAMS: &[(&str, &str, &[f64])] = &[
     ),
 ];
 
-/// The bounds of a histogram that is not listed: seconds of something quick.
+/// The buckets for unlisted histograms, suited to short durations in seconds.
 const OTHER_BOUNDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 60.0];
 
 /// Renders what was recorded.
@@ -169,11 +169,11 @@ impl std::fmt::Debug for Recorder {
 }
 
 impl Recorder {
-    /// Installs the recorder of this process. `node` and `site` become labels of every metric. To be called before anything
-    /// takes a handle on a metric, for a handle taken earlier records nothing.
+    /// Installs the process's recorder. `node` and `site` become labels of every metric. Call it before creating any
+    /// metric handle, because earlier handles record nothing.
     ///
     /// # Errors
-    /// The process has a recorder already.
+    /// Fails if the process already has a recorder.
     pub fn install(node: &str, site: &str) -> Result<Self, Error> {
         let recorder = build(node, site)?;
         let handle = recorder.handle();
@@ -183,11 +183,11 @@ impl Recorder {
         Ok(Self::of(handle, node, site))
     }
 
-    /// One that is not installed: nothing in the process is counted, and [`Recorder::render`] has only what is looked up when it is
-    /// asked. For measuring what it costs to count.
+    /// Creates a recorder without installing it, for measuring the cost of metrics. Nothing is counted, and
+    /// [`Recorder::render`] returns only values sampled at scrape time.
     ///
     /// # Errors
-    /// None that [`Recorder::install`] would not have.
+    /// A subset of those of [`Recorder::install`].
     pub fn aside(node: &str, site: &str) -> Result<Self, Error> {
         Ok(Self::of(build(node, site)?.handle(), node, site))
     }
@@ -196,7 +196,7 @@ impl Recorder {
         Self { handle, common: Arc::new([("node", node.to_owned()), ("site", site.to_owned())]) }
     }
 
-    /// The text that Prometheus reads: what was recorded, what is so now, and the figures of the process.
+    /// Renders the Prometheus text: recorded metrics, current samples and process metrics.
     #[must_use]
     pub fn render(&self, samples: Vec<Sample>) -> String {
         let mut text = self.handle.render();
@@ -205,7 +205,7 @@ impl Recorder {
         text
     }
 
-    /// Folds samples together. Must run every few seconds, or they pile up while nobody fetches them.
+    /// Aggregates pending samples. Must run every few seconds, or they accumulate between scrapes.
     pub fn upkeep(&self) {
         self.handle.run_upkeep();
     }
@@ -221,7 +221,8 @@ fn build(node: &str, site: &str) -> Result<PrometheusRecorder, Error> {
     Ok(builder.build_recorder())
 }
 
-/// What must be there at 0 from the start: the first rise of a series that was not there yet is no rise to Prometheus.
+/// Initialises series to 0 at startup, because Prometheus does not see the first increment of a new series as an
+/// increase.
 fn begin() {
     for name in BEGUN {
         metrics::counter!(*name).absolute(0);
@@ -234,7 +235,7 @@ fn begin() {
     }
 }
 
-/// Counters without labels of which a single rise is news.
+/// Unlabelled counters for which a single increment matters.
 const BEGUN: &[&str] = &[
     "tandem_calls_abandoned_total",
     "tandem_calls_resumed_total",
@@ -248,8 +249,8 @@ const BEGUN: &[&str] = &[
     "tandem_relay_refused_total",
 ];
 
-/// The same with a label: its name, and every value that it can have. Those of `tandem_actor_restarts_total` that are not here are begun
-/// by their supervisors.
+/// Like [`BEGUN`], with a label's name and all its values. Other values for `tandem_actor_restarts_total` are
+/// initialised by their supervisors.
 const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
     (
         "tandem_queue_full_total",

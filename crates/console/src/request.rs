@@ -1,4 +1,4 @@
-//! Reading a request: its parameters and its body, each refusal in the same form.
+//! Extractors for a request's parameters and body, with a uniform error format.
 
 use crate::problem::Problem;
 use axum::body::Bytes;
@@ -8,7 +8,7 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::request::Parts;
 use serde::de::DeserializeOwned;
 
-/// The parameters after the `?`.
+/// The query parameters.
 pub(crate) struct Parameters<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> {
@@ -39,13 +39,13 @@ pub(crate) fn split_parameters<T: DeserializeOwned>(
     Ok((parse(&part(true)?)?, parse(&part(false)?)?))
 }
 
-/// Whether a request says that its body is JSON.
+/// Whether the request's Content-Type is JSON.
 pub(crate) fn is_json(request: &Request) -> bool {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     kind.split(';').next().unwrap_or_default().trim() == "application/json"
 }
 
-/// A JSON body. A page of another origin cannot send one without being asked first, and we never agree.
+/// A JSON body. A cross-origin page cannot send one without a CORS preflight, which we never allow.
 pub(crate) struct Body<T>(pub(crate) T);
 
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {

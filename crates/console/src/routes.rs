@@ -24,21 +24,21 @@ use std::time::Duration;
 
 pub(crate) use health::ALIVE;
 
-/// Bytes of a body, where nothing else is said.
+/// The default body size limit, in bytes.
 const BODY_MAX: usize = 1 << 20;
-/// Bytes of a document of tables.
+/// The size limit for a tables document, in bytes.
 const TABLES_MAX: usize = 256 << 20;
-/// Bytes of a file to import: ten million ported numbers and more.
+/// The size limit for an imported file, in bytes. Enough for over ten million ported numbers.
 const IMPORT_MAX: usize = 1 << 30;
-/// How long an answer may take, where nothing else is said.
+/// The default response timeout.
 const PATIENCE: Duration = Duration::from_secs(15);
-/// How long an export of the tables, a look at their past or the way back there may take.
+/// The timeout for exporting the tables, reading their history or rolling back.
 pub(crate) const PATIENCE_TABLES: Duration = Duration::from_secs(120);
 
-/// How long an import or a document of tables may take, its upload included.
+/// The timeout for an import or for applying a tables document, including the upload.
 pub(crate) const PATIENCE_IMPORT: Duration = Duration::from_secs(900);
 
-/// What every handler has.
+/// The state shared by all handlers.
 #[derive(Clone)]
 pub(crate) struct Desk {
     pub(crate) board: Arc<dyn Switchboard>,
@@ -52,14 +52,14 @@ pub(crate) struct Desk {
 pub(crate) struct Route {
     pub(crate) method: &'static str,
     pub(crate) path: &'static str,
-    /// Absent: everybody may.
+    /// The required scope; `None` if the route is public.
     pub(crate) scope: Option<Scope>,
     pub(crate) summary: &'static str,
-    /// Names of the parameters after the `?`, each with its JSON type and meaning.
+    /// The query parameters, each with its name, JSON type and description.
     pub(crate) parameters: &'static [(&'static str, &'static str, &'static str)],
-    /// The schema of the body, and its limit.
+    /// The schema of the request body.
     pub(crate) body: Option<&'static str>,
-    /// The schema of the answer; absent is text.
+    /// The schema of the response; `None` for plain text.
     pub(crate) answer: Option<&'static str>,
     patience: Duration,
     body_max: usize,
@@ -83,7 +83,7 @@ impl Route {
     }
 }
 
-/// In the order of the document.
+/// All routes, in the order of the OpenAPI document.
 pub(crate) fn routes() -> Vec<Route> {
     let mut routes = health::routes();
     routes.extend(live::routes());
@@ -99,13 +99,13 @@ pub(crate) fn routes() -> Vec<Route> {
     routes
 }
 
-/// Made once, for it is told to whoever asks, as often as he likes.
+/// Serves the OpenAPI document. It is built only once, because any client may request it without limit.
 async fn openapi() -> impl IntoResponse {
     static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| crate::openapi::document().to_string().into());
     ([(CONTENT_TYPE, "application/json")], DOCUMENT.clone())
 }
 
-/// The whole of what is served.
+/// Builds the router for all routes.
 pub(crate) fn router(desk: Desk) -> Router {
     let mut router = Router::new();
     for route in routes() {
@@ -130,7 +130,7 @@ struct Gate {
     guard: Arc<Guard>,
 }
 
-/// Lets a request pass that may, and gives up on one that takes too long.
+/// Middleware that enforces a route's scope, body size limit and timeout.
 async fn pass(State(gate): State<Gate>, request: Request, next: Next) -> Response {
     if let Some(Err(problem)) = gate.scope.map(|scope| gate.guard.check(request.headers(), scope)) {
         return problem.into_response();
@@ -148,7 +148,7 @@ async fn pass(State(gate): State<Gate>, request: Request, next: Next) -> Respons
     }
 }
 
-/// Runs what takes long without a network on a thread that may block.
+/// Runs long, non-network work on a blocking thread.
 pub(crate) async fn blocking<T: Send + 'static>(
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {

@@ -1,10 +1,10 @@
-//! Figures that are read when Prometheus asks, and kept nowhere: those of things that come and go, such as trunks and nodes. The
-//! recorder keeps every series that was ever set, and would tell of what was removed until the process ends.
+//! Metrics sampled at scrape time and never stored, for objects that come and go, such as trunks and nodes. The
+//! recorder keeps every series ever set, so it would report removed objects until the process ends.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-/// Name, type and meaning of each of them.
+/// Name, type and description of each sampled metric.
 pub(crate) const MEANINGS: &[(&str, &str, &str)] = &[
     ("tandem_calls_active", "gauge", "Active answered calls"),
     ("tandem_channels_limit", "gauge", "The trunk's cluster-wide limit of concurrent calls; 0 means unlimited"),
@@ -47,7 +47,7 @@ pub(crate) const MEANINGS: &[(&str, &str, &str)] = &[
     ),
 ];
 
-/// One figure, now.
+/// The current value of one series.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sample {
     name: &'static str,
@@ -56,7 +56,7 @@ pub struct Sample {
 }
 
 impl Sample {
-    /// A figure of a thing that its labels name.
+    /// Creates a sample for the object that its labels identify.
     #[must_use]
     pub fn new(name: &'static str, labels: &[(&'static str, &str)], value: f64) -> Self {
         let labels = labels.iter().map(|(key, text)| (*key, (*text).to_owned())).collect();
@@ -64,7 +64,7 @@ impl Sample {
     }
 }
 
-/// Appends samples in the form of Prometheus, those of one name together. `common` are labels of all of them.
+/// Appends samples in Prometheus format, grouped by name. The `common` labels are added to all of them.
 pub(crate) fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec<Sample>) {
     let mut by_name: BTreeMap<&str, Vec<Sample>> = BTreeMap::new();
     for sample in samples {

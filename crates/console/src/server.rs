@@ -1,4 +1,4 @@
-//! Binds, serves, stops.
+//! The HTTP server's lifecycle: bind, serve and shut down.
 
 use crate::Error;
 use crate::auth::{Guard, Token};
@@ -32,17 +32,17 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tower::ServiceExt as _;
 
-/// How often samples of metrics are folded together.
+/// How often pending metric samples are aggregated.
 const UPKEEP: Duration = Duration::from_secs(5);
-/// How long answers under way may take once the console is told to stop.
+/// How long in-flight responses may take after shutdown starts.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
-/// How long a handshake of TLS may take.
+/// The TLS handshake timeout.
 const HANDSHAKE: Duration = Duration::from_secs(10);
-/// Requests that are answered at the same time, those about the health of the node not counted: the other connections can be given up
-/// for new ones, so that whoever asks whether the node lives is always heard.
+/// The most concurrent requests, excluding health checks. The remaining connections can be evicted for new ones, so
+/// health checks always get through.
 const REQUESTS: usize = 192;
 const _: () = assert!(REQUESTS < CONNECTIONS, "there must be some that can be given up");
-/// A connection on which nothing moves is closed: later than the slowest answer comes.
+/// The idle timeout of a connection. It is longer than the slowest response may take.
 const IDLE: Duration = Duration::from_secs(PATIENCE_IMPORT.as_secs() + 30);
 
 /// `[http]` of node.toml.
@@ -50,32 +50,32 @@ const IDLE: Duration = Duration::from_secs(PATIENCE_IMPORT.as_secs() + 30);
 pub struct Options {
     /// Where to listen.
     pub listen: SocketAddr,
-    /// Who may do what. Without any, everybody on this machine may do everything, and nobody else can reach us.
+    /// The API tokens. Without any, the listener must be on loopback and every local client has full access.
     pub tokens: Vec<Token>,
-    /// The certificate, where HTTPS is spoken and not HTTP.
+    /// The certificate, if the server uses HTTPS.
     pub tls: Option<Tls>,
 }
 
 impl Options {
-    /// Checks everything that can be checked before a port is taken.
+    /// Validates everything that can be checked before binding.
     ///
     /// # Errors
-    /// A listener that others can reach without a token; a token that is too short or has wrong scopes; a certificate that cannot be
-    /// used.
+    /// Fails for a non-loopback listener without a token, a token that is too short or has invalid scopes, or an
+    /// unusable certificate.
     pub fn check(&self) -> Result<(), Error> {
         self.tls.as_ref().map(Https::load).transpose()?;
         Guard::new(self.listen, &self.tokens).map(drop)
     }
 }
 
-/// The port, taken before anything else of a node starts: one that is taken by others is said while nothing runs yet.
+/// The bound port. It is bound before the rest of the node starts, so a port conflict is reported early.
 pub struct Listener {
     listener: TcpListener,
     listen: SocketAddr,
     access: Access,
 }
 
-/// Who may come in, and by which certificate they know us: both may be renewed while the console answers.
+/// A handle for reloading the tokens and the certificate while the server runs.
 #[derive(Clone)]
 pub struct Access {
     guard: Arc<Guard>,
@@ -83,28 +83,28 @@ pub struct Access {
 }
 
 impl Access {
-    /// From now on these tokens are taken and no others.
+    /// Replaces all tokens.
     ///
     /// # Errors
-    /// As [`Options::check`]; then the tokens stay as they were.
+    /// As [`Options::check`]. The old tokens then remain in use.
     pub fn renew_tokens(&self, tokens: &[Token]) -> Result<(), Error> {
         self.guard.renew(tokens)
     }
 
-    /// Reads the files of the certificate again, if there is one. Connections that are open stay as they are.
+    /// Reloads the certificate files, if any. Open connections are unaffected.
     ///
     /// # Errors
-    /// As [`Options::check`]; then the former one is used on.
+    /// As [`Options::check`]. The old certificate then remains in use.
     pub fn renew_certificate(&self) -> Result<(), Error> {
         self.https.as_ref().map_or(Ok(()), |https| https.renew())
     }
 }
 
 impl Listener {
-    /// Takes the port. Who connects waits until [`Console::serve`].
+    /// Binds the port. Clients that connect wait until [`Console::serve`].
     ///
     /// # Errors
-    /// As [`Options::check`], or the port is taken.
+    /// As [`Options::check`], or if the port is in use.
     pub async fn bind(options: &Options) -> Result<Self, Error> {
         let guard = Arc::new(Guard::new(options.listen, &options.tokens)?);
         let https = options.tls.as_ref().map(Https::load).transpose()?.map(Arc::new);
@@ -114,13 +114,13 @@ impl Listener {
         Ok(Self { listener, listen, access: Access { guard, https } })
     }
 
-    /// What may be renewed later.
+    /// The handle for later reloads.
     #[must_use]
     pub fn access(&self) -> Access {
         self.access.clone()
     }
 
-    /// The console behind the port, which answers everything.
+    /// Creates a console that serves all routes on this port.
     #[must_use]
     pub fn console(self, board: Arc<dyn Switchboard>, tables: tables::Handle, recorder: Recorder) -> Console {
         let (console, opening) = self.early(recorder);
@@ -128,8 +128,8 @@ impl Listener {
         console
     }
 
-    /// A console that says at once whether the process lives. Whoever wants more waits until there is a node that can answer: it may
-    /// have to wait for its cluster, and is not to be killed for it.
+    /// Creates a console that answers liveness checks at once, while API requests wait until the node is up. The node
+    /// may have to wait for its cluster, and must not be killed meanwhile.
     #[must_use]
     pub fn early(self, recorder: Recorder) -> (Console, Opening) {
         let Self { listener, listen, access: Access { guard, https } } = self;
@@ -143,7 +143,7 @@ impl Listener {
     }
 }
 
-/// The part of a console that is still to come.
+/// The handle that enables the full API on an early console.
 pub struct Opening {
     opened: watch::Sender<Option<Router>>,
     recorder: Recorder,
@@ -151,15 +151,15 @@ pub struct Opening {
 }
 
 impl Opening {
-    /// From now on everything is answered.
+    /// Starts serving all routes.
     pub fn open(self, board: Arc<dyn Switchboard>, tables: tables::Handle) {
         let Self { opened, recorder, guard } = self;
-        // A console that has ended needs no answers.
+        // Sending fails only if the console has already stopped.
         let _ = opened.send(Some(router(Desk { board, tables, recorder, guard, imports: Imports::default() })));
     }
 }
 
-/// A console that is ready to answer.
+/// An HTTP server that is ready to serve.
 pub struct Console {
     listener: TcpListener,
     listen: SocketAddr,
@@ -168,13 +168,13 @@ pub struct Console {
 }
 
 impl Console {
-    /// Where it listens: the port that the system chose, if 0 was asked for.
+    /// The listening address, with the assigned port if 0 was requested.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.listen
     }
 
-    /// Answers until `stop` is over, then finishes the answers under way for two seconds at most.
+    /// Serves until `stop` completes, then allows in-flight responses up to two seconds.
     pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) {
         let Self { listener, front, recorder, .. } = self;
         let (door, mut connections, ending) = (Door::new(listener, IDLE), JoinSet::new(), GracefulShutdown::new());
@@ -190,7 +190,7 @@ impl Console {
     }
 }
 
-/// Lets in whoever comes.
+/// The accept loop.
 async fn welcome(door: &Door, connections: &mut JoinSet<()>, front: &Front, ending: &GracefulShutdown) {
     loop {
         let connection = door.accept().await;
@@ -199,7 +199,7 @@ async fn welcome(door: &Door, connections: &mut JoinSet<()>, front: &Front, endi
     }
 }
 
-/// What every connection needs.
+/// The state shared by all connections.
 #[derive(Clone)]
 struct Front {
     open: watch::Receiver<Option<Router>>,
@@ -208,7 +208,7 @@ struct Front {
 }
 
 impl Front {
-    /// Answers what comes over one connection, until it ends or somebody else needs the place.
+    /// Serves one connection until it ends or is evicted.
     async fn answer(self, connection: Connection, ending: Watcher) {
         let guest = Arc::clone(connection.guest());
         let answering = async {
@@ -244,15 +244,16 @@ impl Front {
             }
         });
         let mut http = http1::Builder::new();
-        // hyper would count from the end of the answer before, which a slow reader may still be waiting for; the connection counts itself.
+        // hyper's header timeout would start while a slow client is still reading the previous response, so
+        // `Connection` has its own.
         http.timer(TokioTimer::new()).header_read_timeout(None);
         if let Err(error) = ending.watch(http.serve_connection(TokioIo::new(stream), service)).await {
             tracing::debug!(%error, "http: a connection ended");
         }
     }
 
-    /// The answer, and what is held until it is sent. Whoever asks about the health of the node needs no place, and a connection that asks
-    /// for nothing else is given up like an idle one.
+    /// Returns the response and the guard to hold until it is sent. Health checks need no request slot, and a
+    /// connection that sends only those is evicted like an idle one.
     async fn respond(
         mut self,
         request: Request<Body>,
@@ -289,7 +290,7 @@ impl Front {
     }
 }
 
-/// A place among the requests that are answered, and the connection's right to stay.
+/// A request slot, and the connection's protection from eviction.
 struct Held {
     #[allow(dead_code, reason = "held as long as there is something to send")]
     asking: Asking,
@@ -297,7 +298,7 @@ struct Held {
     place: OwnedSemaphorePermit,
 }
 
-/// An answer that is still being sent.
+/// A response body that holds its guard until it is sent.
 struct Answering {
     body: Body,
     #[allow(dead_code, reason = "held as long as there is something to send")]

@@ -1,4 +1,4 @@
-//! What a change of the tables would have done to the calls of the last hour: read from their records.
+//! Simulates a configuration change on recent calls, read from their CDRs.
 
 use crate::api::{Cdr, CdrFilter};
 use crate::problem::Problem;
@@ -10,7 +10,7 @@ use routing::{Origin, Quality, View};
 use std::sync::Arc;
 use trunk::translate;
 
-/// Records that are asked for at a time, and how often.
+/// The number of CDRs per query, and the most queries.
 const PAGE: usize = 10_000;
 const PAGES: usize = 10;
 
@@ -30,22 +30,22 @@ pub fn span_ms(text: &str) -> Option<u64> {
     count.parse::<u32>().ok().filter(|count| *count > 0).map(|count| u64::from(count) * seconds * 1000)
 }
 
-/// The calls of the last hour or so, as they were dialled: a change of the tables is tried on them before it is made.
+/// Recent calls as they were dialled, for simulating a configuration change before it is applied.
 #[derive(Clone, Debug)]
 pub struct Past {
     /// The oldest first.
     calls: Vec<Made>,
-    /// How trunks have carried calls of late.
+    /// Recent call quality per trunk.
     quality: Arc<Quality>,
-    /// Why these are not all.
+    /// Why the list is incomplete, if it is.
     note: Option<String>,
 }
 
 impl Past {
-    /// The calls of trunks that have ended within a span such as `1h`; nothing if none is asked for.
+    /// Loads the calls from trunks that ended within a span such as `1h`; `None` if no span is given.
     ///
     /// # Errors
-    /// It is no span, the change is to be made at once, or the records cannot be read.
+    /// Fails if the span is invalid, the request is not a dry run, or the CDRs cannot be read.
     pub(crate) async fn asked(
         board: &dyn Switchboard,
         span: Option<&str>,
@@ -65,7 +65,7 @@ impl Past {
         for _ in 0..PAGES {
             let page = board.cdrs(filter.clone()).await?;
             records += page.cdrs.len();
-            // Of a record with all its columns a hundred thousand would fill the memory of a node that has calls.
+            // Keep only a few columns: 100,000 full CDRs would fill the memory of a node that carries calls.
             calls.extend(page.cdrs.iter().filter_map(dialled));
             if !page.more || page.next.is_empty() {
                 return Ok(Some(Self { calls, quality: board.quality(), note: None }));
@@ -76,14 +76,15 @@ impl Past {
         Ok(Some(Self { calls, quality: board.quality(), note: Some(note) }))
     }
 
-    /// Plans the calls as they would go now, and as they would by other tables, all of which has `begun` at some moment; says what differs.
+    /// Routes the calls with the current tables and with the new ones, which are fully in effect from `begun`, and
+    /// describes the differences.
     #[must_use]
     pub fn lines(&self, before: &View, after: &View, begun: Wall) -> Vec<String> {
         self.compare((before, now()), (after, begun))
     }
 
     fn compare(&self, (before, now): (&View, Wall), (after, begun): (&View, Wall)) -> Vec<String> {
-        // On the same day of the week and at the same hour: routes may be open at other times only.
+        // Keep the weekday and hour, because routes may be time-dependent.
         let then = Wall(now.0 + begun.0.saturating_sub(now.0).div_ceil(WEEK_MS) * WEEK_MS);
         let later = self.quality.later(then.0 - now.0);
         let tables =
@@ -97,7 +98,7 @@ impl Past {
     }
 }
 
-/// A call by its last record. Those of phones are left out.
+/// Extracts a call from its final CDR. Calls from SIP users are skipped.
 fn dialled(record: &Cdr) -> Option<Made> {
     let column = |name: &str| record.get(name).map_or("", String::as_str);
     let trunk = Some(column("ingress_trunk")).filter(|trunk| !trunk.is_empty() && column("final") == "true")?;
@@ -105,7 +106,7 @@ fn dialled(record: &Cdr) -> Option<Made> {
     Some(Made { trunk: trunk.to_owned(), called: column("called_in").to_owned(), talked_ms })
 }
 
-/// With the number as the switch writes it; nothing if its trunk is gone.
+/// Normalises the called number; `None` if the call's trunk no longer exists.
 fn made(view: &View, call: &Made) -> Option<Made> {
     let origin = Origin::Trunk(view.trunk(&call.trunk)?);
     let called = translate::called(view, origin, &call.called).ok()?.number;

@@ -1,4 +1,4 @@
-//! What the console asks of everything alive. The composition root implements it.
+//! The console's interface to live state. The composition root implements it.
 
 use crate::api;
 use crate::imports::Import;
@@ -9,47 +9,47 @@ use std::collections::HashMap;
 use std::pin::Pin;
 use std::sync::Arc;
 
-/// An answer that may take a moment. The console gives up on it after its own timeout.
+/// A boxed future result. The console applies its own timeout.
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
 
-/// The live side of the cluster, as one node finds it. What another node did not tell is named in the answer.
+/// The cluster's live state, as queried from one node. Results list the nodes that did not respond.
 pub trait Switchboard: Send + Sync + 'static {
-    /// Whether the node takes calls.
+    /// Checks whether the node accepts calls.
     ///
     /// # Errors
-    /// Why it does not.
+    /// Returns the reason if it does not.
     fn ready(&self) -> Result<(), String>;
 
-    /// The figures of what is here now: trunks, other nodes, the machine. Called on a thread that may block.
+    /// Current metric samples for trunks, peer nodes and the machine. Called on a blocking thread.
     fn samples(&self) -> Vec<Sample>;
 
     /// The live calls that match, at most [`CallFilter::limit`](api::CallFilter::limit), which is always set.
     fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls>;
 
-    /// One call with its ladder, one that has ended as long as a node keeps that; nothing only if no node has it. If one that
-    /// could have it does not answer, that is a problem.
+    /// One call with its SIP trace, including an ended call while a node still keeps it. `None` only if no node has it.
+    /// Fails if a node that could have it does not respond.
     fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>>;
 
-    /// Ends a call, wherever it is; `false` if there is none of this id, else as [`Switchboard::call`].
+    /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`Switchboard::call`].
     fn hangup(&self, id: String) -> Answer<'_, bool>;
 
-    /// Every trunk as it stands, by name.
+    /// The state of every trunk, sorted by name.
     fn trunks(&self) -> Answer<'_, api::Trunks>;
 
-    /// How trunks have carried calls of late.
+    /// Recent call quality per trunk.
     fn quality(&self) -> Arc<routing::Quality> {
         Arc::default()
     }
 
-    /// The same as this node alone finds them, without asking another.
+    /// Like [`Switchboard::trunks`], from this node's state only.
     fn own_trunks(&self) -> Answer<'_, api::Trunks> {
         self.trunks()
     }
 
-    /// At most so many bindings.
+    /// At most `limit` registration bindings.
     fn registrations(&self, limit: usize) -> Answer<'_, api::Registrations>;
 
-    /// Whether somebody is registered as each of these lines and trunks; what cannot be known just now is left out.
+    /// Whether each of these SIP users and trunks is registered. Those whose state is currently unknown are omitted.
     fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;
 
     /// The nodes of the cluster.
@@ -58,19 +58,20 @@ pub trait Switchboard: Send + Sync + 'static {
     /// The cluster as this node sees it.
     fn cluster(&self) -> Answer<'_, api::Cluster>;
 
-    /// Begins to empty a node, or lets it take part again. Its calls and shards move to the others while it goes on.
+    /// Starts draining a node, or returns it to service. Its calls and shards move to other nodes while it keeps
+    /// running.
     fn drain(&self, asked: api::Drain) -> Answer<'_, ()>;
 
     /// Removes a node from the cluster for good.
     fn remove(&self, name: String) -> Answer<'_, ()>;
 
-    /// Goes on without all other nodes, which are lost.
+    /// Continues without all other nodes, which are permanently lost.
     fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()>;
 
-    /// Reads the rows of a file to its end and makes one revision of them. All or nothing: a mistake in the last line leaves
-    /// the tables as they were.
+    /// Imports a whole file as one revision. The import is atomic: an error in the last line leaves the tables
+    /// unchanged.
     fn import(&self, import: Import) -> Answer<'_, api::Imported>;
 
-    /// The call records that match, the oldest first, at most [`CdrFilter::limit`](api::CdrFilter::limit), which is always set.
+    /// The matching CDRs, oldest first, at most [`CdrFilter::limit`](api::CdrFilter::limit), which is always set.
     fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs>;
 }

@@ -1,4 +1,4 @@
-//! Times as the API shows them: RFC 3339 in UTC with milliseconds.
+//! The API's time format: RFC 3339 in UTC with milliseconds.
 
 use clock::Wall;
 use jiff::Timestamp;
@@ -13,12 +13,12 @@ pub fn show_time(at: Wall) -> String {
     format!("{time:.3}")
 }
 
-/// Reads an RFC 3339 time, or a date, which begins in UTC; nothing if it is neither, or before 1970. The `+` of an offset is a space
-/// where it came in an address as it is.
+/// Parses an RFC 3339 time, or a date as midnight UTC. `None` for anything else, or before 1970. A space is accepted
+/// for the `+` of an offset, as decoded from an unescaped query string.
 #[must_use]
 pub fn parse_time(text: &str) -> Option<Wall> {
     let read = |text: &str| text.parse::<Timestamp>().ok();
-    // Of a moment without its offset, jiff would take the date and leave the hour out.
+    // Given a time without an offset, jiff would parse the date and drop the time.
     let day = text.parse::<Date>().ok().filter(|day| day.to_string() == text);
     let date = || day?.to_zoned(TimeZone::UTC).ok().map(|begin| begin.timestamp());
     let time = read(text).or_else(|| read(&text.replace(' ', "+"))).or_else(date)?;

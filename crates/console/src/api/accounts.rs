@@ -1,15 +1,15 @@
-//! What accounts have, and what was paid.
+//! Account balances and payments.
 //!
-//! Amounts are decimals as text, in the currency of the account.
+//! Amounts are decimal strings in the account's currency.
 
 use serde::{Deserialize, Serialize};
 
-/// The accounts with their money.
+/// The accounts with their balances.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Accounts {
-    /// By name.
+    /// Sorted by name.
     pub accounts: Vec<Account>,
-    /// Why calls are not charged just now; absent if they are.
+    /// Why charging is currently suspended; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<String>,
 }
@@ -19,68 +19,69 @@ pub struct Accounts {
 pub struct Account {
     /// Its name.
     pub name: String,
-    /// `prepaid` or `postpaid`; `removed` if it is not in the tables any more and has money left.
+    /// `prepaid` or `postpaid`; `removed` if it was deleted from the tables but still has a balance.
     pub billing: String,
-    /// Of all amounts; absent if it was removed.
+    /// The currency of all amounts; absent if the account was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub currency: Option<String>,
-    /// What came in without what its calls have cost.
+    /// Payments minus call charges.
     pub balance: String,
-    /// What of that is held for calls: those that are up, those that are not booked yet, and the next ones.
+    /// The part of the balance reserved for active calls, calls not yet posted and future calls.
     pub reserved: String,
-    /// What its calls have cost today, by its time zone.
+    /// Call charges today, in the account's time zone.
     pub spent_today: String,
-    /// For so many whole hours the balance lasts at the pace of today; absent if nothing was spent, or nothing ends it.
+    /// How many whole hours the balance lasts at today's spending rate; absent if nothing was spent or there is no
+    /// limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lasts_hours: Option<u64>,
-    /// How far below zero it may come.
+    /// How far the balance may go below zero.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub credit_limit: Option<String>,
-    /// What its calls may cost a day.
+    /// The limit on call charges per day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub daily_spend_limit: Option<String>,
 }
 
-/// A payment to be booked.
+/// A request to post a payment.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Pay {
-    /// How much.
+    /// The amount.
     pub amount: String,
-    /// Names the payment: it is booked once for each reference of an account.
+    /// The idempotency key: each reference is posted once per account.
     pub reference: String,
-    /// Why the balance is corrected; needed where the amount is below zero.
+    /// The reason for a balance correction. Required if the amount is negative.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub correction: String,
-    /// Who books it.
+    /// The operator who posts it.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub who: String,
 }
 
-/// A payment that is booked.
+/// A posted payment.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Payment {
-    /// Whose.
+    /// The account.
     pub account: String,
-    /// Its name.
+    /// The payment's reference.
     pub reference: String,
-    /// How much.
+    /// The amount.
     pub amount: String,
-    /// When it was booked.
+    /// When it was posted.
     pub at: String,
-    /// Who has booked it.
+    /// The operator who posted it.
     pub who: String,
     /// Why the balance was corrected; absent for a payment.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub correction: String,
 }
 
-/// What has come of a payment.
+/// The result of posting a payment.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Paid {
-    /// As it is booked.
+    /// The payment as posted.
     pub payment: Payment,
-    /// It was there already, and nothing has changed.
+    /// The payment was already posted, so nothing changed.
     pub known: bool,
     /// The balance now.
     pub balance: String,

@@ -6,27 +6,27 @@ use serde::{Deserialize, Serialize};
 /// The cluster.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Cluster {
-    /// Names it for ever; empty while the node belongs to none.
+    /// The permanent cluster ID; empty while the node belongs to no cluster.
     pub id: String,
-    /// The node that answers.
+    /// The responding node.
     pub me: String,
-    /// The node that leads the tables, as far as this one knows.
+    /// The Raft leader, as far as this node knows.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
     /// The term of the Raft group.
     pub term: u64,
-    /// The revision of the tables of the node that answers.
+    /// The responding node's revision of the tables.
     pub revision: u64,
-    /// Whether the tables take changes: a leader is known, and more than half of the voters answer it.
+    /// Whether the tables can be changed: a leader is known and a majority of the voters respond to it.
     pub quorum: bool,
-    /// By name.
+    /// Sorted by name.
     pub nodes: Vec<Member>,
     /// Nodes that did not answer.
     #[serde(default)]
     pub missing: Vec<Missing>,
 }
 
-/// A node that is to be emptied, or to take part again.
+/// A request to drain a node, or to return it to service.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Drain {
@@ -36,7 +36,7 @@ pub struct Drain {
     pub draining: bool,
 }
 
-/// A node in the cluster. What only the node itself knows is absent while it does not answer.
+/// A cluster member. Fields that only the node itself knows are absent while it does not respond.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Member {
     /// Unique in the cluster.
@@ -53,23 +53,24 @@ pub struct Member {
     pub via: Option<String>,
     /// `leader`, `voter`, `learner` or `witness`.
     pub role: String,
-    /// Shards that it acts for.
+    /// The number of shards that it owns.
     pub shards_owned: u16,
-    /// Shards that it takes over if their owner dies.
+    /// The number of shards for which it is the standby.
     pub shards_backup: u16,
     /// Milliseconds until its lease runs out, by its own clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_remaining_ms: Option<u64>,
-    /// Milliseconds to it and back; absent for the node that answers.
+    /// The round-trip time in milliseconds; absent for the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rtt_ms: Option<f64>,
     /// Calls that it owns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls: Option<u64>,
-    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have answered.
+    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have
+    /// answered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dependent_calls: Option<u64>,
-    /// Addresses of record of its own shards, not those of which it keeps a copy for another node.
+    /// Addresses of record in its own shards, excluding replicas held for other nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registrations: Option<u64>,
     /// Sessions on its relay, each of two legs.
@@ -78,17 +79,17 @@ pub struct Member {
     /// The revision of its tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// The digest of all rows: the same on all nodes that have one revision and run one release.
+    /// The digest of all rows. Equal on nodes with the same revision and release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
-    /// Of its software.
+    /// Its software version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     /// Where other nodes reach it.
     pub address: String,
 }
 
-/// All other nodes, which are lost for good.
+/// A request to continue without all other nodes, which are permanently lost.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rescue {

@@ -1,4 +1,4 @@
-//! Imports of many rows from a file of CSV.
+//! Bulk imports from CSV files.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -6,21 +6,21 @@ use std::collections::BTreeMap;
 /// What an import did, or would do.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Imported {
-    /// The revision after it; that of before, if nothing changed or it was a dry run.
+    /// The resulting revision; the previous one if nothing changed or this was a dry run.
     pub revision: u64,
-    /// Whether it was only looked at.
+    /// Whether this was a dry run.
     pub dry_run: bool,
-    /// Rows of the file.
+    /// Rows in the file.
     pub rows: u64,
     /// Rows that were new.
     pub added: u64,
-    /// Rows that were there with other content.
+    /// Existing rows whose content changed.
     pub changed: u64,
-    /// Rows that went because the file replaces them.
+    /// Rows deleted because the file replaces them.
     pub removed: u64,
-    /// Rows that were there already as they are in the file.
+    /// Existing rows that already matched the file.
     pub same: u64,
-    /// All this, and what the rows span, in one line.
+    /// A one-line summary of these counts and of what the rows cover.
     pub summary: String,
     /// The columns of the file, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -34,10 +34,10 @@ pub struct Imported {
     /// What the operator should check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// Of a backup: the difference, a line a row, beginning with `+`, `~` or `-`; the first thousand.
+    /// For a backup: the first thousand lines of the diff, one per row, starting with `+`, `~` or `-`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub changes: Vec<String>,
-    /// What it would have done to calls that were made, a line each, if that was asked for.
+    /// The simulated effect on past calls, as lines of text, if requested.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub simulated: Vec<String>,
 }
@@ -52,33 +52,33 @@ pub struct ImportColumn {
     pub field: Option<String>,
 }
 
-/// The imports under way, and the last ones that ended.
+/// Running and recently finished imports.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Imports {
     /// The newest first.
     pub imports: Vec<ImportState>,
 }
 
-/// How far an import is.
+/// The progress of an import.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct ImportState {
-    /// As whoever sent it called it.
+    /// The ID chosen by the client.
     pub id: String,
     /// `rates`, `numbers`, `ported`, `users` or `backup`.
     pub what: String,
-    /// The file, as it was named.
+    /// The file name given by the client.
     pub file: String,
     /// Who sent it.
     pub who: String,
     /// `reading`, `checking`, `writing`, `done` or `failed`.
     pub stage: String,
-    /// Bytes that have come.
+    /// Bytes received.
     pub bytes: u64,
-    /// Rows of the file, once it is read.
+    /// Rows in the file, once it has been read.
     pub rows: u64,
-    /// Rows that a quorum of the cluster holds.
+    /// Rows replicated to a quorum.
     pub written: u64,
-    /// Since it began, until now or its end.
+    /// The elapsed time, until now or until the import ended.
     pub seconds: f64,
     /// Why it failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]

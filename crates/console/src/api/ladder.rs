@@ -1,11 +1,11 @@
-//! What explains a call: its messages, what was decided between them, its moves between nodes, its media.
+//! A call's SIP trace: its messages, routing decisions, takeovers and media statistics.
 
 use serde::{Deserialize, Serialize};
 
-/// Which call, and how much of it.
+/// Selects a call and the level of detail.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CallQuery {
-    /// Its name in the cluster.
+    /// The call ID.
     #[serde(default)]
     pub id: String,
     /// With the text of each message.
@@ -13,7 +13,7 @@ pub struct CallQuery {
     pub messages: bool,
 }
 
-/// One rung of a ladder: a message, or what was decided at that moment.
+/// One entry of a SIP trace: a message or a decision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Step {
     /// When.
@@ -21,20 +21,19 @@ pub struct Step {
     /// The same in microseconds since 1970.
     #[serde(default)]
     pub unix_us: u64,
-    /// The node that tells it.
+    /// The node that recorded it.
     #[serde(default)]
     pub node: String,
-    /// `a` towards the caller, `b1`, `b2` … towards each attempt, `?` where it cannot be known; empty for a note on the whole
-    /// call.
+    /// `a` for the caller's leg, `b1`, `b2` … for each attempt, `?` if unknown; empty for a note on the whole call.
     pub leg: String,
-    /// `in`, `out`, `unsent` (it could not be handed to the network), or `note`: no message, but what was decided.
+    /// `in`, `out`, `unsent` (sending failed), or `note` (a decision rather than a message).
     pub way: String,
-    /// The method, or the code and reason of a response; of a note its text.
+    /// The method, the status code and reason of a response, or the text of a note.
     pub what: String,
-    /// Of a note: `source`, `plan`, `attempt`, `gateway`, `failed`, `ended`, `media`, `moved` or `party`.
+    /// For a note: `source`, `plan`, `attempt`, `gateway`, `failed`, `ended`, `media`, `moved` or `party`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub kind: Option<String>,
-    /// Of a note: the trunk or line that it is about.
+    /// For a note: the trunk or SIP user that it concerns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub party: Option<String>,
     /// The method of a message: for a response that of its request.
@@ -52,19 +51,19 @@ pub struct Step {
     /// Retransmissions of the message.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub repeats: u32,
-    /// The last of them, in microseconds since 1970.
+    /// The time of the last retransmission, in microseconds since 1970.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_unix_us: Option<u64>,
-    /// The message describes a session.
+    /// The message contains SDP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sdp: bool,
     /// Bytes of the whole message.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub length: u32,
-    /// What is kept of the message, with its secrets blanked, if it is text. Only where messages are asked for.
+    /// The stored part of the message with secrets redacted, if it is text. Only present if messages were requested.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// The same of one that is no text, in base64.
+    /// Like `message`, in base64, if it is not text.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_base64: Option<String>,
 }
@@ -86,22 +85,22 @@ pub struct Move {
     pub why: String,
 }
 
-/// The audio of one side, as far as one node relayed it.
+/// Statistics for one side's audio while one node relayed it.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct MediaSide {
     /// The node.
     pub node: String,
     /// `caller` or `callee`.
     pub side: String,
-    /// Packets that came from it.
+    /// Packets received from the side.
     pub packets: u64,
-    /// Packets of it that never came.
+    /// Packets from the side that were lost.
     pub lost: u64,
-    /// Jitter of them.
+    /// Their jitter.
     pub jitter_ms: f64,
     /// Listening quality by the E-model; 0 if it is not known.
     pub mos: f64,
-    /// The payload type that came last.
+    /// The last payload type received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payload_type: Option<u8>,
 }

@@ -1,10 +1,10 @@
-//! What is alive: calls, trunks, registrations, nodes, numbers; and the records of what was.
+//! Live state (calls, trunks, registrations, nodes and DIDs) and CDRs.
 
 use super::ladder::{MediaSide, Move, Step};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A node that was asked and did not answer.
+/// A node that did not respond to a query.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Missing {
     /// Its name.
@@ -15,16 +15,16 @@ pub struct Missing {
     pub why: String,
 }
 
-/// Which calls.
+/// A filter for live calls.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct CallFilter {
     /// From or to this trunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trunk: Option<String>,
-    /// Only those that stand after this id: the last of the listing before.
+    /// Only calls after this ID, the last of the previous page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// At most so many.
+    /// The most calls to return.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
 }
@@ -32,33 +32,33 @@ pub struct CallFilter {
 /// Live calls.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Calls {
-    /// By id: by shard, epoch and the rest, as numbers.
+    /// Sorted numerically by ID: shard, epoch and call.
     pub calls: Vec<Call>,
     /// There are more than these.
     #[serde(default)]
     pub more: bool,
-    /// Nodes that did not answer, so that what they have is not here.
+    /// Nodes that did not respond. Their calls are missing.
     #[serde(default)]
     pub missing: Vec<Missing>,
 }
 
-/// A call that lives, or, where one is asked for, has ended a while ago.
+/// A live call or, if requested by ID, a recently ended one.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Call {
-    /// Its name in the cluster.
+    /// The call ID.
     pub id: String,
-    /// `setup`, `ringing`, `answered`, `connected`, `clearing` or `ended`; `moved` where only a node tells of it that has it no
-    /// more.
+    /// `setup`, `ringing`, `answered`, `connected`, `clearing` or `ended`; `moved` if only a previous owner reported
+    /// the call.
     pub state: String,
-    /// The trunk that it came from; empty for a line.
+    /// The ingress trunk; empty for a SIP user.
     pub ingress_trunk: String,
-    /// The trunk that it goes to; empty for a line, or before an attempt.
+    /// The egress trunk; empty for a SIP user, or before the first attempt.
     pub egress_trunk: String,
     /// The caller as received.
     pub caller: String,
     /// The called number as received.
     pub called: String,
-    /// When its INVITE came.
+    /// When its INVITE was received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started: Option<String>,
     /// When it was answered.
@@ -75,7 +75,8 @@ pub struct Call {
     /// The site of that node.
     #[serde(default)]
     pub site: String,
-    /// When it ended; absent while it lives. This and all that follows only when one call is asked for.
+    /// When it ended; absent while it is live. This and the following fields are only present for a call requested by
+    /// ID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended: Option<String>,
     /// The final SIP status.
@@ -87,22 +88,22 @@ pub struct Call {
     /// `caller`, `callee` or `switch`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_by: Option<String>,
-    /// Why it ended, in a word.
+    /// A short reason for the end.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
-    /// The ladder of its messages and decisions, in the order of time.
+    /// The SIP trace: messages and decisions in chronological order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub ladder: Vec<Step>,
-    /// Rungs that are not in the ladder because there were too many: between the first and the newest.
+    /// The number of entries dropped from the middle of an overlong trace.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub left_out: Option<u32>,
-    /// How each side sounded.
+    /// The audio statistics of each side.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub media: Vec<MediaSide>,
     /// The nodes that owned it before.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Move>,
-    /// Nodes that had it before and tell nothing of it, so that their part of the ladder is not here.
+    /// Previous owners that reported nothing, so their part of the trace is missing.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing: Vec<Missing>,
 }
@@ -110,14 +111,14 @@ pub struct Call {
 /// All trunks.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Trunks {
-    /// By name.
+    /// Sorted by name.
     pub trunks: Vec<Trunk>,
-    /// Nodes that did not answer, so that what they have is not here.
+    /// Nodes that did not respond. Their data is missing.
     #[serde(default)]
     pub missing: Vec<Missing>,
 }
 
-/// A trunk as it stands.
+/// A trunk's current state.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Trunk {
     /// Its name.
@@ -127,50 +128,50 @@ pub struct Trunk {
     pub account: Option<String>,
     /// Channels in use on all nodes that answer.
     pub channels_used: u32,
-    /// The limit of channels; absent is none.
+    /// The channel limit; absent if unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub channels_limit: Option<u32>,
-    /// The limit of calls a second; absent is none.
+    /// The CPS limit; absent if unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cps_limit: Option<u32>,
-    /// Who uses them: each node that answers.
+    /// Usage on each responding node.
     pub nodes: Vec<Share>,
-    /// Where calls to it go.
+    /// Its gateways.
     pub gateways: Vec<Gateway>,
-    /// Whether a node is registered with the carrier; absent if none is meant to be.
+    /// Whether a node is registered with the carrier; absent if the trunk does not register.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registered: Option<bool>,
 }
 
-/// What one node uses of a trunk.
+/// One node's usage of a trunk.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Share {
     /// The node.
     pub node: String,
     /// Channels in use there.
     pub channels_used: u32,
-    /// Channels that it may use without asking the trunk's leader; absent where there is no limit.
+    /// The node's channel quota, usable without asking the trunk's leader; absent if there is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub channels_leased: Option<u32>,
-    /// Whether this node is registered with the carrier; absent if it is not meant to be.
+    /// Whether this node is registered with the carrier; absent if it is not supposed to register.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registered: Option<bool>,
-    /// Why the carrier does not register it, such as `registration refused: 403`.
+    /// Why registration failed, such as `registration refused: 403`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
-    /// Calls that came from it to this node.
+    /// Calls from the trunk to this node.
     #[serde(default)]
     pub ingress: Traffic,
-    /// Attempts that this node sent to it.
+    /// Attempts from this node to the trunk.
     #[serde(default)]
     pub egress: Traffic,
 }
 
-/// What has gone over a trunk one way, on one node since that started. Who reads it twice knows the time between.
+/// A trunk's traffic counters in one direction, on one node since it started. Subtract two readings for an interval.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Traffic {
-    /// Answered calls that are up.
+    /// Active answered calls.
     pub active: i64,
     /// Calls or attempts.
     pub attempts: u64,
@@ -178,11 +179,11 @@ pub struct Traffic {
     pub answered: u64,
     /// Those that rang, or were answered at once.
     pub rang: u64,
-    /// Milliseconds until they rang, all together.
+    /// The sum of their post-dial delays, in milliseconds.
     pub pdd_ms_sum: u64,
-    /// Legs that were heard until their end.
+    /// Ended legs with a quality measurement.
     pub heard: u64,
-    /// Their listening quality (MOS) in thousandths, all together.
+    /// The sum of their MOS values, in thousandths.
     pub mos_milli_sum: u64,
 }
 
@@ -191,7 +192,7 @@ pub struct Traffic {
 pub struct Gateway {
     /// As it is written in the tables.
     pub address: String,
-    /// `up` if it is from any site, else `unknown` if it is from any, else `down`.
+    /// `up` if any site sees it as up, else `unknown` if any site reports that, else `down`.
     pub state: String,
     /// As it is seen from each site that answers.
     #[serde(default)]
@@ -203,22 +204,22 @@ pub struct Gateway {
 pub struct GatewaySite {
     /// The site.
     pub site: String,
-    /// `up`, `down` or `unknown`; of several nodes there, as for several sites.
+    /// `up`, `down` or `unknown`. Several nodes are combined by the same rule as several sites.
     pub state: String,
-    /// How it has last failed, such as `answers 503` or `name does not resolve`; absent if it has not.
+    /// Its last failure, such as `answers 503` or `name does not resolve`; absent if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub why: Option<String>,
 }
 
-/// Who is registered.
+/// The current registrations.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Registrations {
-    /// One a contact, by name.
+    /// One entry per contact, sorted by name.
     pub registrations: Vec<Registration>,
     /// There are more than these.
     #[serde(default)]
     pub more: bool,
-    /// Nodes that did not answer, so that what they have is not here.
+    /// Nodes that did not respond. Their registrations are missing.
     #[serde(default)]
     pub missing: Vec<Missing>,
 }
@@ -226,15 +227,15 @@ pub struct Registrations {
 /// One binding of a contact.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Registration {
-    /// The line or trunk.
+    /// The SIP user or trunk.
     pub name: String,
     /// Its contact.
     pub contact: String,
-    /// Seconds that are left.
+    /// Seconds until it expires.
     pub expires_seconds: u32,
     /// The transport that it came over.
     pub transport: String,
-    /// What it calls itself.
+    /// Its User-Agent header.
     pub user_agent: String,
     /// The node that holds it.
     pub node: String,
@@ -246,14 +247,14 @@ pub struct Registration {
 /// The nodes of the cluster.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Nodes {
-    /// By name.
+    /// Sorted by name.
     pub nodes: Vec<Node>,
-    /// Nodes that did not answer; they are among `nodes` with what the cluster knows of them.
+    /// Nodes that did not respond. They still appear in `nodes`, with the data that the cluster has.
     #[serde(default)]
     pub missing: Vec<Missing>,
 }
 
-/// One node. What only the node itself knows is absent while it does not answer.
+/// One node. Fields that only the node itself knows are absent while it does not respond.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Node {
     /// Unique in the cluster.
@@ -268,10 +269,11 @@ pub struct Node {
     /// Calls that it owns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls: Option<u64>,
-    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have answered.
+    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have
+    /// answered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dependent_calls: Option<u64>,
-    /// Addresses of record of its own shards, not those of which it keeps a copy for another node.
+    /// Addresses of record in its own shards, excluding replicas held for other nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registrations: Option<u64>,
     /// Sessions on its relay.
@@ -280,37 +282,37 @@ pub struct Node {
     /// The revision of its tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
-    /// The digest of all rows: the same on all nodes that have one revision and run one release.
+    /// The digest of all rows. Equal on nodes with the same revision and release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
     /// Milliseconds until its lease runs out, by its own clock.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_remaining_ms: Option<u64>,
-    /// Milliseconds to it and back; absent for the node that answers.
+    /// The round-trip time in milliseconds; absent for the responding node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rtt_ms: Option<f64>,
-    /// Since when it runs.
+    /// When it started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started: Option<String>,
-    /// Of the software.
+    /// Its software version.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
 }
 
-/// The numbers that we serve.
+/// The DIDs.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Numbers {
-    /// In their order.
+    /// Sorted by number.
     pub numbers: Vec<Number>,
     /// There are more than these.
     #[serde(default)]
     pub more: bool,
-    /// Nodes that did not answer, so that the state of what they serve is not known.
+    /// Nodes that did not respond, so the state of their destinations is unknown.
     #[serde(default)]
     pub missing: Vec<Missing>,
 }
 
-/// A number that we serve.
+/// A DID.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Number {
     /// With its `+`.
@@ -332,12 +334,12 @@ pub struct Number {
     /// Where they go when it cannot be reached.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_unreachable: Option<String>,
-    /// Of what it leads to: `registered`, `not registered`, `up`, `down`, `unknown`; absent where there is none.
+    /// The destination's state: `registered`, `not registered`, `up`, `down` or `unknown`; absent if it has none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<String>,
 }
 
-/// Which call records. A parameter that is not known is a mistake: without it the records of everybody would be shown.
+/// A filter for CDRs. Unknown parameters are rejected, because ignoring a misspelt one would expose all accounts' CDRs.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CdrFilter {
@@ -362,35 +364,35 @@ pub struct CdrFilter {
     /// From or to this number, as received or as sent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<String>,
-    /// Only calls that nobody answered.
+    /// Only unanswered calls.
     #[serde(default)]
     pub failed: bool,
-    /// Only what was written behind this place: `next` of the answer before.
+    /// Only CDRs written after this cursor, the `next` of the previous response.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// At most so many: the oldest behind `after` or from `since` on, else the newest.
+    /// The most CDRs to return: the oldest after `after` or `since`, or else the newest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
 }
 
-/// Call records.
+/// A page of CDRs.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Cdrs {
     /// The oldest first; those of one node in the order in which it wrote them.
     pub cdrs: Vec<Cdr>,
-    /// There are more: newer ones behind `next`, or, where the newest were asked for, older ones.
+    /// There are more: newer ones after `next` or, if the newest were requested, older ones.
     #[serde(default)]
     pub more: bool,
-    /// The place behind these, for `after`: whoever goes on from there gets each record once.
+    /// The cursor for `after`. Continuing from it returns each CDR exactly once.
     #[serde(default)]
     pub next: String,
-    /// Files with records from before this time were taken away, and are not looked through.
+    /// Files with CDRs from before this time have been collected and are not searched.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collected: Option<String>,
-    /// Nodes that did not answer. What they have comes behind `next` when they do.
+    /// Nodes that did not respond. Their CDRs will follow `next` once they do.
     #[serde(default)]
     pub missing: Vec<Missing>,
 }
 
-/// One row: column to text, by the names of the CSV files.
+/// One CDR, as a map from CSV column name to value.
 pub type Cdr = BTreeMap<String, String>;

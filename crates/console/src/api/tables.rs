@@ -1,4 +1,4 @@
-//! The tables: apply, history, rollback, and why a call goes where it goes.
+//! The tables: apply, history, rollback and route explanation.
 
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ pub struct Apply {
     /// Who applies it.
     #[serde(default)]
     pub who: String,
-    /// Why.
+    /// The reason for the change.
     #[serde(default)]
     pub comment: String,
 }
@@ -29,22 +29,22 @@ pub struct File {
 /// What an apply or a rollback did, or would do.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Applied {
-    /// The revision after it; that of before, if nothing changed or it was a dry run.
+    /// The resulting revision; the previous one if nothing changed or this was a dry run.
     pub revision: u64,
-    /// Whether it was only looked at.
+    /// Whether this was a dry run.
     pub dry_run: bool,
-    /// The difference, a line a row, beginning with `+`, `~` or `-`.
+    /// The diff, one line per row, starting with `+`, `~` or `-`.
     pub changes: Vec<String>,
-    /// What the files write that is not in force yet, and what else has to be known.
+    /// Settings in the files that have no effect yet, and other notes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
-    /// What the files say and hardly mean, such as a screen that stops every call.
+    /// Probable mistakes, such as a blocklist that rejects every call.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
-    /// What it takes away: limits, plans without their routes, tables of which nothing is left.
+    /// Destructive effects: removed limits, plans that lose their routes, and emptied tables.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub losses: Vec<String>,
-    /// The digest of the tables after it: for `since`, if the files are changed and applied again.
+    /// The digest of the resulting tables. Pass it as `since` when applying edited files again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
 }
@@ -65,18 +65,19 @@ pub struct Revision {
     pub at: String,
     /// Who made it.
     pub who: String,
-    /// Why.
+    /// The reason for the change.
     pub comment: String,
     /// Rows that were new.
     pub added: u64,
-    /// Rows that were there with other content.
+    /// Existing rows whose content changed.
     pub changed: u64,
-    /// Rows that were gone after it.
+    /// Rows that were deleted.
     pub deleted: u64,
-    /// The revision that it returned to.
+    /// The revision that it rolled back to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rollback_to: Option<u64>,
-    /// The digest of all rows then: tables that hold the same have the same, on whatever node or cluster of one release.
+    /// The digest of all rows at this revision. Equal content gives an equal digest on any node or cluster of the same
+    /// release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<String>,
 }
@@ -86,23 +87,23 @@ pub struct Revision {
 pub struct RevisionDetail {
     /// The revision.
     pub revision: Revision,
-    /// The difference, a line a row.
+    /// The diff, one line per row.
     pub changes: Vec<String>,
 }
 
-/// A return to an earlier revision.
+/// A rollback to an earlier revision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rollback {
     /// The revision to return to; 0 is the empty tables of the start.
     pub revision: u64,
-    /// Only say what would change.
+    /// Only report what would change.
     #[serde(default)]
     pub dry_run: bool,
-    /// Who asks.
+    /// Who requests it.
     #[serde(default)]
     pub who: String,
-    /// Why.
+    /// The reason for the rollback.
     #[serde(default)]
     pub comment: String,
 }
@@ -110,34 +111,34 @@ pub struct Rollback {
 /// A call to explain.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct RouteQuery {
-    /// The trunk that it comes from, or the name of a line.
+    /// The ingress trunk, or the name of a SIP user.
     pub trunk: String,
     /// The called number as dialled, a tech prefix included.
     pub called: String,
     /// The caller.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller: Option<String>,
-    /// When; absent is now.
+    /// The time of the call; now if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub at: Option<String>,
 }
 
-/// The decision on a call.
+/// The routing decision for a call.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Route {
     /// The revision of the tables that decided.
     pub revision: u64,
-    /// The called number as the switch writes it; absent if it is no number to whoever dials it.
+    /// The called number in normalised form; absent if it is not valid in the caller's notation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub called: Option<String>,
-    /// How the numbers were read, in words.
+    /// How the numbers were interpreted, in words.
     #[serde(default)]
     pub steps: Vec<String>,
     /// What is tried, in order. Empty if the call is refused.
     pub attempts: Vec<Attempt>,
-    /// Everything that was looked at.
+    /// All candidates that were considered.
     pub candidates: Vec<Candidate>,
-    /// The routing number of a ported number.
+    /// The LRN of a ported number.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lrn: Option<String>,
     /// Whether it is an emergency call.
@@ -150,7 +151,7 @@ pub struct Route {
     pub sip_code: Option<u16>,
 }
 
-/// One thing to try.
+/// One planned attempt.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Attempt {
     /// `trunk:NAME`, `registered:NAME` (the contact of a trunk) or `user:NAME`.
@@ -165,7 +166,7 @@ pub struct Attempt {
     /// The called number as it is sent there.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub called_out: Option<String>,
-    /// The caller's, if one is shown.
+    /// The caller ID as sent, if one is presented.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller_out: Option<String>,
     /// The account that would pay for this attempt.
@@ -173,7 +174,7 @@ pub struct Attempt {
     pub payer: Option<String>,
 }
 
-/// A trunk or line that was looked at.
+/// A trunk or SIP user that was considered.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Candidate {
     /// `trunk alpha`, `user alice`.
@@ -184,10 +185,10 @@ pub struct Candidate {
     pub kept: bool,
     /// Why, or why not.
     pub why: String,
-    /// What a call of three minutes costs by it, with the currency.
+    /// The cost of a three-minute call on this route, with the currency.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cost: Option<String>,
-    /// What such a call earns.
+    /// The profit on such a call.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub profit: Option<String>,
 }

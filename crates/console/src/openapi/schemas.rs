@@ -1,4 +1,4 @@
-//! The schemas of what goes over the wire, in a short notation: `name: type`, `?` for what may be absent, `[]` for a list.
+//! The API's JSON schemas, in a short notation: `name: type`, with `?` for an optional field and `[]` for a list.
 
 use serde_json::{Map, Value, json};
 
@@ -128,7 +128,7 @@ const SCHEMAS: &[(&str, &str)] = &[
     ),
 ];
 
-/// All of them by name.
+/// All schemas by name.
 pub(super) fn all() -> Map<String, Value> {
     SCHEMAS.iter().map(|(name, fields)| ((*name).to_owned(), schema(fields))).collect()
 }

@@ -1,4 +1,4 @@
-//! The money of accounts: seen by whoever sees what calls cost, changed by whoever may book payments.
+//! Account balances and payments. Reading needs the same scope as CDRs; posting payments has its own.
 
 use super::{Desk, Route};
 use crate::accounts::{self, payment, unknown};
@@ -47,7 +47,7 @@ async fn all(State(desk): State<Desk>) -> Json<Accounts> {
     Json(Accounts { accounts, waits: waits.map(|why| why.to_string()) })
 }
 
-/// The currency of an account; nothing if it was taken out of the tables and is still in the ledger.
+/// An account's currency; `None` if it was removed from the tables but is still in the ledger.
 fn currency(desk: &Desk, name: &str) -> Result<Option<Currency>, Problem> {
     let view = desk.tables.view();
     match view.account(name) {

@@ -1,4 +1,4 @@
-//! The cluster: how it stands, who is being emptied, and who does not belong to it any more.
+//! Cluster routes: status, drain, node removal and rescue.
 
 use super::{Desk, Route};
 use crate::api::{Cluster, Drain, Rescue};

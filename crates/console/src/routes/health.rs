@@ -1,4 +1,4 @@
-//! Whether the process lives, whether it takes calls, and what it counts.
+//! Liveness, readiness and metrics routes.
 
 use super::{Desk, Route};
 use crate::auth::Scope;
@@ -29,7 +29,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-/// What whoever asks whether the process lives is told.
+/// The body of a liveness response.
 pub(crate) const ALIVE: &str = "alive\n";
 
 async fn healthz() -> &'static str {

@@ -1,4 +1,4 @@
-//! Files of rates, numbers, ported numbers and lines; backups and their way back.
+//! Routes for importing rates, DIDs, ported numbers and SIP users, and for backup and restore.
 
 use super::{Desk, IMPORT_MAX, PATIENCE_IMPORT, Route};
 use crate::api::{Imported, Imports};
@@ -59,11 +59,11 @@ const WHO: Meaning = ("who", "string", "Author of the revision");
 const COMMENT: Meaning = ("comment", "string", "Comment stored with the revision");
 const ID: Meaning = ("id", "string", "The ID under which /api/v1/imports lists it");
 
-/// What a backup is sent as.
+/// The content type of a backup.
 const OF_A_BACKUP: &str = "application/x-tandem-backup";
-/// Backups that are made at the same time: each holds its revision of the tables.
+/// Limits concurrent backups, because each keeps its revision of the tables in memory.
 static BACKUPS: Semaphore = Semaphore::const_new(2);
-/// Pieces of a backup that wait to be sent.
+/// The capacity of the queue of unsent backup chunks.
 const PIECES: usize = 4;
 
 const OF_BACKUP: &[Meaning] = &[DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
@@ -154,7 +154,7 @@ struct OfRates {
     id: Option<String>,
 }
 
-/// What every import is asked for.
+/// The parameters common to all imports.
 struct How {
     profile: Profile,
     sheet: Option<String>,
@@ -167,7 +167,7 @@ struct How {
     id: Option<String>,
 }
 
-/// Parameters of an import: some of its own, and those of all.
+/// Defines an import's parameters: its own plus the common ones.
 macro_rules! parameters {
     ($name:ident { $($own:ident),+ }) => {
         #[derive(Deserialize)]
@@ -238,7 +238,7 @@ async fn rates(desk: State<Desk>, request: Request) -> Answered {
     import(desk, ImportOf::Rates { deck, from, dates, decimal, deleted, past }, how, request).await
 }
 
-/// A parameter that is one of few words.
+/// Parses a parameter that is one of a few keywords.
 fn word<T>(name: &str, text: Option<String>, read: fn(&str) -> Option<T>, mend: &str) -> Result<Option<T>, Problem> {
     let known = |word: String| {
         read(&word).ok_or_else(|| Problem::new(400, format!("`{word}` is not valid")).at(name).mend(mend))
@@ -249,7 +249,7 @@ fn word<T>(name: &str, text: Option<String>, read: fn(&str) -> Option<T>, mend: 
 async fn numbers(desk: State<Desk>, request: Request) -> Answered {
     let (profile, mut asked): (_, OfNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
-    // Also with a blank behind the colon.
+    // Allow a space after the colon.
     let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
     let (to, country) = (given("to", to)?, given("country", asked.country)?);
     let options = NumberOptions { replace: how.replace, account: asked.account.map(Into::into), to, country };
@@ -270,7 +270,7 @@ async fn users(desk: State<Desk>, request: Request) -> Answered {
     import(desk, ImportOf::Users(options), how, request).await
 }
 
-/// A parameter that a type reads itself, and says what it wants.
+/// Parses a parameter with `FromStr`, using the type's error message as the hint.
 fn given<T>(name: &str, text: Option<String>) -> Result<Option<T>, Problem>
 where
     T: FromStr,
@@ -290,7 +290,8 @@ async fn restore(desk: State<Desk>, Parameters(asked): Parameters<OfBackup>, req
     import(desk, ImportOf::Backup, how, request).await
 }
 
-/// The rows are written as they are taken, on a thread that may block; a client that is slow holds no more than some pieces.
+/// Streams a backup. Rows are serialised on a blocking thread as the client reads, so a slow client buffers only a few
+/// chunks.
 async fn backup(State(desk): State<Desk>) -> Result<impl IntoResponse, Problem> {
     let place = BACKUPS.try_acquire();
     let place =
@@ -326,14 +327,14 @@ async fn import(State(desk): State<Desk>, what: ImportOf, how: How, request: Req
     let (upload, pump) = upload(body, IMPORT_MAX, progress.clone());
     let by = Signature { who, comment: comment.unwrap_or_default() };
     let import = Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress };
-    // Together: the one reads what the other moves, and a file that is wrong is still taken to its end.
+    // Run both concurrently: the import reads what the pump delivers, and an invalid file is still read to its end.
     let (moved, imported) = tokio::join!(pump.run(), desk.board.import(import));
     let result = moved.and(imported);
     running.end(result.as_ref().err());
     result.map(Json)
 }
 
-/// A page of another origin cannot send this type without being asked first, and we never agree.
+/// Checks the content type. A cross-origin page cannot send it without a CORS preflight, which we never allow.
 fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
     if kind.split(';').next().unwrap_or_default().trim() != wanted {

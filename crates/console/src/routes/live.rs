@@ -1,4 +1,4 @@
-//! Calls, trunks, registrations, nodes, numbers, call records.
+//! Routes for calls, trunks, registrations, nodes, DIDs and CDRs.
 
 use super::{Desk, Route, blocking};
 use crate::api::{
@@ -85,7 +85,7 @@ async fn calls(State(desk): State<Desk>, Parameters(mut filter): Parameters<Call
     Ok(Json(desk.board.calls(filter).await?))
 }
 
-/// The text of messages says more of the parties than whoever may merely look is to see.
+/// Returns one call. Message texts reveal more about the parties than the `read` scope allows.
 async fn call(
     State(desk): State<Desk>,
     headers: HeaderMap,
@@ -137,7 +137,7 @@ async fn numbers(State(desk): State<Desk>, Parameters(asked): Parameters<Limit>)
     Ok(Json(Numbers { numbers, more, missing }))
 }
 
-/// A trunk takes calls while one of its gateways may.
+/// A trunk's state: the best state among its gateways.
 fn state_of_trunk(trunk: &crate::api::Trunk) -> &'static str {
     let any = |state: &str| trunk.gateways.iter().any(|gateway| gateway.state == state);
     match () {
@@ -151,7 +151,7 @@ fn state_of_trunk(trunk: &crate::api::Trunk) -> &'static str {
 /// The state of each trunk by its name; empty if it has no gateway.
 type States = HashMap<String, &'static str>;
 
-/// What the first numbers lead to and stands and falls with a registration, each once.
+/// The distinct destinations of the first `limit` DIDs whose state depends on a registration.
 fn registering(view: &View, limit: usize, trunks: &States) -> Vec<Destination> {
     let rows = view.tables().numbers().values().take(limit);
     let registers = |to: &&Destination| match to {
@@ -163,7 +163,7 @@ fn registering(view: &View, limit: usize, trunks: &States) -> Vec<Destination> {
     found.into_iter().cloned().collect()
 }
 
-/// Where calls to a number go for one reason.
+/// A DID's alternative destination for one failure reason.
 fn by_reason(row: &model::Number, reason: fn(&model::ByReason) -> &Option<Destination>) -> Option<String> {
     row.by_reason.as_deref().and_then(|by| reason(by).as_ref()).map(ToString::to_string)
 }

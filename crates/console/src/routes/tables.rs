@@ -1,4 +1,4 @@
-//! The tables: shown, changed, and their past.
+//! Routes for exporting and changing the tables, and for their history.
 
 use super::{BODY_MAX, Desk, PATIENCE_IMPORT, PATIENCE_TABLES, Route, TABLES_MAX, blocking};
 use crate::api::{Applied, Apply, History, Revision, RevisionDetail, Rollback, RouteQuery};
@@ -25,14 +25,14 @@ use tokio::sync::Semaphore;
 
 type Answered<T> = Result<Json<T>, Problem>;
 
-/// Large documents that are read at the same time: each may be of 256 MB.
+/// Limits how many large documents are parsed concurrently, because each may be 256 MB.
 static READING: Semaphore = Semaphore::const_new(2);
-/// From how many bytes on a document is large. Of smaller ones as many may come as the queue of the tables takes.
+/// The size in bytes from which a document is large. Smaller ones are limited only by the tables' queue.
 const LARGE: usize = 1 << 20;
 /// Peak memory per byte of TOML while a document is read and applied.
 const MEMORY_PER_BYTE: u64 = 14;
 
-/// Beside the TOML: the revision that it shows, and the digest of its rows.
+/// Response headers of the TOML export: its revision and the digest of its rows.
 const REVISION_HEADER: &str = "x-tandem-revision";
 const DIGEST_HEADER: &str = "x-tandem-digest";
 
@@ -57,7 +57,7 @@ pub(super) fn routes() -> Vec<Route> {
             answer: Some("Applied"),
             body_max: TABLES_MAX,
             scope: Some(Scope::Tables),
-            // It may have as many rows as an import.
+            // A document may have as many rows as an import.
             patience: PATIENCE_IMPORT,
             ..Route::get("/api/v1/tables", "Applies TOML files to the tables as one revision", || put(apply))
         },
@@ -112,7 +112,7 @@ fn written(digest: u64) -> String {
     format!("{digest:016x}")
 }
 
-/// Digests with commas between them.
+/// Parses comma-separated digests.
 fn digests(text: &str) -> Result<Vec<u64>, Problem> {
     let read = |digest: &str| {
         let what = || Problem::new(400, format!("`{digest}` is not a valid table digest")).at("since");
@@ -138,7 +138,7 @@ struct How {
 async fn apply(State(desk): State<Desk>, Parameters(how): Parameters<How>, request: Request) -> Answered<Applied> {
     let place =
         || READING.try_acquire().map_err(|_| Problem::new(503, "other large documents are being read; try again"));
-    // Before it comes, where it says how long it is.
+    // Take the permit before reading the body, if its length is declared.
     let early = preview::is_large(&request).then(place).transpose()?;
     let Body(asked) = Body::<Apply>::from_request(preview::look(request, TABLES_MAX).await?, &()).await?;
     let Apply { files, who, comment } = asked;
@@ -154,7 +154,7 @@ async fn apply(State(desk): State<Desk>, Parameters(how): Parameters<How>, reque
     let tables = desk.tables.clone();
     let document = blocking(move || {
         let files: Vec<_> = files.into_iter().map(|file| (file.name.into(), file.text)).collect();
-        // Whatever is wrong with a row is found before a million others fill the memory.
+        // Find invalid rows before a million others fill the memory.
         let wrong = files.iter().find_map(|(name, text): &(PathBuf, String)| Preview::whole(name, text).err());
         if let Some(Wrong { errors, .. }) = wrong {
             return Err(Problem::of_tables(&errors));
@@ -165,12 +165,12 @@ async fn apply(State(desk): State<Desk>, Parameters(how): Parameters<How>, reque
         }
         let document = Document::parse(&files).map_err(|errors| Problem::of_tables(&errors))?;
         drop(files);
-        // While a large one was read, whatever had been applied before has come here too.
+        // Earlier changes may have reached this node while a large document was being parsed.
         let view = if is_large { tables.view() } else { view };
         let advice = match Advice::on(&view, &document, prune, &tables) {
             Ok(advice) => advice,
             Err(errors) if is_large => return Err(Problem::of_tables(&errors)),
-            // The leader may know more, and says what does not fit.
+            // The leader may have a newer revision, so let it report the errors.
             Err(_) => Advice::default(),
         };
         Ok((document, advice))
@@ -193,19 +193,19 @@ async fn apply(State(desk): State<Desk>, Parameters(how): Parameters<How>, reque
     Ok(Json(Applied { warnings, losses, ..answered(&desk, applied, dry_run, notes) }))
 }
 
-/// What whoever applies a document should know.
+/// Notes and warnings for the operator who applies a document.
 #[derive(Default)]
 struct Advice {
     notes: Vec<String>,
     warnings: Vec<String>,
     losses: Vec<String>,
-    /// The tables with the document, if it fits them.
+    /// The tables with the document applied, if it is valid.
     after: Option<View>,
 }
 
 impl Advice {
     /// # Errors
-    /// The document does not fit these tables.
+    /// Fails if the document is invalid against these tables.
     fn on(view: &View, document: &Document, prune: bool, handle: &::tables::Handle) -> Result<Self, Vec<model::Error>> {
         let tables = view.tables();
         let notes = document.not_in_force();
@@ -239,7 +239,7 @@ async fn revision(State(desk): State<Desk>, Path(number): Path<String>) -> Answe
     Ok(Json(RevisionDetail { revision: shown(info), changes }))
 }
 
-/// Beside the body, of which a node of an older release would take no further key.
+/// Rollback options. They are query parameters because older releases reject unknown keys in the body.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Seen {
@@ -264,10 +264,10 @@ async fn rollback(
     Ok(Json(answered(&desk, applied, dry_run, notes)))
 }
 
-/// Revisions that are named where others are taken back with the one that was meant.
+/// The most revisions listed when a rollback also reverts others.
 const NAMED: usize = 10;
 
-/// Whoever goes back behind one change takes back what others have made since; nothing where it is one alone.
+/// A note listing all revisions that a rollback reverts; empty if it reverts only one.
 fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
     let since: Vec<&RevisionInfo> = history.iter().filter(|info| info.revision > to).collect();
     if since.len() < 2 {
@@ -288,7 +288,7 @@ async fn route(State(desk): State<Desk>, Parameters(query): Parameters<RouteQuer
     let view = desk.tables.view();
     let route = explain::route(&view, &desk.board.quality(), &query)?;
     let route = explain::with_credit(route, &view, &desk.tables.ledger());
-    // Only an explanation: nobody waits for other nodes to give it.
+    // Use only local state: an explanation should not wait for other nodes.
     let standing = desk.board.own_trunks().await.unwrap_or_default();
     Ok(Json(explain::with_health(route, &standing)))
 }
