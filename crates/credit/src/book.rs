@@ -1,7 +1,7 @@
-//! The book of one account: what has come in, what its calls have cost, and what each run of a node may still spend.
+//! The balance of one account: payments, call charges, and the credit allocated to each run (process) of a node.
 //!
-//! Lent is an *allowance*: all that the calls of a run may ever cost. As records are booked, a run's charges count against its allowance and
-//! against the balance alike, so that it does not matter for what is free when that happens.
+//! An allocation is an *allowance*: the total that a run's calls may ever cost. Posting CDRs charges both the run's
+//! allowance and the balance, so the free credit does not depend on when they are posted.
 
 use crate::calendar::Day;
 use crate::money::Money;
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The runs whose records are all booked: of each node those before a number.
+/// The runs whose CDRs are all posted: for each node, those before a run number.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Settled(BTreeMap<u64, u64>);
 
@@ -33,59 +33,59 @@ impl Settled {
     }
 }
 
-/// See the module.
+/// One account's balance and credit allocations.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Book {
-    /// The opening balance, once the row of the account had one.
+    /// The opening balance, once the account's row has had one.
     opening: Option<Money>,
     /// Payments and corrections.
     paid: Money,
-    /// Whether there was any.
+    /// Whether there has been any payment or correction.
     is_paid: bool,
-    /// All records that are booked.
+    /// The total of all posted CDRs.
     charged: Money,
-    /// The last days on which something was charged, the newest first.
+    /// The last days with charges, newest first.
     days: [(Day, Money); 2],
-    /// The day for which money is lent.
+    /// The day that daily allowances apply to.
     day: Day,
-    /// Rises when somebody lacks money: whoever has some idle gives it back.
+    /// The recall counter. It increases when a run lacks credit, which makes the other runs return their unused credit.
     recall: u64,
     purses: Vec<Purse>,
 }
 
-/// What one run was lent.
+/// The credit allocated to one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Purse {
     run: Run,
     sequence: u64,
-    /// All that its calls may cost.
+    /// The total that its calls may cost.
     allowance: Money,
-    /// What of that is booked.
+    /// The part of the allowance that has been posted.
     charged: Money,
     day: Day,
-    /// All that its calls may cost on that day.
+    /// The total that its calls may cost on `day`.
     today: Money,
-    /// The last recall that it has followed.
+    /// The last recall that it has responded to.
     recall: u64,
 }
 
 impl Purse {
-    /// What it may still spend, or has spent and is not booked yet.
+    /// The part of the allowance that is unspent, or spent but not yet posted.
     fn rest(&self) -> Money {
         (self.allowance - self.charged).max(Money::ZERO)
     }
 }
 
 impl Book {
-    /// The opening balance: what the row had first.
+    /// The opening balance: the first one that the account's row had.
     #[must_use]
     pub fn opening(&self) -> Money {
         self.opening.unwrap_or_default()
     }
 
-    /// Whether its row has ever had one.
+    /// Whether the account's row has ever had an opening balance.
     #[must_use]
     pub const fn has_opening(&self) -> bool {
         self.opening.is_some()
@@ -97,48 +97,48 @@ impl Book {
         self.paid
     }
 
-    /// All records that are booked.
+    /// The total of all posted CDRs.
     #[must_use]
     pub const fn charged(&self) -> Money {
         self.charged
     }
 
-    /// Those of one day, if it is one of the last two that had any.
+    /// The charges of one day, if it is one of the last two with any.
     #[must_use]
     pub fn charged_on(&self, day: Day) -> Money {
         self.days.iter().filter(|(known, _)| *known == day).map(|(_, amount)| *amount).sum()
     }
 
-    /// What came in without what was charged.
+    /// The opening balance plus payments, minus charges.
     #[must_use]
     pub fn balance(&self) -> Money {
         self.opening() + self.paid - self.charged
     }
 
-    /// Whether anything has ever come in, be it an opening balance of zero.
+    /// Whether the account has ever been funded, even by an opening balance of zero.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.opening.is_some() || self.is_paid
     }
 
-    /// What nodes hold: calls have reserved it, or have cost it and are not booked yet, or it is kept for the next ones.
+    /// The credit allocated to nodes: reserved by calls, spent but not yet posted, or kept for future calls.
     #[must_use]
     pub fn lent(&self, settled: &Settled) -> Money {
         self.purses.iter().filter(|purse| !settled.has(purse.run)).map(Purse::rest).sum()
     }
 
-    /// Whether any of these runs of a node was lent anything.
+    /// Whether any of these runs of a node has an allocation.
     pub(crate) fn has_lent(&self, node: u64, runs: &Range<u64>) -> bool {
         self.purses.iter().any(|purse| purse.run.node == node && runs.contains(&purse.run.number))
     }
 
-    /// The last run of a node that was lent anything.
+    /// The last run of a node that has an allocation.
     pub(crate) fn last_run(&self, node: u64) -> u64 {
         let runs = self.purses.iter().map(|purse| purse.run).filter(|run| run.node == node);
         runs.map(|run| run.number).max().unwrap_or(0)
     }
 
-    /// Takes the opening balance of a row, once; whether there was one to take.
+    /// Takes the opening balance from the account's row, once. Returns whether it did.
     pub(crate) fn open(&mut self, account: &Account) -> bool {
         let opening = if self.opening.is_none() { account.balance } else { None };
         self.opening = self.opening.or(opening.map(Money::of_charge));
@@ -150,7 +150,7 @@ impl Book {
         self.is_paid = true;
     }
 
-    /// Books what records have come to. `run` is whose calls they were, unless that is not certain.
+    /// Posts the total of some CDRs. `run` is the run that carried the calls, if that is certain.
     pub(crate) fn charge(&mut self, run: Option<Run>, day: Day, amount: Money, settled: &Settled) {
         self.charged += amount;
         if self.days[0].0 < day {
@@ -162,7 +162,7 @@ impl Book {
         let Some(run) = run else { return };
         match self.purses.iter_mut().find(|purse| purse.run == run) {
             Some(purse) => purse.charged += amount,
-            // It has taken over calls before it was lent anything, and will count them among what it uses.
+            // The run took over calls before it had an allocation, and will report them in its usage.
             None if !settled.has(run) => {
                 self.forget_settled(settled);
                 let (day, recall) = (self.day, self.recall);
@@ -172,8 +172,8 @@ impl Book {
         }
     }
 
-    /// What those have left who have ended is free; what they have spent of this day is not. All of that is booked, so together it is no more than
-    /// was charged on it.
+    /// Frees the unspent allowances of settled runs. Their spending today still counts against the daily limit. It is
+    /// all posted, so its sum cannot exceed the day's charges.
     fn forget_settled(&mut self, settled: &Settled) {
         let day = self.day;
         let mut charged = self.charged_on(day);
@@ -184,7 +184,7 @@ impl Book {
         self.purses.retain(|purse| !settled.has(purse.run) || purse.day == day && purse.today > Money::ZERO);
     }
 
-    /// What could be lent now; nothing where there is no limit.
+    /// The credit available for allocation, under the balance and the daily limit; `None` where there is no limit.
     fn free(&self, terms: &Terms, settled: &Settled) -> [Option<Money>; 2] {
         let spent =
             || -> Money { self.purses.iter().filter(|purse| purse.day == self.day).map(|purse| purse.today).sum() };
@@ -192,8 +192,9 @@ impl Book {
         [balance, terms.daily.map(|daily| daily - spent())]
     }
 
-    /// Takes what a run gives back, and lends it what it lacks, as far as there is anything; and where it wants some in stock, a fair part of what
-    /// is left, so that the others of so many `nodes` find some as well. Whether the wish says anything new.
+    /// Applies a credit request: takes back what the run returns, and grants what it lacks as far as available. If it
+    /// wants spare credit, grants a fair share of the rest, leaving some for the other `nodes`. Returns whether the
+    /// request was new.
     pub(crate) fn lend(&mut self, wish: &Wish, terms: &Terms, nodes: u32, settled: &Settled) -> bool {
         let known = self.purses.iter().position(|purse| purse.run == wish.run);
         if settled.has(wish.run) || known.is_some_and(|at| self.purses[at].sequence >= wish.sequence) {
@@ -210,7 +211,7 @@ impl Book {
         self.purses.push(purse);
         let [balance, today] = self.free(terms, settled);
         let part = |free: Money| if wish.stocks { Money(free.0 / i64::from(nodes.max(1)) / 2) } else { Money::ZERO };
-        // What it keeps it may be spending just now, so that is never taken from it.
+        // Never revoke credit that the run keeps, because it may be spending it right now.
         let give = |free: Option<Money>, keeps: Money, lacks: Money| {
             let wanted = keeps + lacks;
             free.map_or(keeps, |free| wanted.max(part(free)).min(free).max(keeps))
@@ -225,14 +226,14 @@ impl Book {
             purse.allowance += given[0];
             purse.today += given[1];
             if recalls {
-                // It has just said all that it has.
+                // The run has just reported all its credit, so it has responded to this recall.
                 purse.recall = self.recall;
             }
         }
         true
     }
 
-    /// What a run reads here.
+    /// The account's state as seen by one run.
     pub(crate) fn standing(&self, run: Run, terms: &Terms, settled: &Settled) -> Standing {
         let own = self.purses.iter().find(|purse| purse.run == run);
         let may_give = |purse: &&Purse| purse.run != run && !settled.has(purse.run) && purse.rest() > Money::ZERO;

@@ -1,6 +1,7 @@
-//! The books of all accounts, as every node has them after the same entry.
+//! The balances of all accounts, identical on every node after the same entry.
 //!
-//! Who keeps them stores what [`Books::apply`] says has changed, each [`Book`] as one value, and puts it back with [`Books::insert`].
+//! The storage layer persists what [`Books::apply`] reports as changed, one value per [`Book`], and restores it with
+//! [`Books::insert`].
 
 use crate::book::{Book, Settled};
 use crate::calendar::Day;
@@ -12,49 +13,49 @@ use model::{Account, Name, Tables};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Changes that are remembered by the names of their accounts: whoever looks less often looks at all.
+/// How many recent changes are kept by account name. A reader that falls further behind must scan all accounts.
 const REMEMBERED: usize = 4096;
 
-/// What changes the books.
+/// An operation on the balances.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Entry {
-    /// An account has come: its opening balance is taken, if its row has one and had none before.
+    /// A new account: takes the opening balance from its row, unless one was taken before.
     Open {
-        /// Which one.
+        /// The account.
         account: Name,
     },
     /// A payment; a correction may be negative.
     Pay {
-        /// Whose.
+        /// The account.
         account: Name,
-        /// How much.
+        /// The amount.
         amount: Money,
     },
-    /// Records are booked.
+    /// Posts CDR charges.
     Charge {
-        /// Who pays.
+        /// The paying account.
         account: Name,
-        /// Whose calls they were, if they were those of a run that goes on. In doubt nobody's: their cost is counted twice then, until that run
-        /// is settled.
+        /// The run that carried the calls, if it is still active. If in doubt, `None`: the cost then counts twice until
+        /// that run is settled.
         run: Option<Run>,
-        /// By the account's calendar.
+        /// The day in the account's time zone.
         day: Day,
-        /// All of them together.
+        /// The total of the charges.
         amount: Money,
     },
-    /// Every record of the runs of a node before this number is booked, and whoever has taken their calls over has said what these use: what they
-    /// were lent and have not spent is free.
+    /// Frees the unspent allowances of a node's runs before this number. All their CDRs are posted, and the nodes that
+    /// took over their calls have reported those calls' usage.
     Settle {
         /// The node.
         node: u64,
         /// The first run that is not settled.
         before: u64,
     },
-    /// A run says what it holds of an account and what it lacks.
+    /// A run reports its credit for an account and requests more.
     Lend {
-        /// Which account.
+        /// The account.
         account: Name,
-        /// What it says.
+        /// The credit request.
         wish: Wish,
     },
 }
@@ -62,25 +63,25 @@ pub enum Entry {
 /// What an entry has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Changed {
-    /// The book of this account.
+    /// The account whose book changed.
     pub account: Option<Name>,
-    /// [`Books::settled`].
+    /// Whether [`Books::settled`] changed.
     pub settled: bool,
 }
 
-/// See the module.
+/// The replicated balances and credit allocations of all accounts.
 #[derive(Clone, Debug, Default)]
 pub struct Books {
     books: BTreeMap<Name, Book>,
     settled: Settled,
     /// Counts the changes.
     version: u64,
-    /// Whose the last ones were.
+    /// The accounts of the most recent changes.
     last: VecDeque<Name>,
 }
 
 impl Books {
-    /// Puts a book back that was stored.
+    /// Restores a stored book.
     pub fn insert(&mut self, account: Name, book: Book) {
         self.books.insert(account, book);
         self.forget_last();
@@ -92,7 +93,7 @@ impl Books {
         &self.settled
     }
 
-    /// Puts that back.
+    /// Restores the stored settled runs.
     pub fn set_settled(&mut self, settled: Settled) {
         self.settled = settled;
         self.forget_last();
@@ -104,31 +105,31 @@ impl Books {
         self.books.get(account)
     }
 
-    /// All of them.
+    /// All books.
     pub fn all(&self) -> impl Iterator<Item = (&Name, &Book)> {
         self.books.iter()
     }
 
-    /// What nodes hold of an account.
+    /// An account's credit that is allocated to nodes.
     #[must_use]
     pub fn lent(&self, account: &str) -> Money {
         self.book(account).map_or(Money::ZERO, |book| book.lent(&self.settled))
     }
 
-    /// Whether a node was lent anything in a run before this number that is not settled.
+    /// Whether a node has an allocation in an unsettled run before this number.
     #[must_use]
     pub fn has_lent(&self, node: u64, before: u64) -> bool {
         let runs = self.settled.of(node)..before;
         self.books.values().any(|book| book.has_lent(node, &runs))
     }
 
-    /// What an account is held to.
+    /// An account's credit limits.
     #[must_use]
     pub fn terms(&self, account: &Account) -> Terms {
         Terms::of(account, account.balance.is_some() || self.book(&account.name).is_some_and(Book::is_open))
     }
 
-    /// What a run reads of an account.
+    /// An account's state as seen by one run.
     #[must_use]
     pub fn standing(&self, account: &Account, run: Run) -> Standing {
         let terms = self.terms(account);
@@ -138,8 +139,8 @@ impl Books {
         }
     }
 
-    /// A run of a node that begins now. Its number is greater than all that the books know of that node: where they are those of an older disk,
-    /// the time is.
+    /// Creates a new run for a node. Its number exceeds all that the books know for that node. It is also at least the
+    /// current time, in case the books come from an older disk.
     #[must_use]
     pub fn next_run(&self, node: u64, at: Wall) -> Run {
         let known = self.books.values().map(|book| book.last_run(node)).max().unwrap_or(0).max(self.settled.of(node));
@@ -152,15 +153,16 @@ impl Books {
         self.version
     }
 
-    /// The accounts whose books have changed since a version, some of them more than once; nothing if those are not remembered any more, or all
-    /// may have.
+    /// The accounts changed since a version, possibly with duplicates. `None` if that history is no longer kept or any
+    /// account may have changed.
     pub fn changed_since(&self, version: u64) -> Option<impl Iterator<Item = &Name>> {
         let changes = usize::try_from(self.version.checked_sub(version)?).ok()?;
         let first = self.last.len().checked_sub(changes)?;
         Some(self.last.range(first..))
     }
 
-    /// Makes an entry, by the rows as they are then; `nodes` carry calls. All nodes do the same, so nothing else has a say.
+    /// Applies an entry against the tables at that point in the log. `nodes` is the number of nodes that carry calls.
+    /// Every node applies it, so the result must depend on nothing else.
     pub fn apply(&mut self, entry: &Entry, tables: &Tables, nodes: u32) -> Changed {
         let account = match entry {
             Entry::Settle { node, before } => return self.settle(*node, *before),
@@ -179,7 +181,7 @@ impl Books {
                 true
             }
             Entry::Charge { run, day, amount, .. } => {
-                // Of an account that is held to nothing, no run counts what its calls have cost.
+                // Runs do not track usage for an account without limits.
                 let run = run.filter(|_| row.is_some_and(|row| Terms::may_hold(row)));
                 book.charge(run, *day, *amount, &self.settled);
                 true
@@ -205,14 +207,14 @@ impl Books {
         Changed { account: None, settled }
     }
 
-    /// Any book may have changed.
+    /// Clears the change history, because any book may have changed.
     fn forget_last(&mut self) {
         self.version += 1;
         self.last.clear();
     }
 }
 
-/// The book that an account begins with.
+/// The initial book of an account.
 fn opened(account: &Account) -> Book {
     let mut book = Book::default();
     book.open(account);

@@ -1,4 +1,4 @@
-//! The days of an account, by the calendar of its time zone.
+//! Calendar days in an account's time zone.
 
 use clock::Wall;
 use jiff::Timestamp;
@@ -13,7 +13,7 @@ const EPOCH: Date = jiff::civil::date(1970, 1, 1);
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub struct Day(pub i32);
 
-/// Says which day it is: nearly always that of the last question, which costs two comparisons.
+/// Maps times to days. It caches the last day, so most lookups cost two comparisons.
 #[derive(Clone, Debug)]
 pub struct Calendar {
     zone: TimeZone,
@@ -23,10 +23,10 @@ pub struct Calendar {
 }
 
 impl Calendar {
-    /// Of a time zone by its IANA name; UTC if there is none.
+    /// Creates the calendar for an IANA time zone name; UTC if there is none.
     #[must_use]
     pub fn of(zone: Option<&str>) -> Self {
-        // The system's rules are newer than those that the program carries, but a system may lack the zone.
+        // The system's rules are newer than the bundled ones, but the system may lack the zone.
         let find = |name: &str| TimeZone::get(name).or_else(|_| TimeZoneDatabase::bundled().get(name)).ok();
         Self { zone: zone.and_then(find).unwrap_or(TimeZone::UTC), day: Day::default(), span: 0..0 }
     }

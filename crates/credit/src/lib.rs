@@ -1,13 +1,16 @@
-//! Money of accounts that is lent to the nodes of a cluster, so that none is spent twice and hardly a call asks another node.
+//! Credit control: allocates account credit to the nodes of a cluster, so that none is spent twice and few calls wait
+//! for another node.
 //!
-//! [`Books`] are replicated: every node has them after the same entry, so the order of entries alone decides who gets what, and whatever was
-//! lent is known to most nodes before it is spent. One [`Member`] on every node has what was lent to it, and its calls take from that. There is no
-//! leader who would have to be counted after, no lease and no clock that matters.
+//! [`Books`] are replicated and identical on every node after the same entry. The order of entries alone decides each
+//! allocation, and a majority of nodes knows it before it is spent. A [`Member`] on each node holds that node's
+//! allocation, and calls reserve from it. There is no credit leader whose failure would need a recount, no lease and no
+//! dependence on clocks.
 //!
-//! Lent is an allowance: all that the calls of one [`Run`], one process of a node, may cost from its beginning. What they have cost is booked
-//! some time later, which changes nothing of what is free. What a run that is gone was allowed stays lent until all its records are booked.
+//! An allocation is an allowance: the total that the calls of one [`Run`] (one process of a node) may cost since its
+//! start. Their charges are posted later, which does not change the free credit. The allowance of a terminated run
+//! stays allocated until all its CDRs are posted.
 //!
-//! Pure: no socket, no file, no clock, no chance.
+//! This crate is pure: no sockets, files, clocks or randomness.
 
 mod book;
 mod books;
@@ -27,15 +30,15 @@ pub use wish::{Funds, Run, Standing, Wish};
 
 use std::time::Duration;
 
-/// Longest wait of a call for money: as long as the tables may take to find another leader.
+/// The longest that a call waits for credit: as long as a Raft leader election may take.
 pub const MAX_WAIT: Duration = Duration::from_secs(4);
-/// Calls of one account that may wait on a node at a time.
+/// The most calls per account that may wait for credit on one node.
 pub const MAX_WAITING: usize = 4096;
-/// Books that do not answer for so long are out of reach.
+/// The timeout after which the ledger counts as unreachable.
 pub const PATIENCE: Duration = Duration::from_secs(2);
-/// Where too little is left, the others have so long to give back what is idle.
+/// How long other nodes have to return unused credit after a recall.
 pub const RECALL: Duration = Duration::from_millis(500);
-/// An account in which nothing was left is not looked at again for so long, unless something has come in.
+/// How long an exhausted account is not queried again, unless credit becomes available.
 pub const EMPTY: Duration = Duration::from_secs(1);
-/// Between two wishes that could as well wait.
+/// The minimum interval between non-urgent credit requests.
 pub const PAUSE: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
-//! What one node has of an account's money. It never knows which call has reserved it.
+//! One node's allocation of an account's credit. It does not track which call holds a reservation.
 //!
-//! Uses + keeps = what it may spend, at any time. A call takes from what the node keeps and asks nobody. Calls that find too little wait in order
-//! while one [`Wish`] is under way for all of them.
+//! At all times, used plus spare credit equals the allowance. A call reserves from the spare credit locally. Calls that
+//! find too little wait in order, while one credit request ([`Wish`]) is in flight for all of them.
 
 mod asking;
 
@@ -14,39 +14,39 @@ use asking::Open;
 use clock::Instant;
 use std::collections::VecDeque;
 
-/// A call gets no more than it needs if that is more than such a part of what the node keeps.
+/// A call gets at most the spare credit divided by this, unless its minimum is higher.
 const PARTS: i64 = 8;
 
-/// Stands for a call that waits. It is unique within its member.
+/// Identifies a waiting call. Unique within its member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Ticket(u64);
 
-/// What a call wants to reserve.
+/// The amount that a call wants to reserve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Want {
-    /// With less it cannot go on.
+    /// The minimum that it needs to continue.
     pub least: Money,
-    /// So much if it is there.
+    /// The amount to reserve if it is available.
     pub most: Money,
 }
 
-/// What a call has reserved, and what of that counts for which day.
+/// A call's reservation, and the part of it that counts against a day's limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stake {
-    /// All of it.
+    /// The total amount.
     pub amount: Money,
     day: Day,
     today: Money,
 }
 
 impl Stake {
-    /// What of it counts for a day.
+    /// The part that counts against `day`.
     #[must_use]
     pub fn on(&self, day: Day) -> Money {
         if self.day == day { self.today } else { Money::ZERO }
     }
 
-    /// Both together.
+    /// The sum of two reservations.
     #[must_use]
     pub fn with(self, more: Self) -> Self {
         // The older day is over.
@@ -60,32 +60,33 @@ impl Stake {
 pub enum Refusal {
     /// The account has too little left.
     Empty,
-    /// This node has too little, and the books cannot be reached.
+    /// This node has too little credit, and the ledger is unreachable.
     Unreachable,
-    /// [`MAX_WAITING`] calls wait already.
+    /// [`MAX_WAITING`] calls are already waiting.
     Crowded,
 }
 
-/// What [`Member::reserve`] says.
+/// The result of [`Member::reserve`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum Reserve {
-    /// It is reserved.
+    /// The credit is reserved.
     Taken(Stake),
-    /// It is not.
+    /// The reservation was refused.
     Refused(Refusal),
     /// The call waits until [`Effect::Granted`] or [`Effect::Denied`].
     Ask(Ticket),
 }
 
-/// What a member asks its shell to do.
+/// An action for a member's driver.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Enter this in the books. [`Member::read`] hears what stands there then, or [`Member::failed`] that it may not have been entered.
+    /// Propose this credit request to the ledger. Report the resulting state with [`Member::read`], or a possible
+    /// failure with [`Member::failed`].
     Enter(Wish),
-    /// A call that waited has this; if it is gone meanwhile, it is to be given back.
+    /// A waiting call got this reservation. If the call has ended meanwhile, release it.
     Granted(Ticket, Stake),
-    /// It gets nothing.
+    /// A waiting call is refused.
     Denied(Ticket, Refusal),
 }
 
@@ -96,16 +97,16 @@ struct Waiter {
     until: Instant,
 }
 
-/// See the module.
+/// One node's allocation of one account's credit.
 #[derive(Clone, Debug)]
 pub struct Member {
     run: Run,
     terms: Terms,
-    /// On a node that cannot reach the books calls go on without money.
+    /// Calls may proceed without credit while the ledger is unreachable.
     trusts: bool,
-    /// All that calls have cost since the run began, and what they have reserved.
+    /// The cost of all calls since the run began, plus current reservations.
     uses: Funds,
-    /// All that they may cost.
+    /// The total that calls may cost.
     allowance: Funds,
     day: Day,
     waiting: VecDeque<Waiter>,
@@ -115,28 +116,28 @@ pub struct Member {
     /// The account is over its balance, or over its daily limit: this node's spare credit is no longer covered.
     is_over_balance: bool,
     is_over_daily: bool,
-    /// The books do not answer.
+    /// The ledger is unreachable.
     is_lost: bool,
-    /// After a failure nothing is asked before this.
+    /// After a failure, no request is sent before this time.
     retry_at: Instant,
-    /// The last recall that was followed, and the last that was heard of.
+    /// The last recall responded to, and the last one seen.
     recall: [u64; 2],
-    /// Since when calls wait though the books were asked for them.
+    /// Since when calls have been waiting although a request for them was answered.
     short: Option<Instant>,
-    /// There is nothing left, as it was found just now.
+    /// Until when the account is treated as exhausted.
     empty_until: Instant,
-    /// Something is free in the books that was not when they were asked last.
+    /// More credit may be available than at the last request.
     has_hope: bool,
-    /// Below this the stock is filled up.
+    /// The level below which spare credit is replenished.
     low: Money,
-    /// Others were last asked to give back what is idle, and the stock was last asked for.
+    /// When a recall was last requested. `stocked_at` is when spare credit was last requested.
     recalled_at: Option<Instant>,
     stocked_at: Option<Instant>,
     effects: VecDeque<Effect>,
 }
 
 impl Member {
-    /// The part of a run that has just begun: it has nothing.
+    /// Creates the member for a new run, with no credit.
     #[must_use]
     pub fn new(run: Run, terms: Terms, trusts: bool) -> Self {
         Self {
@@ -165,7 +166,7 @@ impl Member {
         }
     }
 
-    /// Reserves for a call, on a day of the account.
+    /// Reserves credit for a call. `day` is in the account's time zone.
     pub fn reserve(&mut self, now: Instant, day: Day, want: Want) -> Reserve {
         self.begin_day(day);
         if self.waiting.is_empty()
@@ -194,14 +195,15 @@ impl Member {
         Reserve::Ask(ticket)
     }
 
-    /// A waiting call gives up. False if it does not wait any more: it has its money then, or was denied it.
+    /// Cancels a waiting call's request. Returns `false` if it was already granted or denied.
     pub fn cancel(&mut self, ticket: Ticket) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|waiter| waiter.ticket != ticket);
         before != self.waiting.len()
     }
 
-    /// Reserves for a call that no limit may end: one that another node had, or that goes on though the books cannot be reached.
+    /// Reserves credit regardless of limits, for a call that was taken over or that proceeds while the ledger is
+    /// unreachable.
     pub fn adopt(&mut self, now: Instant, day: Day, amount: Money) -> Stake {
         self.begin_day(day);
         let stake = self.add(amount);
@@ -209,17 +211,17 @@ impl Member {
         stake
     }
 
-    /// A call gives back what it has reserved, and has cost this.
+    /// Releases a call's reservation and records its cost.
     pub fn release(&mut self, now: Instant, day: Day, stake: Stake, cost: Money) {
         self.begin_day(day);
         let back = stake.amount - cost;
         self.uses.balance -= back;
-        // What was reserved yesterday and is given back is none of today's.
+        // Releasing yesterday's reservation does not reduce today's usage.
         self.uses.today -= back.min(stake.on(self.day));
         self.settle(now);
     }
 
-    /// The row of the account has changed, or money has come in for the first time.
+    /// Updates the limits after the account's row changed or the account was first funded.
     pub fn hold_to(&mut self, now: Instant, terms: Terms, trusts: bool) {
         self.trusts = trusts;
         if std::mem::replace(&mut self.terms, terms) != terms {
@@ -228,7 +230,7 @@ impl Member {
         }
     }
 
-    /// Does what is due.
+    /// Processes expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.settle(now);
     }
@@ -243,18 +245,18 @@ impl Member {
         lost.into_iter().chain(overdue).chain(given_up).chain(retry).min()
     }
 
-    /// The next thing to do, until there is none.
+    /// Returns the next effect, if any.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// All that calls have cost since the run began, and what they have reserved.
+    /// The cost of all calls since the run began, plus current reservations.
     #[must_use]
     pub const fn uses(&self) -> Funds {
         self.uses
     }
 
-    /// What the next calls may reserve here without asking; nothing where there is no limit.
+    /// The spare credit that calls can reserve locally; `None` if there is no limit.
     #[must_use]
     pub fn keeps(&self) -> Option<Money> {
         let kept = |is_limited: bool, allowance: Money, uses: Money| is_limited.then(|| allowance - uses);
@@ -263,31 +265,32 @@ impl Member {
         balance.into_iter().chain(today).min()
     }
 
-    /// Calls that wait.
+    /// The number of waiting calls.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.waiting.len()
     }
 
-    /// The number of its last wish.
+    /// The sequence number of the last credit request.
     #[must_use]
     pub const fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    /// Whether calls here may cost more than the books know of: they were taken over from another node, and the next wish says so.
+    /// Whether usage exceeds the allowance because calls were taken over from another node. The next request reports
+    /// it.
     #[must_use]
     pub fn owes(&self) -> bool {
         self.keeps().is_some_and(|keeps| keeps < Money::ZERO)
     }
 
-    /// Whether the books do not answer.
+    /// Whether the ledger is unreachable.
     #[must_use]
     pub const fn is_lost(&self) -> bool {
         self.is_lost
     }
 
-    /// A new day begins with nothing spent. Clocks of two nodes may differ, so it never goes back.
+    /// Resets the daily amounts on a new day. The day never goes back, because node clocks may differ.
     fn begin_day(&mut self, day: Day) {
         if day > self.day {
             self.day = day;
@@ -302,7 +305,8 @@ impl Member {
         self.is_over_balance || self.is_over_daily
     }
 
-    /// Reserves what is wanted, or a part of what there is if it is enough: where little is left, one call must not have all of it.
+    /// Reserves the wanted amount, or a share of the spare credit if that meets the minimum. When credit is low, one
+    /// call must not take all of it.
     fn take(&mut self, want: Want) -> Option<Stake> {
         let Some(keeps) = self.keeps().map(|keeps| keeps.max(Money::ZERO)) else { return Some(self.add(want.most)) };
         let keeps = if self.is_over_limit() { Money::ZERO } else { keeps };
@@ -315,7 +319,7 @@ impl Member {
         Stake { amount, day: self.day, today: amount }
     }
 
-    /// Gives what is there to those who wait, in order.
+    /// Grants the available credit to waiting calls, in order.
     fn serve(&mut self) {
         while let Some(first) = self.waiting.front().copied()
             && let Some(stake) = self.take(first.want)
@@ -336,7 +340,7 @@ impl Member {
         }
     }
 
-    /// Denies those who wait in vain.
+    /// Resolves the waiting calls that can no longer get credit in time.
     fn give_up(&mut self, now: Instant) {
         self.is_lost |= self.open.as_ref().is_some_and(|open| open.lost_at() <= now);
         let is_empty = self.short.is_some_and(|since| since + RECALL <= now);
@@ -350,7 +354,7 @@ impl Member {
                 (false, false) => Effect::Denied(first.ticket, Refusal::Unreachable),
             };
             self.effects.push_back(effect);
-            // Whoever stands behind it may need less.
+            // The next call may need less.
             self.serve();
         }
         if is_empty {
@@ -358,7 +362,7 @@ impl Member {
         }
     }
 
-    /// Nothing is left, and for a moment nobody is asked again.
+    /// Marks the account as exhausted, which briefly suppresses requests.
     fn find_empty(&mut self, now: Instant) {
         (self.short, self.has_hope) = (None, false);
         self.empty_until = now + EMPTY;

@@ -1,4 +1,4 @@
-//! An amount as it is kept in books: whole millionths of a currency, as amounts of calls are rounded.
+//! Amounts in the ledger: integer millionths of a currency unit, the precision of call charges.
 
 use rating::PLACES;
 use rust_decimal::{Decimal, RoundingStrategy};
@@ -7,15 +7,15 @@ use std::fmt;
 use std::iter::Sum;
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 
-/// Millionths of an account's currency. What passes the greatest amount that there is ends there.
+/// Millionths of an account's currency. Arithmetic saturates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub struct Money(pub i64);
 
 impl Money {
-    /// Nothing.
+    /// Zero.
     pub const ZERO: Self = Self(0);
 
-    /// Exactly this amount; nothing where it is finer than a millionth, or beyond all amounts.
+    /// Converts an amount exactly; `None` if it is finer than a millionth or out of range.
     #[must_use]
     pub fn from_decimal(amount: Decimal) -> Option<Self> {
         let mut amount = amount.normalize();
@@ -27,7 +27,7 @@ impl Money {
         i64::try_from(amount.mantissa()).ok().filter(|_| is_whole).map(Self)
     }
 
-    /// What a call is charged: amounts of calls have no finer parts. One beyond all amounts is the greatest.
+    /// Converts a call charge, which has no finer precision. Saturates if it is out of range.
     #[must_use]
     pub fn of_charge(amount: Decimal) -> Self {
         let rounded = amount.round_dp_with_strategy(PLACES, RoundingStrategy::AwayFromZero);
@@ -35,7 +35,7 @@ impl Money {
         Self::from_decimal(rounded).unwrap_or(Self(greatest))
     }
 
-    /// The same as a number of the currency, with all its places.
+    /// The amount in currency units, with all decimal places.
     #[must_use]
     pub fn to_decimal(self) -> Decimal {
         Decimal::new(self.0, PLACES)

@@ -1,19 +1,20 @@
-//! What an account is held to.
+//! An account's credit limits.
 
 use crate::money::Money;
 use model::{Account, Billing};
 
-/// See the module. What is absent is no limit.
+/// An account's credit limit and daily limit. `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Terms {
-    /// How far below zero its balance may come.
+    /// How far the balance may go below zero.
     pub credit: Option<Money>,
-    /// What its calls may cost a day.
+    /// The limit on call charges per day.
     pub daily: Option<Money>,
 }
 
 impl Terms {
-    /// Of a row. A prepaid account into which nothing has ever come, be it an opening balance of zero, is not held to a balance.
+    /// The limits of an account. A prepaid account that was never funded, not even by an opening balance of zero, has
+    /// no balance limit.
     #[must_use]
     pub fn of(account: &Account, is_open: bool) -> Self {
         let credit = match account.billing {
@@ -23,13 +24,13 @@ impl Terms {
         Self { credit, daily: account.daily_spend_limit.map(Money::of_charge) }
     }
 
-    /// Whether it is held to nothing.
+    /// Whether the account has no limits.
     #[must_use]
     pub const fn is_none(&self) -> bool {
         self.credit.is_none() && self.daily.is_none()
     }
 
-    /// Whether a row may come to hold its account to something: where it does not, nobody has to look further.
+    /// Whether an account can have a limit at all. If not, credit control can be skipped.
     #[must_use]
     pub fn may_hold(account: &Account) -> bool {
         account.is_limited()

@@ -1,30 +1,29 @@
-//! What a node says to the books about one account, and what it reads in them. Plain data: any serde format carries it.
+//! A node's credit request for one account, and the ledger state that it reads back. Plain data for any serde format.
 
 use crate::calendar::Day;
 use crate::money::Money;
 use serde::{Deserialize, Serialize};
 
-/// One process of a node: what it holds of an account's money is counted apart from that of any other, until all that its calls have cost is
-/// booked.
+/// One process of a node. Its credit is tracked separately until all its calls' charges are posted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub struct Run {
     /// The node.
     pub node: u64,
-    /// Rises with each process of that node.
+    /// Increases with each process of that node.
     pub number: u64,
 }
 
-/// An amount of the balance, and one of what may be spent on one day.
+/// A pair of amounts: one against the balance and one against the daily limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Funds {
-    /// Of the balance.
+    /// The amount against the balance.
     pub balance: Money,
-    /// Of the day.
+    /// The amount against the daily limit.
     pub today: Money,
 }
 
 impl Funds {
-    /// The same of both.
+    /// The same amount for both.
     #[must_use]
     pub const fn both(amount: Money) -> Self {
         Self { balance: amount, today: amount }
@@ -35,40 +34,41 @@ impl Funds {
     }
 }
 
-/// What a run has of an account, and what it would like. It says all, not a difference, so one that comes twice or late changes nothing.
+/// A credit request: a run's used, spare and requested credit for an account. It holds totals rather than deltas, so a
+/// duplicate or late one has no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Wish {
-    /// Whose.
+    /// The requesting run.
     pub run: Run,
-    /// Rises with each wish of this run for this account.
+    /// Increases with each request of this run for this account.
     pub sequence: u64,
-    /// By which it counts.
+    /// The day that the daily amounts refer to.
     pub day: Day,
-    /// All that its calls have cost since it began, and what they have reserved.
+    /// The cost of all its calls since it began, plus current reservations.
     pub uses: Funds,
-    /// What it has for the next ones. What it had beyond that it has given back.
+    /// The spare credit that it keeps. Anything beyond that is returned.
     pub keeps: Funds,
-    /// What calls that wait lack beyond that.
+    /// The additional credit that waiting calls need.
     pub lacks: Funds,
-    /// It would like a fair part in stock.
+    /// Whether it wants a fair share as spare credit.
     pub stocks: bool,
-    /// Others are to give back what is idle, if there is too little.
+    /// Whether other runs should return unused credit if there is too little.
     pub recalls: bool,
-    /// The last recall that it has followed.
+    /// The last recall that it has responded to.
     pub recall: u64,
 }
 
-/// What a run reads of its account in the books.
+/// An account's ledger state as seen by one run.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
-    /// Its last wish that they have taken; 0 for none.
+    /// The run's last applied request; 0 if there is none.
     pub sequence: u64,
-    /// By which they count.
+    /// The day that the daily amounts refer to.
     pub day: Day,
-    /// All that its calls may cost, from the beginning of the run and on that day.
+    /// The total that its calls may cost, since the run began and on that day.
     pub allowance: Funds,
-    /// What could be given to somebody.
+    /// The unallocated credit.
     pub free: Money,
     /// Whether more is allocated than the balance and credit limit cover, as after a correction or a lowered limit.
     pub is_over_balance: bool,
@@ -76,8 +76,8 @@ pub struct Standing {
     pub is_over_daily: bool,
     /// The last recall.
     pub recall: u64,
-    /// The last one that this run has followed.
+    /// The last recall that this run has responded to.
     pub followed: u64,
-    /// Everybody else who may have had something idle has followed it.
+    /// All other runs that may have unused credit have responded to the last recall.
     pub is_followed: bool,
 }

@@ -1,4 +1,4 @@
-//! A member and the books: one wish at a time, and what comes of reading them.
+//! A member's exchange with the ledger: one credit request at a time, and the handling of ledger updates.
 
 use super::{Effect, Member, Refusal, Ticket};
 use crate::money::Money;
@@ -6,11 +6,11 @@ use crate::wish::{Funds, Standing, Wish};
 use crate::{PATIENCE, PAUSE};
 use clock::Instant;
 
-/// The wish under way.
+/// The credit request in flight.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
     since: Instant,
-    /// The last call that it speaks for.
+    /// The last waiting call that the request covers.
     through: Option<Ticket>,
 }
 
@@ -21,7 +21,7 @@ impl Open {
 }
 
 impl Member {
-    /// What stands in the books of this account now: after an entry of this member's, or after any other.
+    /// Processes the account's current ledger state, after this member's request or any other entry.
     pub fn read(&mut self, now: Instant, standing: &Standing) {
         self.begin_day(standing.day);
         self.is_over_balance = standing.is_over_balance;
@@ -36,7 +36,7 @@ impl Member {
             }
             self.serve();
             self.low = Money(self.keeps().unwrap_or_default().0 / 2);
-            // Whoever came since is asked for next.
+            // Calls that arrived later are covered by the next request.
             let is_short = self.waiting.front().is_some_and(|first| Some(first.ticket) <= open.through);
             if is_short {
                 self.short.get_or_insert(now);
@@ -47,7 +47,7 @@ impl Member {
         if self.short.is_some() && standing.is_followed && !self.has_hope {
             while let Some(first) = self.waiting.pop_front() {
                 self.effects.push_back(Effect::Denied(first.ticket, Refusal::Empty));
-                // Whoever stands behind it may need less.
+                // The next call may need less.
                 self.serve();
             }
             self.find_empty(now);
@@ -55,7 +55,7 @@ impl Member {
         self.settle(now);
     }
 
-    /// The wish of this number may not have been entered, or may yet be.
+    /// Handles a failed request. It may not have been committed, or may still be.
     pub fn failed(&mut self, now: Instant, sequence: u64) {
         if self.sequence == sequence && self.open.take().is_some() {
             self.is_lost = true;
@@ -64,7 +64,7 @@ impl Member {
         }
     }
 
-    /// Whether the books have to hear something, or are to be looked for.
+    /// Whether a request is needed, to update the ledger or to probe whether it is reachable.
     pub(super) fn wants(&self) -> bool {
         self.owes() || self.is_lost || self.must_return_spare() || self.has_hope && !self.waiting.is_empty()
     }
@@ -76,21 +76,22 @@ impl Member {
         self.recall[0] < self.recall[1] || self.is_over_limit() && has_spare
     }
 
-    /// Whether half of the stock is gone, and there may be more.
+    /// Whether half of the spare credit is used and more may be available.
     pub(super) fn is_low(&self, now: Instant) -> bool {
         !self.is_lost
             && self.keeps().is_some_and(|keeps| keeps < self.low)
             && self.stocked_at.is_none_or(|at| now.since(at) >= PAUSE)
     }
 
-    /// Says all that is held; no earlier wish counts any more.
+    /// Sends a request with the member's complete state. It supersedes all earlier ones.
     pub(super) fn ask(&mut self, now: Instant) {
         let follows = self.must_return_spare();
         self.recall[0] = self.recall[1];
         let mut keeps = self.allowance.with(self.uses, |allowance, uses| (allowance - uses).max(Money::ZERO));
         let mut lacks = Funds::default();
         if follows {
-            // What is asked for now would be what was just given back. What the books do not know yet is owed all the same.
+            // Request nothing, because that would take back the credit just returned. Usage that the ledger does not
+            // know yet is still reported.
             (self.allowance, keeps) = (self.allowance.with(self.uses, Ord::min), Funds::default());
         } else {
             let needs = self.waiting.iter().map(|waiter| waiter.want.least).sum();
@@ -101,7 +102,7 @@ impl Member {
         self.recalled_at = if recalls { Some(now) } else { self.recalled_at };
         let stocks = !follows && (waits || self.is_low(now));
         self.stocked_at = if stocks { Some(now) } else { self.stocked_at };
-        // Of what has no limit nothing is kept.
+        // Keep no spare credit for a limit that is not set.
         let limited = |funds: Funds| Funds {
             balance: if self.terms.credit.is_some() { funds.balance } else { Money::ZERO },
             today: if self.terms.daily.is_some() { funds.today } else { Money::ZERO },
