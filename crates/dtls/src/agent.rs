@@ -1,4 +1,4 @@
-//! The small half of ICE (RFC 8445 §2.5): answers the checks of a party and learns from them where it is.
+//! ICE lite (RFC 8445 §2.5): answers a peer's connectivity checks and learns its address from them.
 
 use crate::Credentials;
 use clock::Instant;
@@ -17,17 +17,17 @@ use stun_types::prelude::*;
 const PRIORITY: AttributeType = AttributeType::new(0x0024);
 const USE_CANDIDATE: AttributeType = AttributeType::new(0x0025);
 const ICE_CONTROLLED: AttributeType = AttributeType::new(0x8029);
-/// What a check may have that we must understand (RFC 8489 §14).
+/// The comprehension-required attributes that we accept in a check (RFC 8489 §14).
 const UNDERSTOOD: [AttributeType; 6] =
     [Username::TYPE, MessageIntegrity::TYPE, MessageIntegritySha256::TYPE, PRIORITY, USE_CANDIDATE, Fingerprint::TYPE];
 
-/// Addresses of one party that are remembered; the oldest goes for a new one.
+/// The most addresses kept per peer. The oldest is evicted.
 const MAX_ADDRESSES: usize = 16;
 /// A peer that sends no check, keepalive or media for this long is gone. Browsers check every 2 to 5 s (RFC 7675
 /// §5.1); other agents only send media, or a Binding Indication every 15 s (RFC 8445 §11).
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// One set of credentials, ready for use.
+/// One set of ICE credentials, prepared for verifying checks.
 struct Door {
     ufrag: String,
     password: MessageIntegrityCredentials,
@@ -42,9 +42,10 @@ impl Door {
 
 pub(crate) struct Agent {
     door: Door,
-    /// Before a restart; good until the party has chosen an address by the new one (RFC 8445 §9).
+    /// The credentials before an ICE restart. Valid until the peer nominates an address with the new ones (RFC 8445
+    /// §9).
     former: Option<Door>,
-    /// Where the party has been heard with the right password, the latest last.
+    /// The source addresses of authenticated checks, most recent last.
     heard: Vec<SocketAddr>,
     selected: Option<SocketAddr>,
     /// The last check or keepalive.
@@ -64,22 +65,22 @@ impl Agent {
         }
     }
 
-    /// New credentials; the address stays until the party chooses another.
+    /// Switches to new credentials. The address is kept until the peer nominates another.
     pub(crate) fn restart(&mut self, credentials: &Credentials) {
         self.former = Some(std::mem::replace(&mut self.door, Door::new(credentials)));
     }
 
-    /// Where to send: the address that the party has chosen, or where it was last heard.
+    /// The address to send to: the nominated one, or else the source of the last check.
     pub(crate) fn address(&self) -> Option<SocketAddr> {
         self.selected.or(self.heard.last().copied())
     }
 
-    /// Whether the party has shown that it is at this address.
+    /// Whether an authenticated check has come from this address.
     pub(crate) fn knows(&self, address: SocketAddr) -> bool {
         self.heard.contains(&address)
     }
 
-    /// Somebody has checked with a wrong password, and nobody yet with the right one.
+    /// Whether checks have failed authentication and none has passed yet.
     pub(crate) fn was_only_refused(&self) -> bool {
         self.was_refused && self.heard.is_empty()
     }
@@ -89,7 +90,7 @@ impl Agent {
         self.last_heard.map_or(since, |last| last.max(since)) + TIMEOUT
     }
 
-    /// Takes a datagram of STUN: our answer, and the address of the party if it has just chosen another.
+    /// Handles a STUN datagram. Returns our response, and the peer's address if it has just nominated a new one.
     pub(crate) fn handle(
         &mut self,
         now: Instant,
@@ -110,7 +111,7 @@ impl Agent {
         };
         let (is_new, password) = (door.ufrag == self.door.ufrag, door.password.clone());
         let unknown = Message::check_attribute_types(&check, &UNDERSTOOD, &[], MessageWriteVec::new());
-        // We cannot lead, so whoever follows has to take over (RFC 8445 §7.3.1.1).
+        // A lite agent cannot be controlling, so a controlled peer must switch roles (RFC 8445 §7.3.1.1).
         let refusal = unknown.or_else(|| check.has_attribute(ICE_CONTROLLED).then(|| refusal(&check, 487)).flatten());
         if let Some(answer) = refusal {
             return Some((sealed(answer, &password, algorithm)?, None));
@@ -129,7 +130,7 @@ impl Agent {
         Some((answer, chosen.then_some(from)))
     }
 
-    /// The credentials that a check was made with. Its user name is ours, a colon and the party's (RFC 8445 §7.2.2).
+    /// The credentials that authenticate a check. Its user name is our ufrag, a colon and the peer's (RFC 8445 §7.2.2).
     fn open(&self, check: &Message<'_>) -> Option<(&Door, IntegrityAlgorithm)> {
         let username = check.attribute::<Username>().ok()?;
         let (ours, _) = username.username().split_once(':')?;

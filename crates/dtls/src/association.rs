@@ -9,7 +9,7 @@ use crate::step::Step;
 use crate::{Failure, Identity, Terms, hello};
 use clock::Instant;
 
-/// Longer datagrams are of nobody who wants keys, and are dropped.
+/// Longer datagrams are not part of a genuine handshake and are dropped.
 pub(crate) const MAX_DATAGRAM: usize = 2048;
 
 pub(crate) enum Association {
@@ -20,7 +20,8 @@ pub(crate) enum Association {
 }
 
 impl Association {
-    /// With whoever has begun with this datagram, or else waits for our first words. Nothing is said yet.
+    /// Creates an association for a peer that sent the datagram `begun` or, without one, waits for our ClientHello.
+    /// Sends nothing yet.
     pub(crate) fn new(now: Instant, identity: &Identity, terms: &Terms, begun: Option<&[u8]>) -> Self {
         if begun.is_some_and(hello::requires_dtls_1_3) {
             Self::Modern(Box::new(Modern::new(now, identity, terms)))
@@ -37,7 +38,7 @@ impl Association {
         }
     }
 
-    /// Moves on to `now`, then takes a datagram if there is one. What is to be done is added to `steps`, also where it ends in a failure.
+    /// Advances to `now`, then processes the datagram, if any. Appends actions to `steps`, even on failure.
     pub(crate) fn drive(
         &mut self,
         now: Instant,

@@ -1,4 +1,5 @@
-//! A handshake of DTLS 1.2 with certificates of any kind (RFC 6347, RFC 5764). Many phones and gateways have RSA certificates.
+//! A handshake of DTLS 1.2 with certificates of any kind (RFC 6347, RFC 5764). Many phones and gateways have RSA
+//! certificates.
 
 use crate::settings::party;
 use crate::step::Step;
@@ -9,7 +10,7 @@ use rtc_dtls::endpoint::{Endpoint, EndpointEvent};
 use rtc_dtls::extension::extension_use_srtp::SrtpProtectionProfile;
 use std::sync::Arc;
 
-/// What keys for SRTP are exported under (RFC 5764 §4.2).
+/// The exporter label for SRTP keys (RFC 5764 §4.2).
 const LABEL: &str = "EXTRACTOR-dtls_srtp";
 
 pub(crate) struct Classic {
@@ -21,7 +22,7 @@ pub(crate) struct Classic {
 }
 
 impl Classic {
-    /// Says nothing yet: an active one opens the handshake when it is first driven.
+    /// Sends nothing yet. In the active role, the handshake starts on the first `drive`.
     pub(crate) fn new(identity: &Identity, terms: &Terms) -> Self {
         let waits = (!terms.active).then(|| Arc::clone(&identity.classic().waits));
         let endpoint = Endpoint::new(party(), Default::default(), waits);
@@ -45,7 +46,7 @@ impl Classic {
             let config = Arc::clone(&identity.classic().begins);
             self.endpoint.connect(at, party(), config, None).map_err(|error| Failure::Refused(error.to_string()))
         } else if self.endpoint.poll_timeout(&party()).is_some_and(|due| due <= at) {
-            // It has no other error than that nobody answers.
+            // The only possible error is that the peer does not respond.
             self.endpoint.handle_timeout(party(), at).map_err(|_| Failure::Stalled)
         } else {
             Ok(())
@@ -71,7 +72,7 @@ impl Classic {
     ) -> Result<(), Failure> {
         let events = match self.endpoint.read(at, party(), None, BytesMut::from(datagram)) {
             Ok(events) => events,
-            // It goes on waiting: what came was damaged, or of nobody.
+            // The handshake is still alive, so the datagram was corrupt or stray.
             Err(_) if self.is_secured || self.endpoint.poll_timeout(&party()).is_some() => return Ok(()),
             Err(error) => return Err(Failure::Refused(error.to_string())),
         };
@@ -81,10 +82,11 @@ impl Classic {
                     steps.push(Step::Secured(self.keys(terms)?));
                     self.is_secured = true;
                 }
-                // Before there are keys anybody may have said so, and the handshake does not go on by itself.
+                // A close before the keys are established is unauthenticated, but the handshake cannot continue after
+                // it.
                 EndpointEvent::PeerClosed if !self.is_secured => return Err(Failure::Stalled),
                 EndpointEvent::PeerClosed => steps.push(Step::Closed),
-                // Nothing of ours speaks inside the connection.
+                // We do not use DTLS application data.
                 EndpointEvent::ApplicationData(_) => {}
                 _ => {}
             }
@@ -92,7 +94,7 @@ impl Classic {
         Ok(())
     }
 
-    /// What the handshake has given, if it was made with the party of the description.
+    /// The exported keys, if the peer's certificate matches its SDP fingerprint.
     fn keys(&self, terms: &Terms) -> Result<Keys, Failure> {
         let state = self.endpoint.get_connection_state(party()).ok_or(Failure::Stalled)?;
         if !state.peer_certificates.first().is_some_and(|certificate| terms.allow(certificate)) {

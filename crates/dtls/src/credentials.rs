@@ -1,9 +1,9 @@
-//! The user name and password of ICE (RFC 8445 §5.3).
+//! The ICE user name fragment and password (RFC 8445 §5.3).
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// What the checks of a party have to know: `a=ice-ufrag` and `a=ice-pwd` of ours.
+/// Our `a=ice-ufrag` and `a=ice-pwd`, which a peer's checks must use.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Credentials {
     /// `a=ice-ufrag`.
@@ -13,7 +13,8 @@ pub struct Credentials {
 }
 
 impl Credentials {
-    /// From bytes that nobody can guess: 48 bits of them name the user, 144 are the password (24 and 128 are asked for).
+    /// Builds credentials from random bytes: 48 bits for the ufrag and 144 for the password (the RFC requires 24 and
+    /// 128).
     #[must_use]
     pub fn from_random(random: [u8; 24]) -> Self {
         let (ufrag, password) = random.split_at(6);
@@ -27,7 +28,7 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// Four characters for each three bytes, of those that `ice-char` allows (RFC 8839 §5.4).
+/// Encodes three bytes as four characters of the `ice-char` alphabet (RFC 8839 §5.4).
 fn letters(bytes: &[u8]) -> String {
     const ICE_CHARS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let of_three = |three: &[u8]| {

@@ -1,4 +1,4 @@
-//! One port of ours towards one party: ICE and the handshake as one machine.
+//! One local media port facing one peer: ICE and the DTLS handshake as one state machine.
 
 use crate::agent::Agent;
 use crate::association::{Association, MAX_DATAGRAM};
@@ -13,64 +13,64 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// So long a party may take from the moment it has our description until there are keys.
+/// The time allowed from when the peer has our SDP until keys are established.
 pub const SETUP_TIME: Duration = Duration::from_secs(15);
-/// Whoever closes its connection is about to hang up, by SIP and so perhaps later.
+/// The grace period after a peer closes DTLS. It is about to hang up, but its BYE may arrive later.
 const FAREWELL: Duration = Duration::from_secs(5);
-/// So many are heard at once where nobody knows yet which of them is the party.
+/// The most concurrent handshakes while the real peer is not yet identified.
 const MAX_TALKS: usize = 4;
-/// After a handshake that came to nothing we do not open the next one at once.
+/// The delay before we start another handshake after a failed one.
 const PAUSE: Duration = Duration::from_secs(1);
-/// So many handshakes can be begun with a port at once, and one more after each [`EACH`].
+/// The handshake rate limit per port: a burst of this many, then one per [`EACH`].
 const AT_ONCE: u32 = 4;
 const EACH: Duration = Duration::from_millis(250);
 
-/// What an [`Endpoint`] wants done, in this order.
+/// The output of an [`Endpoint`], to be processed in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Output {
     /// Send this datagram from the port.
     Send {
-        /// Where to.
+        /// The destination.
         to: SocketAddr,
         /// At most 1,200 bytes.
         bytes: Vec<u8>,
     },
-    /// The party wants its audio here from now on (RFC 8445 §8.1.1).
+    /// The peer has nominated this address for its media (RFC 8445 §8.1.1).
     Selected(SocketAddr),
-    /// The handshake is done. After one that was repeated, these replace the former.
+    /// The handshake is complete. After a repeated handshake, these keys replace the previous ones.
     Keys(Keys),
-    /// A party whose keys another node has made begins once more. It knows the certificate of that node: it has to be told ours, and until
-    /// then nothing comes of it.
+    /// A peer whose keys were negotiated by another node starts a new handshake. It expects that node's certificate, so
+    /// the handshake cannot succeed until it is sent our fingerprint.
     Renews,
-    /// There will be no keys, or nobody to use them. Nothing comes after it, until the terms change.
+    /// Keys cannot be established, or the peer is gone. No further output follows until the terms change.
     Failed(Failure),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Stage {
-    /// The party may not know yet where we are: it rings.
+    /// The call is still ringing, so the peer may not have our SDP yet.
     Early,
-    /// It has to be done by then.
+    /// The handshake must complete by this time.
     Due(Instant),
-    /// There have been keys since then.
+    /// Keys have been established since this time.
     Secured(Instant),
     Failed,
 }
 
-/// A handshake with somebody who may be the party.
+/// A handshake with a sender that may be the real peer.
 struct Talk {
-    /// Where he is; with ICE that one says it.
+    /// The sender's address. With ICE, the agent determines the address instead.
     with: SocketAddr,
-    /// What his first words are known by, where he has begun.
+    /// The random of its ClientHello, if the sender started the handshake.
     begun: Option<[u8; 32]>,
     association: Association,
 }
 
-/// How many handshakes may be begun. Each costs us a pair of keys on a thread that carries the audio of others, and its first words prove
-/// nothing. Whoever comes too soon says them again after a second or less.
+/// A rate limiter for new handshakes. Each costs a key pair on a thread that relays other calls' audio, and a
+/// ClientHello is unauthenticated. A rate-limited peer retransmits within a second.
 #[derive(Default)]
 struct Allowance {
-    /// By when all that were begun are paid for.
+    /// When the bucket will be full again.
     paid: Instant,
 }
 
@@ -85,30 +85,30 @@ impl Allowance {
     }
 }
 
-/// A port that gets its keys by a handshake, and its party's address by ICE if both do ICE.
+/// A media port that gets its keys from a DTLS handshake and, if both sides use ICE, its peer's address from ICE.
 pub struct Endpoint {
     identity: Arc<Identity>,
     terms: Terms,
-    /// Where the description says that the party is.
+    /// The peer's address according to its SDP.
     remote: Option<SocketAddr>,
-    /// The host from which its SIP comes.
+    /// The peer's SIP source address.
     host: Option<IpAddr>,
-    /// Of the party's hosts, and of all others together, who so take nothing from it.
+    /// One rate limiter for the peer's hosts and one for all others, so that strangers cannot use up the peer's.
     allowances: [Allowance; 2],
     agent: Option<Agent>,
-    /// Without ICE anybody can send to the port, so each has a handshake of his own until one has shown the right certificate. None is there
-    /// after a takeover, when another node has made it.
+    /// Without ICE anyone can send to the port, so each sender gets its own handshake until one presents the right
+    /// certificate. Empty after a takeover, because another node made the handshake.
     talks: Vec<Talk>,
-    /// Another node has made the keys, with a certificate of its own.
+    /// The keys were negotiated by another node, with its own certificate.
     is_foreign: bool,
-    /// The party has sent something of a handshake.
+    /// The peer has sent a handshake message.
     was_begun: bool,
-    /// What a handshake has come to that may not have been the party's.
+    /// The failure of a handshake that may not have been the real peer's.
     refusal: Option<Failure>,
-    /// When we open the next one.
+    /// When we may start the next handshake.
     pause: Option<Instant>,
     stage: Stage,
-    /// When a party that has closed its connection should have hung up.
+    /// The deadline for hanging up after the peer closed DTLS.
     farewell: Option<Instant>,
     /// When authenticated SRTP or SRTCP last came.
     last_media: Option<Instant>,
@@ -118,20 +118,20 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// A port whose party is not yet known to have our description: see [`Self::expect`]. `remote` is the address in the party's; with ICE
-    /// it is not used.
+    /// Creates an endpoint whose peer may not have our SDP yet; see [`Self::expect`]. `remote` is the address in the
+    /// peer's SDP, and is unused with ICE.
     #[must_use]
     pub fn new(identity: &Arc<Identity>, terms: &Terms, remote: Option<SocketAddr>) -> Self {
         Self::with(identity, terms, remote, Stage::Early)
     }
 
-    /// A port that goes on where another node has stopped: the keys are known, and only ICE is left to do.
+    /// Creates an endpoint after a takeover. The keys are known, so only ICE remains.
     #[must_use]
     pub fn resumed(now: Instant, identity: &Arc<Identity>, terms: &Terms, remote: Option<SocketAddr>) -> Self {
         Self { is_foreign: true, ..Self::with(identity, terms, remote, Stage::Secured(now)) }
     }
 
-    /// Whether the party knows the certificate of another node, which has made the keys.
+    /// Whether the keys were negotiated by another node, whose certificate the peer expects.
     #[must_use]
     pub const fn is_foreign(&self) -> bool {
         self.is_foreign
@@ -158,7 +158,7 @@ impl Endpoint {
         }
     }
 
-    /// The party has our description by now: its silence counts from here on, and where we open the handshake we may.
+    /// Signals that the peer has our SDP. Starts the setup timeout and, in the active role, the handshake.
     pub fn expect(&mut self, now: Instant) {
         if self.stage == Stage::Early {
             self.stage = Stage::Due(now + SETUP_TIME);
@@ -166,7 +166,7 @@ impl Endpoint {
         }
     }
 
-    /// The host from which the party's SIP comes, if that is known: strangers who begin handshakes do not keep it waiting.
+    /// Sets the peer's SIP source address, if known, so that handshakes from strangers do not delay the peer's.
     pub const fn locate(&mut self, host: Option<IpAddr>) {
         self.host = host;
     }
@@ -187,9 +187,9 @@ impl Endpoint {
         }
     }
 
-    /// Takes what a further description says; where that names no address, the party is where it was. Other credentials restart ICE, during which
-    /// all goes on (RFC 8445 §9); another certificate or role asks for a new handshake, until whose end the former keys hold (RFC 8842 §4). So does
-    /// another address, while we have opened one that is not done.
+    /// Applies new SDP. Without an address in it, the peer's address is unchanged. New credentials restart ICE while
+    /// media continues (RFC 8445 §9). A new certificate or role requires a new handshake, and the old keys stay valid
+    /// until it completes (RFC 8842 §4). A new address also restarts an unfinished handshake that we initiated.
     pub fn update(&mut self, now: Instant, terms: &Terms, remote: Option<SocketAddr>) {
         let is_sought = self.terms.active && self.agent.is_none() && matches!(self.stage, Stage::Due(_));
         let is_elsewhere = remote.is_some() && self.remote != remote;
@@ -217,13 +217,14 @@ impl Endpoint {
         }
     }
 
-    /// The host that the description names is found.
+    /// Sets the peer's address once the host name in its SDP is resolved.
     pub fn find(&mut self, now: Instant, remote: SocketAddr) {
         let terms = self.terms.clone();
         self.update(now, &terms, Some(remote));
     }
 
-    /// Keys of another node are given up for others: the party has been told our certificate by now. Its address stays as ICE has found it.
+    /// Replaces another node's keys with a new handshake, now that the peer has our fingerprint. The address found by
+    /// ICE is kept.
     pub fn renew(&mut self, now: Instant, terms: &Terms, remote: Option<SocketAddr>) {
         self.update(now, terms, remote);
         if std::mem::take(&mut self.is_foreign) {
@@ -234,12 +235,12 @@ impl Endpoint {
         }
     }
 
-    /// Takes a datagram that [`crate::takes`]. Whatever is in it, the worst that it can do is end the handshake with whoever has sent it.
+    /// Handles a datagram that [`crate::takes`]. At worst, its content ends the handshake with its own sender.
     pub fn handle_datagram(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {
         if self.stage == Stage::Failed || datagram.len() > MAX_DATAGRAM {
             return;
         }
-        // Both parsers are of others, and thousands of calls share the thread.
+        // Catch panics: both parsers are third-party code, and thousands of calls share this thread.
         let taken = catch_unwind(AssertUnwindSafe(|| {
             if is_stun(datagram) {
                 self.check(now, from, datagram);
@@ -252,7 +253,7 @@ impl Endpoint {
         }
     }
 
-    /// Does what is due by `now`.
+    /// Processes the timers that are due by `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.farewell.is_some_and(|at| at <= now) {
             return self.fail(Failure::Closed);
@@ -277,7 +278,7 @@ impl Endpoint {
         self.open(now);
     }
 
-    /// When [`Self::handle_timeout`] is due. It changes with everything that is handled.
+    /// When [`Self::handle_timeout`] is due. Any input may change it.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let stage = match self.stage {
@@ -291,7 +292,7 @@ impl Endpoint {
         retries.chain([stage, opens, self.farewell].into_iter().flatten()).min()
     }
 
-    /// The next thing to do, until there is none.
+    /// Returns the next output, if any.
     pub fn poll_output(&mut self) -> Option<Output> {
         self.output.pop_front()
     }
@@ -315,12 +316,12 @@ impl Endpoint {
         self.open(now);
     }
 
-    /// Whether a handshake is ours to open.
+    /// Whether we need to initiate a handshake.
     fn opens(&self) -> bool {
         self.terms.active && self.talks.is_empty() && matches!(self.stage, Stage::Due(_))
     }
 
-    /// Opens it, if there is somebody to open it with.
+    /// Initiates the handshake if it is due and the peer's address is known.
     fn open(&mut self, now: Instant) {
         if self.opens()
             && self.pause.is_none_or(|until| until <= now)
@@ -332,11 +333,11 @@ impl Endpoint {
     }
 
     fn shake(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {
-        // Who has no password has no say.
+        // With ICE, ignore addresses that have not passed a check.
         if self.agent.as_ref().is_some_and(|agent| !agent.knows(from)) {
             return;
         }
-        // A party that we have asked may answer from another port.
+        // A peer that we contacted may respond from another port.
         let is_its = |talk: &Talk| {
             self.agent.is_some() || talk.with == from || (self.terms.active && talk.with.ip() == from.ip())
         };
@@ -344,7 +345,8 @@ impl Endpoint {
         let begins = match known {
             Some(at) => self.begins_anew(at, datagram),
             None if self.terms.active || !is_hello(datagram) => return,
-            // Whoever has keys may begin once more, as from another address, or with another node (RFC 5763 §6.6).
+            // The peer may start a new handshake after keys exist, such as from a new address or with a new node (RFC
+            // 5763 §6.6). Strangers may not.
             None if matches!(self.stage, Stage::Secured(_)) && !self.expects(from) => return,
             None => true,
         };
@@ -367,19 +369,20 @@ impl Endpoint {
         self.drive(now, at, Some(datagram));
     }
 
-    /// Whether a party that opens gives up what was said, or its keys, and begins once more; or what came before was of somebody else.
+    /// Whether a datagram starts a different handshake: the initiating peer has abandoned its handshake or keys, or the
+    /// earlier one was another sender's.
     fn begins_anew(&self, at: usize, datagram: &[u8]) -> bool {
         let begun = hello::random(datagram).filter(|_| !self.terms.active);
         begun.is_some() && self.talks.get(at).is_some_and(|talk| talk.begun.is_some() && talk.begun != begun)
     }
 
-    /// Whether somebody is where the party should be.
+    /// Whether an address is one at which the peer is expected.
     fn expects(&self, from: SocketAddr) -> bool {
         let hosts = [self.remote.map(|remote| remote.ip()), self.host];
         self.agent.is_some() || hosts.contains(&Some(from.ip()))
     }
 
-    /// A handshake with somebody, who may have begun it; answers its place.
+    /// Adds a handshake with an address, which may have initiated it. Returns its index.
     fn meet(&mut self, now: Instant, with: SocketAddr, begun: Option<&[u8]>) -> usize {
         if self.talks.len() == MAX_TALKS {
             let is_stranger = |talk: &Talk| !self.expects(talk.with);
@@ -402,7 +405,7 @@ impl Endpoint {
                 Step::Send(bytes) => self.output.extend(to.map(|to| Output::Send { to, bytes })),
                 Step::Secured(keys) => {
                     self.stage = Stage::Secured(now);
-                    // It had closed a connection to begin this one.
+                    // The peer had closed the previous association in order to start this one.
                     self.farewell = None;
                     self.talks.retain(|talk| talk.with == with);
                     self.output.push_back(Output::Keys(keys));
@@ -416,19 +419,20 @@ impl Endpoint {
         }
     }
 
-    /// A handshake has come to nothing.
+    /// Handles a failed handshake.
     fn lose(&mut self, now: Instant, with: SocketAddr, failure: Failure) {
         match self.stage {
-            // The keys are good without the connection that they came from. Without ICE it may have been anybody, while the party makes others.
+            // The keys stay valid without their association. Without ICE the failure may be a stranger's, while the
+            // peer is renegotiating.
             Stage::Secured(_) if self.agent.is_none() && !self.terms.active => {
                 self.talks.retain(|talk| talk.with != with);
             }
             Stage::Secured(_) => self.talks.clear(),
-            // ICE has shown that this was the party. If it has only fallen silent it may begin once more.
+            // ICE has authenticated the peer, so the failure is final. A peer that only stalled may start again.
             Stage::Early | Stage::Due(_) | Stage::Failed if self.agent.is_some() && failure != Failure::Stalled => {
                 self.fail(failure);
             }
-            // It may have been anybody, and the party still comes.
+            // The sender may have been a stranger, so keep waiting for the real peer.
             Stage::Early | Stage::Due(_) | Stage::Failed => {
                 self.talks.retain(|talk| talk.with != with);
                 self.pause = Some(now + PAUSE);
@@ -443,7 +447,7 @@ impl Endpoint {
         self.agent.as_ref().map_or(self.remote, Agent::address)
     }
 
-    /// What a party has left undone that took too long.
+    /// The failure to report when the setup timeout expires.
     fn missing(&self) -> Failure {
         if let Some(refusal) = &self.refusal {
             return refusal.clone();

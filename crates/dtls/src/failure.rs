@@ -1,33 +1,33 @@
-//! Why there are no keys, in words for whoever reads why a call has ended.
+//! Key exchange failures, worded for the operator who reads why a call ended.
 
-/// Why a party cannot be heard, or no longer.
+/// Why media with a peer cannot be established or continued.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Failure {
-    /// Nothing of it has arrived here.
+    /// No ICE check has arrived.
     #[error("no ICE check reached our media port; check that it is open and that the peer can reach its address")]
     Unreachable,
-    /// It checks, but does not know our user name and password.
+    /// The peer sends checks, but with the wrong credentials.
     #[error("the ICE checks use a different user name or password than our SDP")]
     WrongPassword,
-    /// ICE has found a way, and no handshake follows.
+    /// ICE succeeded, but no handshake followed.
     #[error("the peer did not start a DTLS handshake")]
     NoHandshake,
-    /// A handshake was begun and not ended.
+    /// A handshake started but did not complete.
     #[error("the DTLS handshake did not complete")]
     Stalled,
-    /// Somebody else has answered, or the description was changed on its way.
+    /// Another host responded, or the SDP was altered in transit.
     #[error("the DTLS certificate does not match the fingerprint in the SDP")]
     WrongCertificate,
-    /// The party speaks DTLS without SRTP (RFC 5764 §4.1), or none of our suites.
+    /// The peer uses DTLS without SRTP (RFC 5764 §4.1), or supports none of our suites.
     #[error("the DTLS handshake negotiated no SRTP profile")]
     NoSuite,
-    /// One of both sides has refused what the other said in the handshake.
+    /// One side rejected the other's handshake message.
     #[error("the DTLS handshake failed: {0}")]
     Refused(String),
     /// A party that could be heard has sent no ICE check, keepalive or media for 30 s.
     #[error("the ICE checks have ended")]
     Gone,
-    /// The party has closed the connection and did not hang up.
+    /// The peer closed the DTLS connection without hanging up.
     #[error("the peer closed the DTLS connection")]
     Closed,
 }

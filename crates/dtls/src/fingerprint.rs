@@ -1,4 +1,4 @@
-//! By what a certificate is known that nobody has signed: `a=fingerprint` (RFC 8122 §5).
+//! The fingerprint that identifies a self-signed certificate: `a=fingerprint` (RFC 8122 §5).
 
 use serde::{Deserialize, Serialize};
 use sha1::Sha1;
@@ -6,14 +6,14 @@ use sha2::{Digest as _, Sha224, Sha256, Sha384, Sha512};
 use std::fmt;
 use std::str::FromStr;
 
-/// The hashes of RFC 8122 that are still one, the weakest first.
+/// The hash functions of RFC 8122 that are still usable, weakest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub enum Hash {
-    /// `sha-1`, of old phones.
+    /// `sha-1`, used by old phones.
     Sha1,
     /// `sha-224`.
     Sha224,
-    /// `sha-256`, which everybody has.
+    /// `sha-256`, supported by all peers.
     Sha256,
     /// `sha-384`.
     Sha384,
@@ -53,7 +53,7 @@ pub struct Fingerprint {
 }
 
 impl Fingerprint {
-    /// Of a certificate in DER.
+    /// Computes the fingerprint of a DER certificate.
     #[must_use]
     pub fn of(hash: Hash, certificate: &[u8]) -> Self {
         Self { hash, digest: hash.digest(certificate) }
@@ -70,13 +70,13 @@ impl Fingerprint {
     }
 }
 
-/// A value that is no fingerprint, or none that we can check.
+/// A malformed or unsupported fingerprint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum InvalidFingerprint {
     /// A hash that is too weak, or unknown.
     #[error("unsupported fingerprint hash: use sha-256")]
     Hash,
-    /// Not as many bytes as the hash has, in hexadecimal with colons between them.
+    /// The digest is not colon-separated hexadecimal of the hash's length.
     #[error("a fingerprint must be a hash name, a space, and colon-separated hexadecimal bytes")]
     Digest,
 }

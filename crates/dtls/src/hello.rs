@@ -1,9 +1,9 @@
-//! What the first words of a handshake say of whoever begins it, before there is a library for him: a ClientHello (RFC 6347 §4.2).
+//! Inspects a ClientHello (RFC 6347 §4.2) before a DTLS library is chosen for the peer.
 
 /// The content type of a handshake, and the message that begins one.
 const HANDSHAKE: u8 = 22;
 const CLIENT_HELLO: u8 = 1;
-/// Where the message begins behind the header of its record, and its body behind its own.
+/// The offsets of the handshake message, after the record header, and of its body, after the message header.
 const MESSAGE: usize = 13;
 const BODY: usize = MESSAGE + 12;
 /// First byte of the cipher suites of TLS 1.3 (RFC 8446 §B.4).
@@ -11,7 +11,8 @@ const TLS_1_3_SUITES: u8 = 0x13;
 /// Values in the list of suites that are only signals (RFC 5746 §3.3, RFC 7507 §2).
 const SIGNALS: [[u8; 2]; 2] = [[0x00, 0xff], [0x56, 0x00]];
 
-/// Whether a datagram begins a handshake: its first record is whole, and has the first ClientHello or a part of it.
+/// Whether a datagram starts a handshake: its first record is complete and holds the initial ClientHello or a fragment
+/// of it.
 pub(crate) fn is_hello(datagram: &[u8]) -> bool {
     let mut rest = datagram.get(MESSAGE - 2..).unwrap_or_default();
     let record = number(&mut rest, 2).and_then(|length| take(&mut rest, length));
@@ -19,7 +20,7 @@ pub(crate) fn is_hello(datagram: &[u8]) -> bool {
     datagram.first() == Some(&HANDSHAKE) && record.is_some_and(is_first)
 }
 
-/// What tells one handshake of a party from the next: the random number of its first ClientHello.
+/// The random of the initial ClientHello, which distinguishes one handshake of a peer from the next.
 pub(crate) fn random(datagram: &[u8]) -> Option<[u8; 32]> {
     let is_begin = datagram.get(MESSAGE + 6..MESSAGE + 9) == Some(&[0; 3][..]);
     let random = datagram.get(BODY + 2..BODY + 34)?.try_into().ok()?;

@@ -1,4 +1,4 @@
-//! Who a node is in a handshake.
+//! A node's DTLS certificate and handshake configuration.
 
 use crate::settings::Settings;
 use crate::{Fingerprint, Hash};
@@ -8,13 +8,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A flight that nobody answers is sent again after this time, then after twice as long (RFC 6347 §4.2.4.1 lets those who know their
-/// networks begin below a second).
+/// The initial retransmission timeout of a flight, which then doubles. RFC 6347 §4.2.4.1 allows less than a second on
+/// known networks.
 const FIRST_RETRY: Duration = Duration::from_millis(300);
-/// So often; [`crate::SETUP_TIME`] ends it before.
+/// The most retransmissions. [`crate::SETUP_TIME`] expires first.
 const RETRIES: usize = 8;
 
-/// A certificate that this node has signed itself, with its key, for all handshakes. `Debug` shows the fingerprint alone.
+/// The node's self-signed certificate and key, used for all handshakes. `Debug` shows only the fingerprint.
 pub struct Identity {
     certificate: DtlsCertificate,
     fingerprint: Fingerprint,
@@ -24,26 +24,27 @@ pub struct Identity {
     classic: Settings,
 }
 
-/// Why there is no identity.
+/// Why an identity cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// No key or certificate could be made.
+    /// Generating the key or certificate failed.
     #[error("cannot make a certificate for DTLS: {0}")]
     Certificate(#[from] rcgen::Error),
-    /// The library of the handshake refuses to work.
+    /// The DTLS library for browsers failed to initialise.
     #[error("DTLS cannot be set up: {0}")]
     Setup(dimpl::Error),
-    /// The library of handshakes with phones does.
+    /// The DTLS library for phones failed to initialise.
     #[error("DTLS with phones cannot be set up: {0}")]
     Phones(String),
 }
 
 impl Identity {
-    /// Makes a key and a certificate. `epoch` is any moment: the handshake has a clock of its own kind, which begins there.
+    /// Generates a key and a certificate. `epoch` is an arbitrary instant that serves as the origin of the DTLS
+    /// libraries' clock.
     ///
     /// # Errors
     ///
-    /// If the system has no chance to draw from, or no cryptography that works.
+    /// Fails if the system has no random source or no working cryptography.
     pub fn generate(epoch: std::time::Instant) -> Result<Self, Error> {
         let key = rcgen::KeyPair::generate()?;
         let mut of = rcgen::CertificateParams::new(Vec::new())?;
@@ -65,7 +66,7 @@ impl Identity {
         })
     }
 
-    /// What our description says of the certificate, by SHA-256.
+    /// The certificate's SHA-256 fingerprint, for our SDP.
     #[must_use]
     pub const fn fingerprint(&self) -> &Fingerprint {
         &self.fingerprint
@@ -80,7 +81,8 @@ impl Identity {
         self.certificate.certificate.clone()
     }
 
-    /// One side of a handshake. Whoever is not known to receive at its address has to return a cookie first (RFC 6347 §4.2.1).
+    /// Creates one side of a handshake. A peer whose address is unverified must first return a cookie (RFC 6347
+    /// §4.2.1).
     pub(crate) fn begin(&self, now: Instant, active: bool, is_reached: bool) -> dimpl::Dtls {
         let config = if is_reached { &self.reached } else { &self.unknown };
         let mut dtls = dimpl::Dtls::new_13(Arc::clone(config), self.certificate.clone(), self.std_time(now));
@@ -92,7 +94,7 @@ impl Identity {
         self.epoch + Duration::from_micros(at.as_micros())
     }
 
-    /// Rounded up: a timer that is asked a nanosecond too early would come again at once.
+    /// Rounds up, because a timer polled a nanosecond early would fire again at once.
     pub(crate) fn our_time(&self, at: std::time::Instant) -> Instant {
         Instant::ORIGIN + at.saturating_duration_since(self.epoch) + Duration::from_micros(1)
     }

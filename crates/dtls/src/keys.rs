@@ -1,11 +1,11 @@
-//! What a handshake gives.
+//! The SRTP keys that a handshake produces.
 
 use std::fmt;
 
-/// How the audio is encrypted: the protection profiles that a handshake can choose (RFC 5764 §4.1.2, RFC 7714 §14.2).
+/// The SRTP protection profiles that a handshake can select (RFC 5764 §4.1.2, RFC 7714 §14.2).
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub enum Suite {
-    /// AES in counter mode with 128 bits, and HMAC-SHA1 of 80.
+    /// AES-128 in counter mode with an 80-bit HMAC-SHA1 tag.
     AesCm128HmacSha1_80,
     /// AES-GCM with 128 bits.
     AeadAes128Gcm,
@@ -24,7 +24,7 @@ impl Suite {
         }
     }
 
-    /// Bytes of a master key and of its salt.
+    /// The lengths of the master key and salt, in bytes.
     #[must_use]
     pub const fn lengths(self) -> (usize, usize) {
         match self {
@@ -35,20 +35,20 @@ impl Suite {
     }
 }
 
-/// The master keys of both directions, each with its salt behind it.
+/// The master keys of both directions, each followed by its salt.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Keys {
-    /// What they are for.
+    /// The suite that the keys are for.
     pub suite: Suite,
-    /// For what we send.
+    /// For packets that we send.
     pub ours: Vec<u8>,
-    /// For what the party sends.
+    /// For packets that the peer sends.
     pub theirs: Vec<u8>,
 }
 
 impl Keys {
-    /// Cuts up what a handshake exports: the client's key, the server's, the client's salt, the server's (RFC 5764 §4.2). `None` if it
-    /// has another length.
+    /// Splits the exported keying material: client key, server key, client salt, server salt (RFC 5764 §4.2). `None` if
+    /// its length is wrong.
     pub(crate) fn of_export(suite: Suite, export: &[u8], we_are_client: bool) -> Option<Self> {
         let (key, salt) = suite.lengths();
         if export.len() != 2 * (key + salt) {

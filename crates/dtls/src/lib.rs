@@ -1,12 +1,13 @@
-//! What a browser wants before it sends audio: checks whether we can be reached (ICE, RFC 8445) and a handshake that gives the keys of
-//! the audio (DTLS-SRTP, RFC 5763 and 5764).
+//! The WebRTC media setup: connectivity checks (ICE, RFC 8445) and the handshake that produces the SRTP keys
+//! (DTLS-SRTP, RFC 5763 and 5764).
 //!
-//! An [`Endpoint`] is one port of ours towards one party. Datagrams and the time go in; datagrams, the address that the party has chosen,
-//! the keys, or why there are none, come out. We have an address that the party can send to, so ours is the small half of ICE: it answers
-//! checks and makes none (RFC 8445 §2.5).
+//! An [`Endpoint`] is one local port facing one peer. It takes datagrams and the time, and produces datagrams, the
+//! peer's nominated address, and the keys or a failure. Our address is reachable by the peer, so we implement ICE lite,
+//! which answers checks and sends none (RFC 8445 §2.5).
 //!
-//! Chance is the one thing that does not come in: the secrets of a handshake are drawn from the system's random source, since whoever could
-//! repeat one would know its keys. This crate opens no socket, reads no clock, and leaves SRTP and all cryptography to others.
+//! Randomness is the one input that is not passed in. Handshake secrets come from the system's random source, because
+//! anyone who could replay a handshake would know its keys. This crate opens no socket, reads no clock, and leaves SRTP
+//! and all cryptography to other crates.
 
 mod agent;
 mod association;
@@ -33,7 +34,8 @@ pub use identity::{Error, Identity};
 pub use keys::{Keys, Suite};
 pub use terms::Terms;
 
-/// Whether a datagram is for an [`Endpoint`]: STUN or DTLS by its first byte (RFC 7983 §7). All others are RTP, RTCP or nothing.
+/// Whether a datagram is for an [`Endpoint`]: STUN or DTLS by its first byte (RFC 7983 §7). All others are RTP, RTCP or
+/// invalid.
 #[must_use]
 pub fn takes(datagram: &[u8]) -> bool {
     is_stun(datagram) || is_dtls(datagram)

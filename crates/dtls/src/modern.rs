@@ -1,4 +1,5 @@
-//! A handshake with a peer that offers only DTLS 1.3: the library's machine, with the certificate checked and the keys cut up.
+//! A handshake with a peer that offers only DTLS 1.3: the library's machine, with the certificate checked and the keys
+//! cut up.
 
 use crate::step::Step;
 use crate::{Failure, Identity, Keys, Suite, Terms};
@@ -6,22 +7,23 @@ use clock::Instant;
 use dimpl::{Dtls, Error, Output, SrtpProfile};
 use std::time::Duration;
 
-/// Room for the largest thing that the library hands out, the certificate of a party: it keeps 30 datagrams of at most [`crate::association::MAX_DATAGRAM`].
+/// The buffer size for the library's largest output, the peer's certificate. The library buffers 30 datagrams of at
+/// most [`crate::association::MAX_DATAGRAM`].
 const BUFFER: usize = 64 << 10;
-/// What the library calls never is ten years.
+/// Timeouts beyond this mean never. The library uses ten years for that.
 const NEVER: Duration = Duration::from_secs(24 * 3600);
 
 pub(crate) struct Modern {
     dtls: Dtls,
     active: bool,
-    /// The certificate that was shown is the right one.
+    /// The peer's certificate matches its fingerprint.
     is_known: bool,
     is_secured: bool,
     timer: Option<Instant>,
 }
 
 impl Modern {
-    /// Says nothing yet: an active one opens the handshake when it is first driven.
+    /// Sends nothing yet. In the active role, the handshake starts on the first `drive`.
     pub(crate) fn new(now: Instant, identity: &Identity, terms: &Terms) -> Self {
         let dtls = identity.begin(now, terms.active, terms.ice.is_some());
         Self { dtls, active: terms.active, is_known: false, is_secured: false, timer: None }
@@ -32,7 +34,7 @@ impl Modern {
         self.timer
     }
 
-    /// Moves on to `now`, then takes a datagram if there is one. What is to be done is added to `steps`, also where it ends in a failure.
+    /// Advances to `now`, then processes the datagram, if any. Appends actions to `steps`, even on failure.
     pub(crate) fn drive(
         &mut self,
         now: Instant,
@@ -69,14 +71,14 @@ impl Modern {
                     self.is_secured = true;
                 }
                 Output::KeyingMaterial(..) => return Err(Failure::WrongCertificate),
-                // Before there are keys anybody may have said so.
+                // A close before the keys are established is unauthenticated.
                 Output::CloseNotify if !self.is_secured => return Err(Failure::Stalled),
                 Output::CloseNotify => steps.push(Step::Closed),
                 Output::Timeout(at) => {
                     self.timer = Some(identity.our_time(at)).filter(|at| at.since(now) < NEVER);
                     break;
                 }
-                // Nothing of ours speaks inside the connection.
+                // We do not use DTLS application data.
                 Output::ApplicationData(_) => {}
                 _ => {}
             }

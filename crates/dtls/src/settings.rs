@@ -1,4 +1,4 @@
-//! What a node brings to handshakes with phones: its certificate, and what it accepts.
+//! The DTLS configuration for handshakes with phones: our certificate and the accepted profiles.
 
 use rtc_dtls::config::{ClientAuthType, ConfigBuilder, HandshakeConfig};
 use rtc_dtls::crypto::{Certificate, CryptoPrivateKey};
@@ -8,10 +8,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A flight that nobody answers is sent again so often, seven times.
+/// The retransmission interval of an unanswered flight, which is resent seven times.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// How a node makes such handshakes: as the one who waits, and as the one who begins.
+/// The handshake configurations for the server (`waits`) and client (`begins`) roles.
 pub(crate) struct Settings {
     pub(crate) waits: Arc<HandshakeConfig>,
     pub(crate) begins: Arc<HandshakeConfig>,
@@ -20,7 +20,7 @@ pub(crate) struct Settings {
 impl Settings {
     /// # Errors
     ///
-    /// What the library says of the certificate or the system.
+    /// Returns the library's error about the certificate or the system.
     pub(crate) fn new(certificate: &[u8], key: &rcgen::KeyPair) -> Result<Self, String> {
         let provider = crypto_provider::default_provider().map_err(|error| error.to_string())?;
         let private_key = CryptoPrivateKey::from_key_pair(key, provider.crypto()).map_err(|error| error.to_string())?;
@@ -34,7 +34,8 @@ impl Settings {
                     SrtpProtectionProfile::Srtp_Aead_Aes_128_Gcm,
                     SrtpProtectionProfile::Srtp_Aes128_Cm_Hmac_Sha1_80,
                 ])
-                // Nobody has signed the certificate: its fingerprint is in the description, and is looked at when there are keys.
+                // The certificate is self-signed. It is checked against the SDP fingerprint once the handshake
+                // completes.
                 .with_client_auth(ClientAuthType::RequireAnyClientCert)
                 .with_insecure_skip_verify(true)
                 .with_flight_interval(RETRY);
@@ -44,7 +45,7 @@ impl Settings {
     }
 }
 
-/// The library tells those whom it talks with by their addresses. Here it talks with one.
+/// A dummy peer address. The library identifies peers by address, but each instance here has only one.
 pub(crate) const fn party() -> SocketAddr {
     SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9)
 }

@@ -1,11 +1,11 @@
-//! What comes out of a handshake, whichever library makes it.
+//! The output of a handshake, common to both DTLS libraries.
 
 use crate::Keys;
 
-/// What a handshake wants done.
+/// An action that a handshake requests.
 pub(crate) enum Step {
     Send(Vec<u8>),
     Secured(Keys),
-    /// The party has said that it ends.
+    /// The peer closed the connection.
     Closed,
 }

@@ -1,21 +1,21 @@
-//! What the descriptions of both sides have agreed on.
+//! The DTLS and ICE parameters negotiated in SDP.
 
 use crate::{Credentials, Fingerprint};
 use serde::{Deserialize, Serialize};
 
-/// What an [`crate::Endpoint`] has to know of both descriptions. It holds no secret but the password of [`Credentials`].
+/// The SDP parameters that an [`crate::Endpoint`] needs. The only secret in it is the password in [`Credentials`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Terms {
-    /// We open the handshake: `a=setup:active` is ours (RFC 4145 §4, RFC 5763 §5).
+    /// We initiate the handshake: our SDP has `a=setup:active` (RFC 4145 §4, RFC 5763 §5).
     pub active: bool,
-    /// The party's `a=fingerprint` lines. Of those with the strongest hash, one has to be its certificate's (RFC 8122 §5).
+    /// The peer's `a=fingerprint` lines. Its certificate must match one of those with the strongest hash (RFC 8122 §5).
     pub theirs: Vec<Fingerprint>,
-    /// Our user name and password of ICE, if the party does ICE.
+    /// Our ICE credentials, if the peer uses ICE.
     pub ice: Option<Credentials>,
 }
 
 impl Terms {
-    /// Whether a party with this certificate, in DER, is the one of the description.
+    /// Whether a DER certificate matches the peer's SDP fingerprints.
     pub(crate) fn allow(&self, certificate: &[u8]) -> bool {
         let strongest = self.theirs.iter().map(Fingerprint::hash).max();
         self.theirs.iter().any(|said| Some(said.hash()) == strongest && said.is_of(certificate))
