@@ -1,4 +1,4 @@
-//! What changes the ledger, as it stands in the log of the tables, and what comes of it. JSON, read by name: a new field is
+//! Ledger changes as stored in the Raft log, and their outcomes. They are JSON with named fields, so a new field needs
 //! `#[serde(default)]`.
 
 use crate::payment::Payment;
@@ -7,50 +7,51 @@ use model::Name;
 use placement::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// One step of the ledger: all of it happens, or nothing.
+/// One atomic change to the ledger.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Change {
-    /// What lending enters, and whoever opens books.
+    /// Entries for credit allocation and for opening accounts.
     Enter(Vec<Entry>),
-    /// Money that comes in, or a correction.
+    /// A payment or a correction.
     Pay(Payment),
-    /// What the records of a node have charged.
+    /// The charges from a node's CDRs.
     Book(Booking),
-    /// The operator was told that an account is below this; nothing if it is not any more.
+    /// Records that the operator was warned of a low balance, or clears the warning.
     Warned {
         /// The account.
         account: Name,
-        /// The threshold that he was told of.
+        /// The threshold of the warning; `None` once the balance is no longer below it.
         below: Option<Money>,
     },
-    /// What a backup of another cluster holds.
+    /// The payments from another cluster's backup.
     Restore(Vec<Payment>),
 }
 
-/// The records of one outbox between two places, summed up. The place moves with the sums, so that no row counts twice.
+/// The summed charges of one outbox's CDRs between two offsets. The offset advances atomically with the sums, so no row
+/// counts twice.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Booking {
-    /// Who books. Only a member may: the records of a node that was removed are another one's.
+    /// The posting node. It must be a member, because a removed node's CDRs belong to another node.
     pub node: NodeId,
-    /// Names the outbox for ever.
+    /// The outbox's permanent ID.
     pub outbox: u64,
-    /// The number of the first row that was not booked so far; nothing if none ever was.
+    /// The first row not posted before this change; `None` if none was ever posted.
     pub after: Option<u64>,
-    /// That of the first one that is not booked then.
+    /// The first row not posted after this change.
     pub until: u64,
-    /// What was charged.
+    /// The charges.
     pub charges: Vec<Charge>,
-    /// Of each node the number of the run before which all is booked now.
+    /// For each node, the run number before which all CDRs are now posted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settled: Vec<(NodeId, u64)>,
 }
 
-/// What some calls of an account have cost.
+/// The cost of some calls of an account.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Charge {
-    /// Who pays.
+    /// The paying account.
     pub account: Name,
-    /// The run whose calls they were; absent if that is not certain.
+    /// The run that carried the calls; absent if that is uncertain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<Run>,
     /// The day on which they ended, in the account's time zone.
@@ -59,17 +60,17 @@ pub struct Charge {
     pub amount: Money,
 }
 
-/// What has come of a change.
+/// The outcome of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It is made.
+    /// The change was applied.
     Done,
-    /// A payment with this reference was there before: nothing has changed.
+    /// A payment with this reference already exists. Nothing changed.
     Known(Payment),
     /// There is no such account.
     NoAccount,
-    /// The records of this outbox are booked up to another place: nothing has changed.
+    /// The outbox is posted up to a different offset. Nothing changed.
     Elsewhere(Option<u64>),
-    /// Whoever books is no member any more: nothing has changed.
+    /// The posting node is no longer a member. Nothing changed.
     Stranger,
 }

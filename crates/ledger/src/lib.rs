@@ -1,11 +1,12 @@
-//! The ledger of accounts: what came in, what calls have cost, and how far the records of each node are booked. Every node has the same
+//! The account ledger: payments, call charges, and how far each node's CDRs are posted. It is identical on every node
 //! after the same change.
 //!
-//! Two rules carry it. A payment has a reference, and counts once for it. And whoever books records says from where to where, and that
-//! place moves together with the sums: so a row counts once, whatever is asked again after whichever crash. Lending to nodes and their calls
-//! is the matter of [`credit`], whose books are in here.
+//! Two rules make posting exactly-once. A payment counts once per reference. A CDR posting states its start and end
+//! offsets, and the offset advances atomically with the sums, so a row counts once despite retries and crashes.
+//! Allocating credit to nodes and calls is the job of [`credit`], whose books the ledger contains.
 //!
-//! No clock, no file, no node: a [`Change`] comes in, what has changed comes out, and whoever keeps the ledger writes that.
+//! The crate uses no clock, file or network. It applies a [`Change`] and returns the changed keys, which the storage
+//! layer writes.
 
 mod change;
 mod payment;
@@ -21,26 +22,26 @@ use placement::{Cluster, Liveness};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// See the module.
+/// The replicated account balances, posting offsets and low-balance warnings.
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     books: Books,
-    /// Of each outbox the number of the first row that is not booked.
+    /// For each outbox, the first row not yet posted.
     places: BTreeMap<u64, u64>,
-    /// Accounts of which the operator was told that they are below a threshold.
+    /// The accounts with an active low-balance warning, and its threshold.
     warned: BTreeMap<Name, Money>,
 }
 
-/// What a change is made by, beside the ledger itself.
+/// The state other than the ledger that applying a change depends on.
 #[derive(Clone, Copy, Debug)]
 pub struct Around<'a> {
-    /// The rows as they are then.
+    /// The tables at that point in the log.
     pub tables: &'a Tables,
     /// The members.
     pub cluster: &'a Cluster,
 }
 
-/// A part of the ledger that is kept as one value.
+/// Identifies a part of the ledger that is stored as one value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
     /// [`Kept::Book`]
@@ -58,11 +59,11 @@ pub enum Key {
 pub enum Kept {
     /// The book of an account.
     Book(Name, Box<Book>),
-    /// The runs of which everything is booked.
+    /// The runs whose CDRs are all posted.
     Settled(Settled),
-    /// An outbox, and how far it is booked.
+    /// An outbox and its posting offset.
     Place(u64, u64),
-    /// An account, and the threshold that the operator was told of.
+    /// An account and the threshold of its low-balance warning.
     Warned(Name, Money),
 }
 
@@ -73,25 +74,25 @@ impl Ledger {
         &self.books
     }
 
-    /// The number of the first row of an outbox that is not booked; nothing if none ever was.
+    /// The first row of an outbox that is not posted; `None` if none ever was.
     #[must_use]
     pub fn place(&self, outbox: u64) -> Option<u64> {
         self.places.get(&outbox).copied()
     }
 
-    /// Whether anybody has ever booked records here.
+    /// Whether any CDRs have ever been posted.
     #[must_use]
     pub fn has_begun(&self) -> bool {
         !self.places.is_empty()
     }
 
-    /// The threshold that the operator was told of, while the account is below it.
+    /// The threshold of an account's low-balance warning, while it is active.
     #[must_use]
     pub fn warned(&self, account: &str) -> Option<Money> {
         self.warned.get(account).copied()
     }
 
-    /// Accounts whose opening balance is not taken yet.
+    /// The accounts whose opening balance has not been posted yet.
     pub fn unopened<'t>(&'t self, tables: &'t Tables) -> impl Iterator<Item = &'t Name> {
         let lacks = |row: &model::Account| {
             let book = self.books.book(&row.name);
@@ -100,8 +101,8 @@ impl Ledger {
         tables.accounts().values().filter(move |row| lacks(row)).map(|row| &row.name)
     }
 
-    /// Makes a change. `known` is the payment that is there with the reference of a [`Change::Pay`], and those of a [`Change::Restore`].
-    /// Answers what has come of it, and what of the ledger is another one now.
+    /// Applies a change. `known` holds the existing payments with the references in a [`Change::Pay`] or
+    /// [`Change::Restore`]. Returns the outcome and the changed keys.
     pub fn apply(&mut self, change: &Change, around: Around<'_>, known: &[Payment]) -> (Outcome, BTreeSet<Key>) {
         let mut changed = BTreeSet::new();
         let outcome = match change {
@@ -179,7 +180,7 @@ impl Ledger {
         changed.extend(made.settled.then_some(Key::Settled));
     }
 
-    /// What is to be written for a key; nothing if it is gone.
+    /// The value to store for a key; `None` if it was deleted.
     #[must_use]
     pub fn kept(&self, key: &Key) -> Option<Kept> {
         match key {
@@ -192,7 +193,7 @@ impl Ledger {
         }
     }
 
-    /// Puts back what was written.
+    /// Restores a stored value.
     pub fn insert(&mut self, kept: Kept) {
         match kept {
             Kept::Book(account, book) => self.books.insert(account, *book),
@@ -203,13 +204,13 @@ impl Ledger {
     }
 }
 
-/// Nodes that may carry calls: money is lent to no others.
+/// The number of nodes that may carry calls. Only those are allocated credit.
 fn carriers(cluster: &Cluster) -> u32 {
     let carries = |member: &&placement::Member| !member.witness && member.liveness != Liveness::Fenced;
     u32::try_from(cluster.members().values().filter(carries).count()).unwrap_or(u32::MAX)
 }
 
-/// The number of the run behind all others: everything of a node that was removed is settled.
+/// A run number after all others, used to settle all runs of a removed node.
 pub const ALL_RUNS: u64 = u64::MAX;
 
 #[cfg(test)]

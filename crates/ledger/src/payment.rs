@@ -1,16 +1,16 @@
-//! Money that comes in: each payment once, by its reference.
+//! Payments, each posted once per reference.
 
 use credit::Money;
 use model::{Currency, Name};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-/// Characters of a reference, and of what is said of a correction.
+/// The maximum length of a reference, in characters.
 const REFERENCE: usize = 128;
-/// See [`REFERENCE`].
+/// The maximum length of a correction's reason, in characters.
 const REASON: usize = 1024;
 
-/// Currencies whose smallest coin is not a hundredth (ISO 4217), with its decimal places.
+/// Currencies whose minor unit is not a hundredth (ISO 4217), with their decimal places.
 const PLACES: [(&str, u32); 24] = [
     ("BHD", 3),
     ("BIF", 0),
@@ -41,35 +41,35 @@ const PLACES: [(&str, u32); 24] = [
 /// A payment, or a correction.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Payment {
-    /// Whose.
+    /// The account.
     pub account: Name,
-    /// Names it among those of its account.
+    /// Identifies the payment within its account.
     pub reference: String,
-    /// In the account's currency; less than nothing only in a correction.
+    /// In the account's currency. Negative only in a correction.
     pub amount: Money,
-    /// When it was booked, in milliseconds since 1970.
+    /// When it was posted, in milliseconds since 1970.
     pub at: u64,
-    /// Who has booked it.
+    /// The operator who posted it.
     #[serde(default)]
     pub who: String,
     /// Why the balance was corrected; empty for a payment.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub correction: String,
-    /// Drawn by whoever asks, so that an answer that was lost is known again.
+    /// A random ID from the requester, to recognise its own payment after a lost response.
     #[serde(default)]
     pub request: u64,
 }
 
-/// Why a payment is not taken.
+/// Why a payment is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadPayment {
     /// Not an amount at all.
     #[error("`{0}` is not a valid amount; write it with a decimal point and without spaces, such as 250.00")]
     Amount(String),
-    /// It changes nothing.
+    /// The amount is zero.
     #[error("the amount is zero; enter the amount paid")]
     Nothing,
-    /// Finer than the currency.
+    /// More decimal places than the currency has.
     #[error(
         "{amount} has {places} decimals, but {currency} has {allowed}; remove the point if it separates thousands, otherwise round the amount"
     )]
@@ -78,31 +78,31 @@ pub enum BadPayment {
         amount: Decimal,
         /// Its decimal places.
         places: u32,
-        /// Of the account.
+        /// The account's currency.
         currency: String,
-        /// Those of the currency.
+        /// The currency's decimal places.
         allowed: u32,
     },
-    /// Finer than any amount of a call.
+    /// Beyond the ledger's precision or range.
     #[error("{0} is too precise or too large for the ledger, which has at most six decimals")]
     Precision(Decimal),
-    /// A payment that takes money away.
+    /// A negative payment.
     #[error("{0} reduces the balance; if that is intended, give a reason: `--correction \"…\"`")]
     Negative(Decimal),
-    /// No reference, or one that nobody can read.
+    /// The reference is missing, too long or unprintable.
     #[error("a reference must have 1 to {REFERENCE} characters and no control characters; use the bank's reference")]
     Reference,
-    /// A text for a reason.
+    /// The correction's reason is too long or unprintable.
     #[error("the reason for a correction must have at most {REASON} characters and no control characters")]
     Reason,
 }
 
-/// Decimal places of the smallest coin of a currency.
+/// The decimal places of a currency's minor unit.
 fn places(currency: Currency) -> u32 {
     PLACES.iter().find(|(name, _)| *name == currency.as_str()).map_or(2, |(_, places)| *places)
 }
 
-/// An amount as people read it: with the decimals of the currency, and more where it has more.
+/// Formats an amount with the currency's decimal places, or more if it has more.
 #[must_use]
 pub fn shown(money: Money, currency: Option<Currency>) -> String {
     let (mut amount, places) = (money.to_decimal().normalize(), currency.map_or(2, places));
@@ -112,16 +112,16 @@ pub fn shown(money: Money, currency: Option<Currency>) -> String {
     amount.to_string()
 }
 
-/// Reads the amount of a payment: whole coins, and above zero. A correction may be of any amount that a call may cost, and below zero; only one
-/// does without the currency.
+/// Parses the amount of a payment, which must be positive and in whole minor units. A correction may be negative, may
+/// have the precision of call charges, and needs no currency.
 ///
 /// # Errors
-/// What is wrong with it, and how to write it.
+/// Describes the problem and the expected format.
 pub fn amount(text: &str, currency: Option<Currency>, is_correction: bool) -> Result<Money, BadPayment> {
     let is_plain = |text: &str| text.bytes().all(|sign| sign.is_ascii_digit() || matches!(sign, b'.' | b'-' | b'+'));
     let read = Some(text).filter(|text| is_plain(text)).and_then(|text| Decimal::from_str_exact(text).ok());
     let amount = read.ok_or_else(|| BadPayment::Amount(text.to_owned()))?;
-    // As written: 1.000 may be meant as a thousand.
+    // Count the decimals as written, because 1.000 may be meant as a thousand.
     let (places, allowed) = (amount.scale(), currency.map_or(0, places));
     match Money::from_decimal(amount) {
         _ if amount.is_zero() => Err(BadPayment::Nothing),
@@ -136,10 +136,10 @@ pub fn amount(text: &str, currency: Option<Currency>, is_correction: bool) -> Re
 }
 
 impl Payment {
-    /// Whether it can be read by those who come later.
+    /// Checks that the reference and reason are printable and not too long.
     ///
     /// # Errors
-    /// What cannot.
+    /// Names the invalid field.
     pub fn check(&self) -> Result<(), BadPayment> {
         let is_readable = |text: &str, most: usize| text.chars().count() <= most && !text.chars().any(char::is_control);
         if self.reference.trim().is_empty() || !is_readable(&self.reference, REFERENCE) {
@@ -148,7 +148,7 @@ impl Payment {
         if is_readable(&self.correction, REASON) { Ok(()) } else { Err(BadPayment::Reason) }
     }
 
-    /// Whether both have one reference of one account.
+    /// Whether both payments have the same account and reference.
     #[must_use]
     pub fn is_of(&self, other: &Self) -> bool {
         self.account == other.account && self.reference == other.reference

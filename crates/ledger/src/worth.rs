@@ -1,4 +1,4 @@
-//! What a call has cost its account, in the currency of that.
+//! The cost of a call in its account's currency.
 
 use clock::Wall;
 use credit::Money;
@@ -6,19 +6,19 @@ use model::{Currency, Tables};
 use rating::{Deal, exchange};
 use rust_decimal::Decimal;
 
-/// An amount that was charged at a moment, in another currency; nothing where no exchange rate leads there.
+/// Converts an amount at the exchange rate in effect at `at`; `None` if there is no rate.
 #[must_use]
 pub fn worth(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at: Wall) -> Option<Money> {
     exchange::rate(tables, from, to, at)?.checked_mul(amount).map(Money::of_charge)
 }
 
-/// The same; where nobody knows what it is worth, one unit counts for one: calls without an exchange rate must not be free.
+/// Like [`worth`], but converts 1:1 without a rate, so that such calls are not free.
 fn counted(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at: Wall) -> Money {
     worth(tables, amount, from, to, at).unwrap_or_else(|| Money::of_charge(amount))
 }
 
-/// What a call of this length costs its payer, in the currency of that; nothing if it is free. One who was taken out of the tables meanwhile pays
-/// all the same.
+/// The cost of a call of this duration in the paying account's currency; `None` if it is free. An account that was
+/// deleted meanwhile is still charged.
 #[must_use]
 pub fn cost(tables: &Tables, deal: &Deal, duration_ms: u64, at: Wall) -> Option<Money> {
     let sold = deal.sold.as_ref()?;
