@@ -1,5 +1,5 @@
-//! Audio: legs that send a tone every 20 ms and check the tone that they hear. One socket a leg, as real phones have,
-//! so that a relay that mixes up its ports is found out. It knows nothing of SIP.
+//! Audio legs that send a tone every 20 ms and verify the tone that they receive. Each leg has its own socket, like a
+//! real phone, which exposes a relay that mixes up ports. Independent of SIP.
 
 mod g711;
 mod receiver;
@@ -21,15 +21,16 @@ use tone::SECOND;
 
 /// Samples in a packet of 20 ms.
 const FRAME: usize = 160;
-/// The grain of the schedule of sends, in microseconds: fine, so that packets come spread as on a network.
+/// The resolution of the send schedule in microseconds. It is fine-grained so that packets are spread out as on a real
+/// network.
 const TICK: u64 = 100;
-/// Ticks between two packets of a leg, 20 ms: the slots of the wheel of sends.
+/// Ticks between two packets of a leg (20 ms), which is also the number of slots in the send wheel.
 const PERIOD: u64 = 200;
-/// Ticks in a second: packets that a pause of the whole thread delayed for longer are never sent.
+/// Ticks per second. Packets delayed longer than this by a stall of the thread are never sent.
 const LATEST: u64 = 10_000;
 /// The first and the last port tried for RTP, even ones only.
 const PORTS: (u16, u16) = (16_384, 65_000);
-/// A leg that heard nothing for this long (microseconds) is not hearing.
+/// A leg that has received nothing for this many microseconds counts as silent.
 const SILENCE: u64 = 200_000;
 
 /// A leg of a call. It is valid until it is closed.
@@ -65,7 +66,7 @@ struct Leg {
     guard: Option<Box<Guard>>,
 }
 
-/// The keys of a leg that encrypts.
+/// The SRTP state of an encrypted leg.
 struct Guard {
     theirs: Keys,
     sealer: Sealer,
@@ -81,10 +82,10 @@ struct Sender {
 }
 
 impl Audio {
-    /// No legs yet.
+    /// Creates an empty set of legs.
     ///
     /// # Errors
-    /// Where the system has no descriptor left.
+    /// Fails if no file descriptor is available.
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             legs: Vec::new(),
@@ -101,10 +102,10 @@ impl Audio {
         })
     }
 
-    /// Opens a leg with a socket of its own on `ip`. It neither sends nor listens yet.
+    /// Opens a leg with its own socket on `ip`. It neither sends nor listens yet.
     ///
     /// # Errors
-    /// Where no port or no descriptor is left.
+    /// Fails if no port or file descriptor is available.
     pub fn open(&mut self, ip: IpAddr) -> io::Result<LegId> {
         let socket = self.bind(ip)?;
         socket.set_nonblocking(true)?;
@@ -140,8 +141,8 @@ impl Audio {
         self.legs[leg.0].as_ref().map_or(0, |leg| leg.port)
     }
 
-    /// Tells a leg where its packets go, what it says, and what it should hear. Called again, it moves the leg to
-    /// another address and keeps its streams, unless the codec changed.
+    /// Sets a leg's destination, the tone that it sends and the tone that it expects. Calling it again changes the
+    /// address and keeps the streams, unless the codec changed.
     pub fn start(&mut self, leg: LegId, far: SocketAddr, codec: Codec, says: Tone, hears: Tone, now: u64) {
         let Some(open) = &mut self.legs[leg.0] else { return };
         open.far = Some(far);
@@ -163,7 +164,7 @@ impl Audio {
         open.receiver = Some(Receiver::new(self.tones.samples(hears, codec), codec.payload_type()));
     }
 
-    /// From now on a leg encrypts what it says with `ours`, and hears only what is encrypted with `theirs`.
+    /// Enables SRTP on a leg: it sends with the keys `ours` and accepts only packets protected with `theirs`.
     pub fn protect(&mut self, leg: LegId, ours: &Keys, theirs: &Keys) {
         let Some(open) = &mut self.legs[leg.0] else { return };
         if open.guard.as_ref().is_some_and(|guard| guard.theirs == *theirs) {
@@ -174,14 +175,14 @@ impl Audio {
         open.guard = Some(Box::new(Guard { theirs: theirs.clone(), sealer, opener }));
     }
 
-    /// The far end goes on from another address: the pause of this leg is counted apart.
+    /// Marks a leg whose far end moved to another address, so that its gap is reported separately.
     pub fn moves(&mut self, leg: LegId) {
         if let Some(open) = &mut self.legs[leg.0] {
             open.moved = true;
         }
     }
 
-    /// From `now` on the leg sends.
+    /// Starts sending on a leg at `now`.
     pub fn speak(&mut self, leg: LegId, now: u64) {
         let Some(open) = &mut self.legs[leg.0] else { return };
         if open.slot.is_none() {
@@ -191,7 +192,7 @@ impl Audio {
         }
     }
 
-    /// Ends a leg at `now` and counts what it heard.
+    /// Ends a leg at `now` and adds its receive statistics to the report.
     pub fn close(&mut self, leg: LegId, now: u64) {
         let Some(mut closed) = self.legs[leg.0].take() else { return };
         self.free.push(leg.0);
@@ -212,8 +213,8 @@ impl Audio {
         }
     }
 
-    /// Sends what is due at `now` (microseconds of the caller's clock) and hears what came. Call it every
-    /// millisecond or oftener.
+    /// Sends the packets due at `now` (microseconds on the calling code's clock) and processes received ones. Call it
+    /// at least once per millisecond.
     pub fn step(&mut self, now: u64) {
         let until = now / TICK;
         let pause_ms = until.saturating_sub(self.sent_until) * TICK / 1000;
@@ -250,7 +251,7 @@ impl Audio {
                 let Some(leg) = usize::try_from(token).ok().and_then(|at| self.legs[at].as_mut()) else { continue };
                 let Ok((mut length, _)) = leg.socket.recv_from(&mut buffer) else { continue };
                 if let Some(guard) = &mut leg.guard {
-                    // Nothing is left of what does not fit the keys, which is no packet of ours.
+                    // A packet that fails decryption becomes empty and counts as foreign.
                     length = guard.opener.open_rtp(&mut buffer[..length]).unwrap_or(0);
                 }
                 match &mut leg.receiver {
@@ -264,7 +265,7 @@ impl Audio {
         }
     }
 
-    /// How many open legs heard something lately.
+    /// How many open legs have received a packet recently.
     #[must_use]
     pub fn legs_hearing(&self, now: u64) -> u64 {
         let hearing = |leg: &&Leg| {
@@ -274,7 +275,7 @@ impl Audio {
         self.legs.iter().flatten().filter(hearing).count() as u64
     }
 
-    /// The counts so far; losses and pauses only of legs that were closed.
+    /// The counts so far. Losses and gaps cover only closed legs.
     #[must_use]
     pub fn report(&self) -> AudioReport {
         let (longest_gap_ms, moved_gap_ms) = (self.gaps.quantiles(), self.moved_gaps.quantiles());
@@ -283,7 +284,7 @@ impl Audio {
 }
 
 impl Sender {
-    /// The next packet, and room behind it.
+    /// The next packet, with space for the SRTP trailer.
     fn next_packet(&mut self, codec: Codec) -> [u8; 12 + FRAME + TRAILER] {
         let mut packet = [0; 12 + FRAME + TRAILER];
         packet[0] = 0x80;

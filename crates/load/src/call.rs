@@ -1,4 +1,4 @@
-//! A call as one side holds it: its state, its timers, and what both sides do alike.
+//! One side of a call: its state, its timers, and the behaviour common to caller and callee.
 
 use srtp::{Keys, Suite};
 use std::net::SocketAddr;
@@ -13,7 +13,7 @@ use crate::{callee, caller, sdp};
 
 /// RFC 3261 §17.1.2.2, in units of T1.
 pub(crate) const T2: u64 = 8;
-/// An ended call is kept this long to answer what the far end repeats (T4 of RFC 3261, table 4).
+/// How long an ended call is kept to answer retransmissions (T4 of RFC 3261, table 4).
 const LINGER: u64 = 5_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub(crate) enum Role {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum State {
-    /// Caller: INVITE sent, nothing heard.
+    /// Caller: INVITE sent, no response yet.
     Calling,
     /// Caller: a provisional response came.
     Proceeding,
@@ -34,17 +34,17 @@ pub(crate) enum State {
     Ringing,
     /// Callee: 200 sent, no ACK yet.
     Accepting,
-    /// Callee: a refusal sent, no ACK yet.
+    /// Callee: failure response sent, no ACK yet.
     Refusing(u16),
     /// Both: answered and acknowledged.
     Established,
     /// Both: BYE sent.
     Leaving,
-    /// Both: only repeats are answered.
+    /// Both: only retransmissions are answered.
     Ended,
 }
 
-/// A message that is sent again until something stops it (timers A/B, E/F, G/H).
+/// The retransmission state of a message (timers A/B, E/F, G/H).
 pub(crate) struct Retry {
     pub(crate) at: u64,
     every: u64,
@@ -60,7 +60,7 @@ impl Retry {
     }
 }
 
-/// What a call needs from the engine while it handles something.
+/// The engine state that a call needs while it handles an input.
 pub(crate) struct Context<'a> {
     pub(crate) now: u64,
     pub(crate) own: SocketAddr,
@@ -78,18 +78,18 @@ pub(crate) struct Call {
     pub(crate) state: State,
     pub(crate) dialog: Dialog,
     pub(crate) invite_cseq: u32,
-    /// The highest number of a request from the switch within the call.
+    /// The highest CSeq number received from the switch in this call.
     pub(crate) heard_cseq: u32,
     pub(crate) started: u64,
     pub(crate) rang: bool,
-    /// Which placing of it rang: the start of its branch.
+    /// The branch prefix of the INVITE that rang.
     pub(crate) rang_at: Option<Box<str>>,
-    /// The tag of an answer that came beside the one that counts.
+    /// The tag of an additional answer that was dismissed.
     pub(crate) dismissed: Option<Box<str>>,
     pub(crate) retry: Option<Retry>,
     /// When the scenario takes its next step.
     pub(crate) due: Option<u64>,
-    /// The earliest alarm that the wheel holds for this call.
+    /// The earliest timer in the wheel for this call.
     pub(crate) alarm: Option<u64>,
     pub(crate) authorization: String,
     /// The INVITE that we answer: the first one at the callee, later a re-INVITE at either side.
@@ -97,17 +97,17 @@ pub(crate) struct Call {
     pub(crate) reinvite: Option<Retry>,
     pub(crate) leg: Option<LegId>,
     pub(crate) codecs: [Codec; 2],
-    /// Entrances that have said nothing.
+    /// The number of ingress nodes skipped by failover.
     pub(crate) passed_over: u8,
-    /// The switch has gone on with the call from another address.
+    /// The switch has continued the call from another address.
     pub(crate) moved: bool,
     pub(crate) answered: bool,
-    /// Addresses that the switch has left with this call.
+    /// The switch's previous addresses for this call.
     pub(crate) left: Vec<std::net::IpAddr>,
 }
 
 impl Call {
-    /// The next moment at which this call wants to be woken.
+    /// The call's next timer deadline.
     pub(crate) fn wakes_at(&self) -> Option<u64> {
         let retries = [&self.retry, &self.reinvite].into_iter().flatten().map(|retry| retry.at);
         retries.chain(self.due).min()
@@ -167,7 +167,7 @@ impl Call {
         self.send_bye(cx);
     }
 
-    /// The answer to our BYE ends the call.
+    /// Ends the call on the final response to our BYE.
     pub(crate) fn on_bye_response(&mut self, cx: &mut Context<'_>, code: u16) {
         if self.state != State::Leaving || code < 200 {
             return;
@@ -185,7 +185,7 @@ impl Call {
         cx.out.push(self.dialog.next_hop, |out| self.dialog.write(out, own, line));
     }
 
-    /// Answers the INVITE in `echo` with 200 and our description.
+    /// Answers the INVITE in `echo` with 200 and our SDP.
     pub(crate) fn answer_reinvite(&self, cx: &mut Context<'_>) {
         let Some(echo) = &self.echo else { return };
         let body = self.description(cx);
@@ -193,7 +193,7 @@ impl Call {
         cx.out.push(echo.reply_to, |out| echo.write(out, 200, Some(own), &body));
     }
 
-    /// Counts the end, once, and keeps the call only for repeats.
+    /// Counts the call's end, once, and keeps it only for retransmissions.
     pub(crate) fn end(&mut self, cx: &mut Context<'_>, end: End) {
         if self.state == State::Ended {
             return;
@@ -221,7 +221,7 @@ impl Call {
         }
     }
 
-    /// From now on our tone is sent.
+    /// Starts sending our tone.
     pub(crate) fn speak(&self, cx: &mut Context<'_>) {
         if let (Some(audio), Some(leg)) = (cx.audio.as_mut(), self.leg) {
             audio.speak(leg, cx.now);
@@ -234,7 +234,7 @@ impl Call {
         }
     }
 
-    /// The switch goes on with the call from another address.
+    /// Records that the switch continues the call from another address.
     pub(crate) fn follow(&mut self, cx: &mut Context<'_>, from: SocketAddr) {
         self.left.retain(|left| *left != from.ip());
         self.left.push(self.dialog.next_hop.ip());
@@ -249,7 +249,7 @@ impl Call {
         }
     }
 
-    /// Starts to send our tone to where `body` says, or goes on from where it is to a new place.
+    /// Points our audio at the address in the SDP `body`, starting or redirecting the stream.
     pub(crate) fn hear(&mut self, cx: &mut Context<'_>, body: &str) {
         let Some(far) = sdp::read(body) else { return };
         self.codecs = [far.codec, far.codec];
@@ -257,7 +257,7 @@ impl Call {
         let (Some(audio), Some(leg)) = (cx.audio.as_mut(), self.leg) else { return };
         match (&ours, &far.keys) {
             (Some(ours), Some(theirs)) => audio.protect(leg, ours, theirs),
-            // It was to encrypt: the leg stays silent, which is counted.
+            // The far end should have offered keys. The leg stays silent, which is counted.
             (Some(_), None) => return,
             (None, _) => {}
         }
@@ -269,16 +269,16 @@ impl Call {
         }
     }
 
-    /// What we encrypt our audio with. It guards a test tone, so it need not be secret.
+    /// Our SRTP keys. They protect only a test tone, so they need not be secret.
     fn keys(&self, options: &Options) -> Option<Keys> {
         let is_encrypted = options.srtp && self.role == Role::Caller;
         let material: Vec<u8> = self.serial.to_be_bytes().into_iter().cycle().take(30).collect();
         Keys::from_bytes(Suite::AesCm128HmacSha1_80, &material).ok().filter(|_| is_encrypted)
     }
 
-    /// Our session description.
+    /// Our SDP.
     pub(crate) fn description(&self, cx: &Context<'_>) -> String {
-        // Without audio the port is one that nobody listens on, different for calls that are open together.
+        // Without audio, advertise an unused port that differs between concurrent calls.
         let silent = 16_384 + u16::try_from(self.serial % 20_000).unwrap_or(0) * 2;
         let port = cx.audio.as_ref().zip(self.leg).map_or(silent, |(audio, leg)| audio.port(leg));
         let codecs = if self.codecs[0] == self.codecs[1] { &self.codecs[..1] } else { &self.codecs[..] };
@@ -286,7 +286,7 @@ impl Call {
     }
 }
 
-/// `None`: not due. `Some(false)`: send again. `Some(true)`: time is up.
+/// `None`: not due. `Some(false)`: retransmit. `Some(true)`: timed out.
 fn expired(retry: &mut Option<Retry>, cx: &mut Context<'_>) -> Option<bool> {
     let running = retry.as_mut().filter(|retry| retry.at <= cx.now)?;
     if cx.now >= running.until {

@@ -1,4 +1,4 @@
-//! The called side: INVITE server transaction, ringing, the answer and its repeats.
+//! The callee: INVITE server transaction, ringing, the answer and its retransmissions.
 
 use std::net::SocketAddr;
 
@@ -10,10 +10,10 @@ use crate::options::{Codec, Scenario};
 use crate::tally::End;
 use crate::wire::{self, Message};
 
-/// A callee whose caller neither cancels nor goes on gives up after this.
+/// The timeout after which a callee gives up if its caller does not cancel.
 const PATIENCE: u64 = 180_000_000;
 
-/// Takes an initial INVITE.
+/// Handles an initial INVITE.
 pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>, invite: &Message<'_>, source: SocketAddr) -> Call {
     let wire::Start::Request { uri, .. } = invite.start else { unreachable!("the engine hands over requests only") };
     let index = cx.options.called_numbers.index(wire::user(uri));
@@ -98,7 +98,7 @@ fn accept(call: &mut Call, cx: &mut Context<'_>) {
     send_accept(call, cx);
 }
 
-/// Ends the INVITE with a refusal.
+/// Rejects the INVITE.
 pub(crate) fn refuse(call: &mut Call, cx: &mut Context<'_>, code: u16) {
     call.state = State::Refusing(code);
     call.retry = Some(Retry::new(cx, T2));
@@ -124,7 +124,7 @@ fn respond(call: &Call, cx: &mut Context<'_>, code: u16) {
     cx.out.push(echo.reply_to, |out| echo.write(out, code, contact, ""));
 }
 
-/// The INVITE came again: so does the last answer (RFC 3261 §17.2.1).
+/// Answers a retransmitted INVITE with the last response (RFC 3261 §17.2.1).
 pub(crate) fn on_repeated_invite(call: &Call, cx: &mut Context<'_>) {
     cx.tally.seen_again += 1;
     match call.state {
@@ -136,7 +136,7 @@ pub(crate) fn on_repeated_invite(call: &Call, cx: &mut Context<'_>) {
     }
 }
 
-/// The first ACK.
+/// Handles the first ACK.
 pub(crate) fn on_ack(call: &mut Call, cx: &mut Context<'_>) {
     match call.state {
         State::Accepting => {

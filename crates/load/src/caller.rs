@@ -1,4 +1,4 @@
-//! The calling side: INVITE client transaction, CANCEL, authentication, and the ACK of a 2xx.
+//! The caller: INVITE client transaction, CANCEL, authentication, and the ACK of a 2xx.
 
 use std::fmt::Write;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use crate::{digest, wire};
 /// A call that rings for longer than this beyond the callee's ringing time is cancelled.
 const PATIENCE: u64 = 60_000_000;
 
-/// Starts call number `serial` of the run that `run` names.
+/// Starts call number `serial` of the run with ID `run`.
 pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
     let options = cx.options;
     let index = serial % options.called_numbers.count;
@@ -86,7 +86,7 @@ pub(crate) fn on_due(call: &mut Call, cx: &mut Context<'_>) {
     }
 }
 
-/// Nobody has answered there: the same call goes to the next entrance, under a branch of its own (RFC 3263 §4.3).
+/// Fails over to the next ingress node, with a new branch (RFC 3263 §4.3).
 fn pass_over(call: &mut Call, cx: &mut Context<'_>) {
     let options = cx.options;
     if usize::from(call.passed_over) >= options.more_targets.len() {
@@ -113,7 +113,7 @@ pub(crate) fn on_response(
     message: &wire::Message<'_>,
     source: SocketAddr,
 ) {
-    // Another node rings on for a call that is being cancelled: the one that was told is gone.
+    // Another node has taken over the call being cancelled, so resend the CANCEL there.
     if call.state == State::Cancelling && (101..200).contains(&code) && source.ip() != call.dialog.next_hop.ip() {
         call.dialog.next_hop = source;
         call.retry = Some(Retry::new(cx, T2));
@@ -154,7 +154,7 @@ fn on_invite_response(call: &mut Call, cx: &mut Context<'_>, code: u16, message:
         _ => {
             acknowledge_refusal(call, cx, message);
             if open && is_elsewhere(call, message) {
-                // Another entrance has the call.
+                // Another ingress node has the call.
             } else if open {
                 on_refusal(call, cx, code, message);
             } else {
@@ -164,13 +164,14 @@ fn on_invite_response(call: &mut Call, cx: &mut Context<'_>, code: u16, message:
     }
 }
 
-/// Whether a refusal is from an entrance that was passed over, or one entrance refuses while the call rings at another.
+/// Whether a failure response is from an ingress node that was skipped, or from one node while the call rings at
+/// another.
 fn is_elsewhere(call: &Call, message: &wire::Message<'_>) -> bool {
     let base = base_of(message);
     base != &*call.dialog.branch || call.rang_at.as_deref().is_some_and(|rang| rang != base)
 }
 
-/// The branch without its CSeq: which placing of the call a response to its INVITE is about.
+/// The branch without its CSeq, which identifies the failover attempt that a response belongs to.
 fn base_of<'a>(message: &wire::Message<'a>) -> &'a str {
     message.branch().rsplit_once('.').map_or("", |(base, _)| base)
 }
@@ -202,7 +203,7 @@ fn on_answer(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>)
     call.retry = None;
     call.due = match cx.options.hangup {
         Hangup::Caller => Some(cx.now + micros(cx.options.hold)),
-        // Should the callee never hang up, the call is not to stay for ever.
+        // End the call eventually even if the callee never hangs up.
         Hangup::Callee => Some(cx.now + micros(cx.options.hold) + PATIENCE),
     };
     cx.tally.answered += 1;
@@ -217,7 +218,7 @@ fn on_answer(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>)
     }
 }
 
-/// An entrance that was passed over, or another fork, answers all the same: ACK, then BYE (RFC 3261 §13.2.2.4).
+/// Handles an additional answer from a skipped ingress node or another fork: sends ACK, then BYE (RFC 3261 §13.2.2.4).
 fn dismiss(call: &Call, cx: &mut Context<'_>, message: &wire::Message<'_>) {
     let of = &call.dialog;
     let mut fork = Dialog {
@@ -242,7 +243,8 @@ fn acknowledge(call: &Call, cx: &mut Context<'_>) {
     call.send(cx, Line { method: "ACK", cseq: call.invite_cseq, suffix: "a", extra: "", body: "" });
 }
 
-/// The ACK of a refusal belongs to the INVITE's transaction: same branch, To from the response (RFC 3261 §17.1.1.3).
+/// The ACK of a failure response belongs to the INVITE's transaction: same branch, To from the response (RFC 3261
+/// §17.1.1.3).
 fn acknowledge_refusal(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>) {
     let line = Line { method: "ACK", cseq: message.cseq, suffix: "", extra: "", body: "" };
     let remote = std::mem::replace(&mut call.dialog.remote, message.to.into());

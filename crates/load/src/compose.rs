@@ -16,7 +16,7 @@ pub(crate) struct Request<'a> {
     pub(crate) to: &'a str,
     pub(crate) call_id: &'a str,
     pub(crate) cseq: u32,
-    /// Whole header lines, each with its end.
+    /// Complete header lines, each with its line ending.
     pub(crate) extra: &'a str,
     pub(crate) body: &'a str,
 }
@@ -38,7 +38,7 @@ impl Request<'_> {
     }
 }
 
-/// What a response repeats of its request: kept for as long as the response may have to be sent again.
+/// The headers that a response copies from its request. Kept while the response may have to be retransmitted.
 pub(crate) struct Echo {
     lines: Box<str>,
     pub(crate) branch: Box<str>,
@@ -66,7 +66,7 @@ impl Echo {
         Self { lines: lines.into(), branch: request.branch().into(), reply_to }
     }
 
-    /// Writes a response with `contact`, where the method wants one, and a body of SDP, where it is not empty.
+    /// Writes a response, with an optional Contact and an optional SDP body.
     pub(crate) fn write(&self, out: &mut Vec<u8>, code: u16, contact: Option<SocketAddr>, body: &str) {
         let _ = write!(out, "SIP/2.0 {code} {}\r\n{}", phrase(code), self.lines);
         if let Some(own) = contact {

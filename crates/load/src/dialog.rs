@@ -17,12 +17,12 @@ pub(crate) struct Dialog {
     pub(crate) routes: Vec<Box<str>>,
     pub(crate) next_hop: SocketAddr,
     pub(crate) cseq: u32,
-    /// The start of every branch of this dialog; unique in the run.
+    /// The prefix of every branch in this dialog. Unique within the run.
     pub(crate) branch: Box<str>,
 }
 
 impl Dialog {
-    /// Takes over the remote target and the route set of the message that makes the dialog.
+    /// Takes the remote target and route set from the message that establishes the dialog.
     pub(crate) fn establish(&mut self, message: &Message<'_>, reverse_routes: bool) {
         if let Some(contact) = message.contact {
             self.target = uri(contact).into();
@@ -45,7 +45,7 @@ impl Dialog {
         }
     }
 
-    /// Writes the request `method` with sequence number `cseq`. `suffix` sets apart the branch of an ACK to a 2xx.
+    /// Writes the request `method` with sequence number `cseq`. `suffix` distinguishes the branch of an ACK to a 2xx.
     pub(crate) fn write(&self, out: &mut Vec<u8>, own: SocketAddr, line: Line<'_>) {
         let branch = format!("{}.{}{}", self.branch, line.cseq, line.suffix);
         Request {
@@ -65,7 +65,7 @@ impl Dialog {
     }
 }
 
-/// What differs from one request of a dialog to the next.
+/// The parts that differ between requests of a dialog.
 pub(crate) struct Line<'a> {
     pub(crate) method: &'a str,
     pub(crate) cseq: u32,

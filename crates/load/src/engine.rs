@@ -1,4 +1,4 @@
-//! The loop of a run: the schedule, the sockets, the timers, and which message belongs to which call.
+//! The main loop of a run: call scheduling, sockets, timers and message dispatch.
 
 use rustc_hash::FxHashMap;
 use std::collections::hash_map::DefaultHasher;
@@ -17,19 +17,19 @@ use crate::wheel::Wheel;
 use crate::wire::{self, Start};
 use crate::{Error, Report, callee, caller, in_dialog};
 
-/// Calls started before the sockets are looked at again, after a pause.
+/// The most calls started before the sockets are polled again, when catching up after a stall.
 const BURST: u64 = 64;
-/// After the last call started, and its length, how long the rest may take: the 32 s of timers B and F and a little.
+/// The extra time allowed after the last call's planned end: the 32 s of timers B and F plus a margin.
 const DRAIN: u64 = 36_000_000;
 /// How often the progress is published, in microseconds.
 const PUBLISH: u64 = 50_000;
-/// A loop that handled so many messages gathers for [`NAP`] before the next look.
+/// After an iteration with this many messages, the loop sleeps for [`NAP`] to batch the next ones.
 const BUSY: usize = 8;
 const NAP: Duration = Duration::from_micros(200);
-/// With audio every loop sends what is due, in small groups.
+/// The sleep per iteration with audio. It is short so that packets are sent in small groups.
 const AUDIO_NAP: Duration = Duration::from_micros(100);
 
-/// One socket and the calls behind it.
+/// One socket and its calls.
 struct Side {
     socket: UdpSocket,
     own: SocketAddr,
@@ -47,7 +47,7 @@ pub(crate) struct Engine<'a> {
     audio: Option<Audio>,
     poller: Poller,
     inbox: Inbox,
-    /// Sets this run's identifiers apart from those of another one.
+    /// Distinguishes this run's identifiers from those of other runs.
     run: u64,
     next_serial: u64,
     started: Instant,
@@ -121,7 +121,7 @@ impl<'a> Engine<'a> {
         Report { audio, ..self.tally.into_report(self.now) }
     }
 
-    /// Starts the calls that the schedule wants by now.
+    /// Starts the calls that are due by the schedule.
     fn offer(&mut self) {
         let Some(side) = &mut self.caller else { return };
         if self.offered_until.is_some() {
@@ -155,10 +155,10 @@ impl<'a> Engine<'a> {
         }
     }
 
-    /// Messages, timers and audio, once; returns how many messages there were.
+    /// Processes messages, timers and audio once, and returns the number of messages.
     ///
-    /// What waits at both sockets is handled before any timer fires: after a pause of this thread a timer may be over
-    /// whose answer has long been here, and that would count as a retransmission of the switch's making.
+    /// Both sockets are drained before any timer fires. After a stall of this thread, a timer may have expired although
+    /// its response is already queued, and the retransmission would be blamed on the switch.
     fn turn(&mut self) -> usize {
         let mut handled = 0;
         for _ in 0..2 {
@@ -174,7 +174,7 @@ impl<'a> Engine<'a> {
         handled
     }
 
-    /// Handles what waits at one side; bounded, so that neither starves the other nor the schedule.
+    /// Handles the messages queued at one side. Bounded, so that it starves neither the other side nor the schedule.
     fn receive(&mut self, caller_side: bool) -> usize {
         let side = if caller_side { &mut self.caller } else { &mut self.callee };
         let Some(side) = side else { return 0 };
@@ -195,11 +195,11 @@ impl<'a> Engine<'a> {
         handled
     }
 
-    /// Ends the offering and hangs up what is open.
+    /// Stops starting calls and hangs up the open ones.
     fn hang_up_all(&mut self) {
         self.tally.stopping = true;
         self.offered_until = Some(self.now);
-        // Where both sides are ours the callers hang up, and the callees follow.
+        // If we run both sides, only the callers hang up and the callees follow.
         for side in [&mut self.caller, &mut self.callee].into_iter().flatten().take(1) {
             for (&key, call) in &mut side.calls {
                 if matches!(call.state, State::Established | State::Proceeding) {
@@ -246,7 +246,7 @@ impl<'a> Engine<'a> {
     }
 }
 
-/// What is the same for every message of a turn.
+/// The values common to all messages of one iteration.
 struct Handling<'a> {
     now: u64,
     run: u64,
@@ -264,7 +264,7 @@ impl Side {
         Context { now, own: self.own, options, out: &mut self.out, tally, audio }
     }
 
-    /// Keeps a call and sets the alarm that it needs.
+    /// Stores a call and sets its timer.
     fn keep(&mut self, key: u64, mut call: Call) {
         if let Some(at) = call.wakes_at().filter(|&at| call.alarm.is_none_or(|alarm| at < alarm)) {
             call.alarm = Some(at);
@@ -295,7 +295,7 @@ impl Side {
         answers: bool,
     ) {
         let Some(message) = wire::read(bytes) else {
-            // A bare line end keeps a binding of a NAT alive (RFC 5626 §3.5.1).
+            // A bare line ending is a NAT keep-alive (RFC 5626 §3.5.1).
             tally.stray += u64::from(!bytes.iter().all(u8::is_ascii_whitespace));
             return;
         };
@@ -334,7 +334,7 @@ impl Side {
     }
 }
 
-/// Requests that belong to no call: gateways are pinged with OPTIONS, the rest has no business here.
+/// Handles requests that belong to no call. OPTIONS pings are answered and the rest are rejected.
 fn out_of_call(cx: &mut Context<'_>, method: &str, message: &wire::Message<'_>, source: SocketAddr) {
     match method {
         "OPTIONS" => {

@@ -1,11 +1,11 @@
-//! A log-linear histogram: 64 steps an octave, so that a quantile is right within 1.6 % and memory stays fixed.
+//! A log-linear histogram with 64 buckets per octave: quantiles are accurate to 1.6 % and memory is fixed.
 
 use serde::{Deserialize, Serialize};
 
 const STEP_BITS: u32 = 6;
 const STEPS: u64 = 1 << STEP_BITS;
 
-/// Counts of values; the unit is the caller's.
+/// A histogram of values in any unit.
 #[derive(Clone, Debug, Default)]
 pub struct Histogram {
     buckets: Vec<u64>,
@@ -15,22 +15,22 @@ pub struct Histogram {
     max: u64,
 }
 
-/// What a histogram says, in the unit of its values.
+/// A histogram's summary, in the unit of its values.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub struct Quantiles {
-    /// How many values.
+    /// The number of values.
     pub count: u64,
-    /// The least.
+    /// The minimum.
     pub min: u64,
     /// The arithmetic mean.
     pub mean: u64,
-    /// Half of the values are not above this.
+    /// The median.
     pub p50: u64,
-    /// 90 % are not above this.
+    /// The 90th percentile.
     pub p90: u64,
-    /// 99 % are not above this.
+    /// The 99th percentile.
     pub p99: u64,
-    /// The greatest.
+    /// The maximum.
     pub max: u64,
 }
 
@@ -62,7 +62,7 @@ impl Histogram {
         self.max
     }
 
-    /// The usual figures.
+    /// The summary statistics.
     #[must_use]
     pub fn quantiles(&self) -> Quantiles {
         Quantiles {

@@ -1,4 +1,4 @@
-//! Requests within a call, whichever side they reach: ACK, BYE, CANCEL, re-INVITE and the rest.
+//! In-dialog requests at either side: ACK, BYE, CANCEL, re-INVITE and others.
 
 use std::net::SocketAddr;
 
@@ -10,7 +10,7 @@ use crate::options::Hangup;
 use crate::tally::End;
 use crate::wire::Message;
 
-/// A BYE may come this much (in microseconds) before the agreed length of the call is over: clocks and queues.
+/// How early a BYE may arrive before the planned end of the call, in microseconds. Allows for clocks and queues.
 const EARLY: u64 = 100_000;
 
 /// Handles a request that belongs to `call`.
@@ -21,7 +21,7 @@ pub(crate) fn on_request(
     message: &Message<'_>,
     source: SocketAddr,
 ) {
-    // Whoever takes a call over numbers its requests behind all that were sent, also where the call comes back.
+    // A node that takes over uses higher CSeq numbers than all before, even if the call returns to an earlier node.
     let comes_back = method == "INVITE" && message.cseq > call.heard_cseq;
     if method != "ACK" && call.left.contains(&source.ip()) && !comes_back {
         cx.tally.stale += 1;
@@ -38,14 +38,14 @@ pub(crate) fn on_request(
         "CANCEL" => on_cancel(call, cx, message, source),
         "INVITE" => on_reinvite(call, cx, message, source),
         "UPDATE" => on_update(call, cx, message, source),
-        // RFC 3261 §12.2.2: a call that is over is not known any more.
+        // RFC 3261 §12.2.2: an ended dialog is unknown.
         "OPTIONS" if call.state == State::Ended => respond(cx, message, source, 481),
         "INFO" | "MESSAGE" | "OPTIONS" | "NOTIFY" | "PRACK" => respond(cx, message, source, 200),
         _ => respond(cx, message, source, 405),
     }
 }
 
-/// Answers without a call: the tag only has to be there.
+/// Responds statelessly, with a fixed tag.
 pub(crate) fn respond(cx: &mut Context<'_>, message: &Message<'_>, source: SocketAddr, code: u16) {
     let echo = Echo::of(message, "load", source);
     cx.out.push(source, |out| echo.write(out, code, None, ""));
@@ -55,7 +55,7 @@ fn on_bye(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, source: 
     respond(cx, message, source, 200);
     match call.state {
         State::Ended => cx.tally.seen_again += 1,
-        // Both sent BYE: each still gets its answer.
+        // Both sides sent BYE, and each still gets its response.
         State::Leaving => {}
         State::Established | State::Accepting => {
             let ours = match call.role {
@@ -89,7 +89,7 @@ fn on_reinvite(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, sou
         return callee::on_repeated_invite(call, cx);
     }
     if call.state == State::Leaving {
-        // For whoever has sent BYE the call is over, also where nobody was there to hear it (RFC 3261 §15.1.1).
+        // After sending BYE the call is over for us, even if the BYE was lost (RFC 3261 §15.1.1).
         respond(cx, message, source, 481);
         return call.end(cx, End::Completed);
     }

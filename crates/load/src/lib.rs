@@ -1,9 +1,10 @@
 //! The load generator: callers and callees in one thread that place SIP calls at a fixed rate through a switch.
 //!
-//! It is an *open loop*: the next call starts when the schedule says so, however slow the switch is. Every timer of
-//! RFC 3261 §17 runs, every retransmission is counted, and with audio on every received sample is compared with the
-//! one that the far end sent. It reads and writes SIP with a few hundred lines of its own, because a peer that shares
-//! the parser under test proves less; only what SRTP packets look like is read elsewhere. It never follows DNS names, never speaks TCP or TLS, and knows nothing of Tandem.
+//! It is an *open loop*: each call starts on schedule, however slow the switch is. Every timer of RFC 3261 §17 runs,
+//! every retransmission is counted, and with audio on, every received sample is compared with the one that the far end
+//! sent. It has its own SIP stack of a few hundred lines, because a peer that shares the parser under test proves less.
+//! Only SRTP packet handling comes from another crate. It does not resolve DNS names, does not use TCP or TLS, and
+//! knows nothing of Tandem.
 
 pub mod audio;
 mod call;
@@ -33,18 +34,18 @@ pub use report::{AudioReport, CalleeReport, Report, TargetReport};
 use std::io;
 use std::net::SocketAddr;
 
-/// Why a run could not be done at all; calls that fail are no error but a figure in the [`Report`].
+/// Why a run could not be performed. Failed calls are not errors; they are counted in the [`Report`].
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// An address could not be bound.
     #[error("cannot bind {address}: {source}")]
     Bind {
-        /// The address asked for.
+        /// The requested address.
         address: SocketAddr,
-        /// What the system said.
+        /// The operating system's error.
         source: io::Error,
     },
-    /// A system call on a bound socket failed in a way that no retry mends.
+    /// A system call on a bound socket failed permanently.
     #[error("socket: {0}")]
     Socket(#[from] io::Error),
     /// The options contradict each other.
@@ -52,28 +53,28 @@ pub enum Error {
     Options(&'static str),
 }
 
-/// Places calls as `options` say, answers them too where `callee_bind` is set, and returns when all have ended.
+/// Places calls according to `options`, also answers them if `callee_bind` is set, and returns when all have ended.
 ///
-/// Blocks the thread that calls it; poll or stop it through `progress` from another one.
+/// Blocks the calling thread. Poll or stop it from another thread through `progress`.
 ///
 /// # Errors
-/// [`Error`] where a socket cannot be used or the options make no sense.
+/// Returns [`Error`] if a socket cannot be used or the options are invalid.
 pub fn run(options: &Options, progress: &Progress) -> Result<Report, Error> {
     options.validate()?;
     engine::Engine::new(options, true)?.run(progress)
 }
 
-/// Only answers calls at `callee_bind` until `duration` has passed or `progress` is told to stop.
+/// Only answers calls at `callee_bind`, until `duration` has passed or `progress` is stopped.
 ///
 /// # Errors
-/// [`Error`] where the socket cannot be used, or `callee_bind` is missing.
+/// Returns [`Error`] if the socket cannot be used or `callee_bind` is missing.
 pub fn serve(options: &Options, progress: &Progress) -> Result<Report, Error> {
     if options.callee_bind.is_none() {
         return Err(Error::Options("callee_bind is needed to answer calls"));
     }
     let mut options = options.clone();
     if options.hangup == Hangup::Caller {
-        // Callers that are not ours hold their calls for as long as they like.
+        // External callers may hold their calls for any time.
         options.hold = std::time::Duration::ZERO;
     }
     engine::Engine::new(&options, false)?.run(progress)

@@ -1,4 +1,4 @@
-//! The system calls: batches of datagrams in and out, waiting, and pinning a thread. The only unsafe code here.
+//! System calls: batched datagram I/O, polling and CPU pinning. The crate's only unsafe code.
 #![allow(unsafe_code, reason = "recvmmsg, sendmmsg, epoll and sched_setaffinity have no safe form in the library")]
 
 use std::io;
@@ -11,9 +11,9 @@ use crate::Error;
 
 /// Datagrams in one system call.
 const BATCH: usize = 64;
-/// The longest SIP datagram read; a longer one is cut and then refused as malformed.
+/// The longest SIP datagram read. A longer one is truncated and then rejected as malformed.
 const LONGEST: usize = 8192;
-/// Socket buffers, so that a pause of the generator loses nothing.
+/// The socket buffer size, large enough that a stall of the generator loses nothing.
 const SOCKET_BUFFER: usize = 4 << 20;
 
 /// A non-blocking UDP socket with large buffers.
@@ -29,10 +29,10 @@ pub(crate) fn bind(address: SocketAddr) -> Result<UdpSocket, Error> {
     open().map_err(|source| Error::Bind { address, source })
 }
 
-/// Keeps the calling thread on one processor, so that the switch under test can have another one for itself.
+/// Pins the calling thread to one CPU, so that the switch under test can have another to itself.
 ///
 /// # Errors
-/// What `sched_setaffinity` says, for instance where there is no such processor.
+/// Returns the error of `sched_setaffinity`, for example if there is no such CPU.
 pub fn pin_to_core(core: usize) -> io::Result<()> {
     // SAFETY: `cpu_set_t` is a plain bit set, for which all zeroes is the empty set.
     let mut set: libc::cpu_set_t = unsafe { mem::zeroed() };
@@ -62,7 +62,7 @@ impl Outbox {
         self.items.push((start, self.bytes.len(), to));
     }
 
-    /// Sends everything. What the system refuses is lost, as on a network.
+    /// Sends all queued datagrams. Those that the kernel rejects are lost, as on a network.
     pub(crate) fn flush(&mut self, socket: &UdpSocket) {
         let items = mem::take(&mut self.items);
         for batch in items.chunks(BATCH) {
@@ -97,13 +97,13 @@ impl Outbox {
             // SAFETY: every header points at a name, a vector and bytes that live until the end of this function.
             let count =
                 unsafe { libc::sendmmsg(socket.as_raw_fd(), rest.as_mut_ptr(), rest.len() as u32, libc::MSG_DONTWAIT) };
-            // One that fails is skipped: retransmission is the protocol's business.
+            // Skip a datagram that fails; the protocol will retransmit it.
             sent += usize::try_from(count).unwrap_or(1).max(1);
         }
     }
 }
 
-/// Datagrams as they came, at most [`BATCH`] at a time.
+/// A batch of at most [`BATCH`] received datagrams.
 pub(crate) struct Inbox {
     buffers: Vec<u8>,
     names: Vec<libc::sockaddr_storage>,
@@ -117,7 +117,7 @@ impl Inbox {
         Self { buffers: vec![0; BATCH * LONGEST], names: vec![empty; BATCH], lengths: Vec::new() }
     }
 
-    /// Reads what waits at the socket and returns how many datagrams that were.
+    /// Reads the datagrams queued at the socket and returns their number.
     pub(crate) fn receive(&mut self, socket: &UdpSocket) -> usize {
         let mut vectors: Vec<libc::iovec> = self
             .buffers
@@ -187,12 +187,12 @@ impl Poller {
         if fd < 0 {
             return Err(io::Error::last_os_error());
         }
-        // SAFETY: `fd` is a new descriptor that nobody else owns.
+        // SAFETY: `fd` is a new descriptor with no other owner.
         let epoll = unsafe { OwnedFd::from_raw_fd(fd) };
         Ok(Self { epoll, events: vec![libc::epoll_event { events: 0, u64: 0 }; most.max(1)] })
     }
 
-    /// Reports `token` whenever `source` can be read. Closing the socket ends it.
+    /// Reports `token` whenever `source` is readable, until the socket is closed.
     pub(crate) fn add(&self, source: &impl AsRawFd, token: u64) -> io::Result<()> {
         let mut event = libc::epoll_event { events: libc::EPOLLIN as u32, u64: token };
         // SAFETY: both descriptors are open and the event lives through the call.
@@ -201,7 +201,8 @@ impl Poller {
         if result == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
     }
 
-    /// Waits at most `timeout` (whole milliseconds) and adds the tokens of what can be read; `true` where more waits.
+    /// Waits at most `timeout` (in whole milliseconds) and appends the tokens of readable sockets. Returns `true` if
+    /// more may be ready.
     pub(crate) fn wait(&mut self, timeout: Duration, tokens: &mut Vec<u64>) -> bool {
         let milliseconds = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX);
         let most = self.events.len();

@@ -1,4 +1,4 @@
-//! What a run is asked to do. Plain data; everything has a limit.
+//! The options of a run. Plain data; everything is bounded.
 
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -6,19 +6,19 @@ use std::time::Duration;
 
 use crate::Error;
 
-/// The options of a run. [`Options::new`] gives sensible ones to change.
+/// The options of a run. [`Options::new`] provides defaults.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Options {
     /// Where the callers send from; their RTP uses the same IP address.
     pub caller_bind: SocketAddr,
-    /// Where the callees listen; `None` when they live elsewhere.
+    /// Where the callees listen; `None` if they run elsewhere.
     pub callee_bind: Option<SocketAddr>,
     /// The switch under test: every initial INVITE goes there.
     pub target: SocketAddr,
-    /// Further entrances of the same switch: calls go to `target` and to each of these in turn.
+    /// Further ingress nodes of the same switch. Calls are distributed round-robin over `target` and these.
     #[serde(default)]
     pub more_targets: Vec<SocketAddr>,
-    /// Calls started a second.
+    /// Calls per second (CPS).
     pub rate: f64,
     /// The most calls to start; `None` leaves only `duration`.
     pub calls: Option<u64>,
@@ -28,9 +28,9 @@ pub struct Options {
     pub hold: Duration,
     /// From INVITE to the callee's final answer.
     pub ring: Duration,
-    /// Calls that the schedule wants while so many are open are not started but counted as held back.
+    /// The limit on concurrent calls. Scheduled calls beyond it are not started and count as held back.
     pub max_in_flight: u64,
-    /// Whether calls carry RTP that is checked; without it the SDP names ports that nobody listens on.
+    /// Whether calls carry verified RTP. Without it, the SDP advertises unused ports.
     pub audio: bool,
     /// Callers offer SRTP with keys of their own (RFC 4568), and encrypt their audio. Callees do not.
     #[serde(default)]
@@ -42,24 +42,25 @@ pub struct Options {
     /// The numbers called, taken in turn. The position in this range tells the callee which tone and which scenario
     /// belong to a call, so the last digits must reach it unchanged.
     pub called_numbers: NumberRange,
-    /// Answers to 401 and 407; without it a challenge is a failure.
+    /// Credentials for 401 and 407. Without them a challenge is a failure.
     pub credentials: Option<Credentials>,
     /// The shares of the scenarios.
     pub mix: Mix,
     /// Who ends answered calls.
     pub hangup: Hangup,
-    /// A call to whose INVITE nobody says anything for so long is placed at the next entrance (RFC 3263 §4.3); `None`: never.
+    /// The time without any response after which a call fails over to the next ingress node (RFC 3263 §4.3); `None`
+    /// disables failover.
     #[serde(default)]
     pub failover: Option<Duration>,
-    /// A call that hears 503 is placed at the next entrance too (RFC 3261 §21.5.4).
+    /// Whether a 503 also causes failover to the next ingress node (RFC 3261 §21.5.4).
     #[serde(default)]
     pub retries_503: bool,
-    /// The first pause before a message is sent again (T1 of RFC 3261 §17.1.1.1).
+    /// The initial retransmission interval (T1 of RFC 3261 §17.1.1.1).
     pub t1: Duration,
 }
 
 impl Options {
-    /// 10 calls a second for 10 s, 1 s long, 50 ms of ringing, no audio.
+    /// The defaults: 10 CPS for 10 s, calls of 1 s, 50 ms of ringing, no audio.
     #[must_use]
     pub fn new(caller_bind: SocketAddr, callee_bind: Option<SocketAddr>, target: SocketAddr) -> Self {
         Self {
@@ -87,14 +88,14 @@ impl Options {
         }
     }
 
-    /// Where call number `serial` goes, and the position of that in [`crate::Report::targets`].
+    /// The target of call number `serial`, with its index in [`crate::Report::targets`].
     #[must_use]
     pub(crate) fn target_of(&self, serial: u64) -> (usize, SocketAddr) {
         let index = (serial % (self.more_targets.len() as u64 + 1)) as usize;
         (index, self.entrance(index))
     }
 
-    /// The entrance at this place, counted round.
+    /// The ingress node at this index, wrapping around.
     #[must_use]
     pub(crate) fn entrance(&self, index: usize) -> SocketAddr {
         let index = index % (self.more_targets.len() + 1);
@@ -115,7 +116,7 @@ impl Options {
     }
 }
 
-/// A codec of RFC 3551 with one byte a sample.
+/// An RFC 3551 codec with one byte per sample.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Codec {
     /// A-law, payload type 8.
@@ -153,7 +154,7 @@ pub enum Hangup {
     Callee,
 }
 
-/// What becomes of a call. Both sides compute it from the called number.
+/// The planned outcome of a call. Both sides derive it from the called number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scenario {
     /// Rings, is answered, held and ended.
@@ -215,11 +216,11 @@ pub struct NumberRange {
     pub count: u64,
 }
 
-/// Telephone numbers are told apart by their last nine digits: translations work on the front.
+/// Numbers are compared by their last nine digits, because translations change the leading ones.
 const COMPARED_DIGITS: usize = 9;
 
 impl NumberRange {
-    /// The number at `index`, counted round.
+    /// The number at `index`, wrapping around.
     #[must_use]
     pub fn number(&self, index: u64) -> String {
         let digits = trailing_digits(&self.first, 18);

@@ -1,9 +1,9 @@
-//! The figures of a run while it goes on, shared with whoever shows them.
+//! Live statistics of a run, shared with the code that displays them.
 
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// A window on a running generator. Share it in an `Arc`; the generator writes it, anyone reads it.
+/// Live counters of a running generator. Share it in an `Arc`; the generator writes and any thread may read.
 #[derive(Debug, Default)]
 pub struct Progress {
     stop: AtomicBool,
@@ -24,7 +24,7 @@ pub struct Progress {
     elapsed_ms: AtomicU64,
 }
 
-/// The figures at one moment.
+/// The counters at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
     /// Calls started.
@@ -35,11 +35,11 @@ pub struct Snapshot {
     pub completed: u64,
     /// Calls that ended without an answer, as planned: busy, cancelled, not answered.
     pub refused: u64,
-    /// Calls that ended otherwise than planned.
+    /// Calls that did not end as planned.
     pub failed: u64,
     /// Calls open at the caller (or at the callee where only that runs).
     pub in_flight: u64,
-    /// Messages that we sent again.
+    /// Messages that we retransmitted.
     pub retransmissions: u64,
     /// RTP packets sent.
     pub packets_sent: u64,
@@ -49,11 +49,11 @@ pub struct Snapshot {
     pub packets_lost: u64,
     /// Samples that differ from what the far end sent.
     pub bad_samples: u64,
-    /// Open legs that heard a packet in the last 200 ms.
+    /// Open legs that received a packet in the last 200 ms.
     pub legs_hearing: u64,
-    /// The longest pause between two packets of one leg so far.
+    /// The longest gap between two packets of one leg so far.
     pub longest_gap_ms: u64,
-    /// Calls with which the switch went on from another address.
+    /// Calls that the switch continued from another address.
     #[serde(default)]
     pub moved: u64,
     /// Since the start of the run.
@@ -72,7 +72,7 @@ impl Progress {
         self.stop.load(Relaxed)
     }
 
-    /// The figures now. They are written one by one, so a sum of two may be off by a call in flight.
+    /// The current counters. They are updated one by one, so a sum of two may be off by a call in flight.
     #[must_use]
     pub fn snapshot(&self) -> Snapshot {
         Snapshot {

@@ -1,4 +1,4 @@
-//! What a run found, as data and as text.
+//! The results of a run, as data and as text.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ pub struct Report {
     pub elapsed_seconds: f64,
     /// Calls started.
     pub offered: u64,
-    /// Calls that the schedule wanted but the limit of open calls held back.
+    /// Scheduled calls that were not started because of the concurrency limit.
     pub held_back: u64,
     /// Calls answered.
     pub answered: u64,
@@ -26,41 +26,42 @@ pub struct Report {
     pub cancelled: u64,
     /// Refused after ringing, as planned.
     pub not_answered: u64,
-    /// Calls that ended otherwise than planned.
+    /// Calls that did not end as planned.
     pub failed: u64,
-    /// Those by their reason: a SIP status code, or words for what has none.
+    /// Failed calls by reason: a SIP status code, or a description if there is none.
     pub failures: BTreeMap<String, u64>,
     /// Calls still open when the run gave up waiting.
     pub still_open: u64,
-    /// Requests and responses that we sent again (timers A, E, G of RFC 3261 §17 and 2xx of §13.3.1.4).
+    /// Requests and responses that we retransmitted (timers A, E, G of RFC 3261 §17 and 2xx of §13.3.1.4).
     pub retransmissions_sent: u64,
-    /// Requests and responses that came in again.
+    /// Retransmitted requests and responses that we received.
     pub retransmissions_seen: u64,
-    /// Calls that were placed at another entrance, because the first one said nothing.
+    /// Calls that failed over to another ingress node because the first did not respond.
     #[serde(default)]
     pub failed_over: u64,
-    /// Answered calls with which the switch went on from another address.
+    /// Answered calls that the switch continued from another address.
     #[serde(default)]
     pub moved: u64,
-    /// Calls that were answered from another address than they were placed at.
+    /// Calls that were answered from a different address than the one they were sent to.
     #[serde(default)]
     pub rescued: u64,
-    /// Further answers of a call, from an entrance that it had passed over or from another fork; each was ended at once.
+    /// Additional answers from a skipped ingress node or another fork. Each was ended at once.
     #[serde(default)]
     pub dismissed: u64,
-    /// Requests within calls from an address that the switch had moved away from: its former owner is not silent.
+    /// In-dialog requests from an address that the call had moved away from, which means that its previous owner is
+    /// still sending.
     #[serde(default)]
     pub stale: u64,
-    /// Of the failed calls, those that had rung, and those that had been answered.
+    /// Failed calls that had rung but were not answered.
     #[serde(default)]
     pub failed_ringing: u64,
-    /// See [`Report::failed_ringing`].
+    /// Failed calls that had been answered.
     #[serde(default)]
     pub failed_answered: u64,
     /// When the first and the last call that failed before it rang were placed, in milliseconds since the start.
     #[serde(default)]
     pub failed_between_ms: Option<(u64, u64)>,
-    /// Datagrams that were no SIP, or belonged to no call.
+    /// Datagrams that were not SIP or belonged to no call.
     pub stray: u64,
     /// The most calls open at once.
     pub max_in_flight: u64,
@@ -68,29 +69,29 @@ pub struct Report {
     pub setup_us: Quantiles,
     /// From INVITE to the first 18x, in microseconds.
     pub post_dial_delay_us: Quantiles,
-    /// The calls by the entrance at which they were placed.
+    /// The calls per ingress node.
     #[serde(default)]
     pub targets: Vec<TargetReport>,
-    /// The callees' side, where they ran here.
+    /// The callees' results, if they ran here.
     pub callee: CalleeReport,
-    /// The audio, where it was on.
+    /// The audio results, if audio was on.
     pub audio: Option<AudioReport>,
 }
 
-/// The calls that were placed at one entrance of the switch.
+/// The calls placed at one ingress node of the switch.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TargetReport {
-    /// The entrance.
+    /// The ingress node's address.
     pub target: SocketAddr,
     /// Calls started.
     pub offered: u64,
     /// Calls answered.
     pub answered: u64,
-    /// Calls that ended otherwise than planned.
+    /// Calls that did not end as planned.
     pub failed: u64,
 }
 
-/// What the callees saw.
+/// The callees' results.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct CalleeReport {
     /// Initial INVITEs.
@@ -99,19 +100,19 @@ pub struct CalleeReport {
     pub answered: u64,
     /// Answered calls that ended with a BYE.
     pub completed: u64,
-    /// Answered calls with which the switch went on from another address.
+    /// Answered calls that the switch continued from another address.
     #[serde(default)]
     pub moved: u64,
     /// What went wrong, by reason.
     pub failures: BTreeMap<String, u64>,
 }
 
-/// What the receivers of the tones found, over all legs.
+/// The results of audio verification, over all legs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct AudioReport {
-    /// Legs that were told to send and listen.
+    /// Legs that were started.
     pub legs: u64,
-    /// Of those, legs that never heard a packet.
+    /// Started legs that never received a packet.
     pub silent_legs: u64,
     /// RTP packets sent.
     pub packets_sent: u64,
@@ -119,13 +120,13 @@ pub struct AudioReport {
     pub packets_received: u64,
     /// Gaps in the sequence numbers between the first and the last packet of a leg.
     pub packets_lost: u64,
-    /// Packets that came twice.
+    /// Duplicate packets.
     pub packets_repeated: u64,
-    /// Packets that came behind a later one.
+    /// Packets that arrived out of order.
     pub packets_late: u64,
-    /// Datagrams that were no RTP of the negotiated codec.
+    /// Datagrams that were not RTP of the negotiated codec.
     pub packets_foreign: u64,
-    /// Packets that came before the far end's description did: audio may overtake the 200.
+    /// Packets that arrived before the far end's SDP. Audio may overtake the 200.
     pub packets_early: u64,
     /// Packets with at least one wrong sample.
     pub bad_packets: u64,
@@ -133,23 +134,22 @@ pub struct AudioReport {
     pub bad_samples: u64,
     /// Changes of SSRC in the middle of a leg.
     pub source_changes: u64,
-    /// The longest pause of each leg, in milliseconds: quantiles over the legs.
+    /// Quantiles of each leg's longest gap, in milliseconds.
     pub longest_gap_ms: Quantiles,
-    /// The same, of the legs with which the switch went on from another address.
+    /// Like `longest_gap_ms`, for legs that the switch continued from another address.
     #[serde(default)]
     pub moved_gap_ms: Quantiles,
-    /// Of the lost packets, those of legs with which the switch went on from another address.
+    /// Lost packets of legs that the switch continued from another address.
     #[serde(default)]
     pub moved_lost: u64,
-    /// The longest time in which the generator's own thread did not get to its sockets, in milliseconds: pauses up to
-    /// this long may be its own fault.
+    /// The longest stall of the generator's own thread, in milliseconds. Gaps up to this length may be its own fault.
     pub own_pause_ms: u64,
-    /// Packets that the system did not take.
+    /// Packets that the kernel refused to send.
     pub send_errors: u64,
 }
 
 impl AudioReport {
-    /// Every leg heard its tone, and nothing but its tone.
+    /// Whether every leg received its own tone and nothing else.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.silent_legs + self.bad_samples + self.packets_foreign + self.packets_lost == 0
@@ -157,7 +157,7 @@ impl AudioReport {
 }
 
 impl Report {
-    /// Every call did what it was planned to do, and no message had to be sent twice.
+    /// Whether every call went as planned, without any retransmission.
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.failed + self.still_open + self.held_back == 0

@@ -1,22 +1,23 @@
-//! The session descriptions of test calls: one audio stream, PCMA or PCMU, encrypted or not, telephone events named but never sent.
+//! The SDP of test calls: one audio stream, PCMA or PCMU, with or without SRTP. Telephone events are offered but never
+//! sent.
 
 use srtp::Keys;
 use std::net::{IpAddr, SocketAddr};
 
 use crate::Codec;
 
-/// What the far end's description says.
+/// The relevant parts of the far end's SDP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Far {
-    /// Where it wants its packets.
+    /// Its RTP address.
     pub(crate) rtp: SocketAddr,
-    /// The first of its codecs that we speak.
+    /// The first of its codecs that we support.
     pub(crate) codec: Codec,
-    /// What it encrypts its packets with, if it does.
+    /// Its SRTP keys, if any.
     pub(crate) keys: Option<Keys>,
 }
 
-/// A description of our side; `codecs` in order of preference, `keys` where we encrypt.
+/// Builds our SDP. `codecs` are in order of preference, and `keys` enable SRTP.
 pub(crate) fn describe(rtp: SocketAddr, session: u64, codecs: &[Codec], keys: Option<&Keys>) -> String {
     let family = if rtp.is_ipv4() { "IP4" } else { "IP6" };
     let (ip, port) = (rtp.ip(), rtp.port());
@@ -37,7 +38,7 @@ pub(crate) fn describe(rtp: SocketAddr, session: u64, codecs: &[Codec], keys: Op
     )
 }
 
-/// Reads the first audio stream of a description; `None` where it has none that we could use.
+/// Parses the first audio stream of an SDP body; `None` if there is no usable one.
 pub(crate) fn read(body: &str) -> Option<Far> {
     let (mut session_ip, mut media_ip, mut audio, mut keys) = (None, None, None, None);
     for line in body.lines() {

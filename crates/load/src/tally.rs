@@ -24,7 +24,7 @@ pub(crate) enum End {
 pub(crate) struct Tally {
     pub(crate) offered: u64,
     pub(crate) held_back: u64,
-    /// The run was told to stop: calls may end before their time.
+    /// The run was asked to stop, so calls may end early.
     pub(crate) stopping: bool,
     pub(crate) answered: u64,
     pub(crate) completed: u64,
@@ -35,7 +35,7 @@ pub(crate) struct Tally {
     pub(crate) failures: BTreeMap<String, u64>,
     pub(crate) sent_again: u64,
     pub(crate) seen_again: u64,
-    /// Calls that went to another entrance, and those with which the switch went on from another address.
+    /// Calls that failed over to another ingress node. See [`Report`] for the following counters.
     pub(crate) failed_over: u64,
     pub(crate) rescued: u64,
     pub(crate) dismissed: u64,
@@ -78,7 +78,7 @@ impl Tally {
         }
     }
 
-    /// A caller's call has failed, which began at `started`.
+    /// Counts a caller's failed call that began at `started`.
     pub(crate) fn caller_failed(&mut self, started: u64, rang: bool, answered: bool) {
         if answered {
             self.failed_answered += 1;
@@ -90,7 +90,7 @@ impl Tally {
         }
     }
 
-    /// The figures of the entrance at which call number `serial` is placed.
+    /// The counters of the ingress node at which call number `serial` is placed.
     pub(crate) fn target(&mut self, options: &Options, serial: u64) -> &mut TargetReport {
         let (index, _) = options.target_of(serial);
         while self.targets.len() <= options.more_targets.len() {

@@ -1,9 +1,9 @@
-//! A timing wheel with slots of one millisecond. It holds alarms, never decides what they mean, and never cancels:
-//! who set an alarm checks on firing whether it is still wanted.
+//! A timing wheel with one-millisecond slots. Timers cannot be cancelled; their owner checks on firing whether they are
+//! still needed.
 
 const SLOTS: u64 = 4096;
 
-/// Alarms of keys, in microseconds of the run's clock.
+/// Timers by key, in microseconds on the run's clock.
 pub(crate) struct Wheel<K> {
     slots: Vec<Vec<(u64, K)>>,
     /// The next millisecond to look at.
@@ -16,14 +16,15 @@ impl<K: Copy> Wheel<K> {
         Self { slots: (0..SLOTS).map(|_| Vec::new()).collect(), cursor: 0, len: 0 }
     }
 
-    /// Rings for `key` at `at_us` or up to a millisecond later, but never before the next call of [`Wheel::take_due`].
+    /// Sets a timer for `key` that fires at `at_us` or up to a millisecond later, but not before the next call of
+    /// [`Wheel::take_due`].
     pub(crate) fn set(&mut self, at_us: u64, key: K) {
         let tick = at_us.div_ceil(1000).max(self.cursor);
         self.slots[slot(tick)].push((tick, key));
         self.len += 1;
     }
 
-    /// Moves what is due at `now_us` into `due`.
+    /// Moves the keys that are due at `now_us` into `due`.
     pub(crate) fn take_due(&mut self, now_us: u64, due: &mut Vec<K>) {
         let now = now_us / 1000;
         while self.cursor <= now {

@@ -1,5 +1,5 @@
-//! Reading SIP, as much of it as a user agent in a test needs: the start line, the headers that make a transaction
-//! and a dialog, the body. Strict where it can afford to be: what the switch sends must be well formed.
+//! A minimal SIP parser for a test user agent: the start line, the transaction and dialog headers, and the body. It is
+//! strict where possible, because the switch's messages must be well formed.
 
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ pub(crate) struct Message<'a> {
     pub(crate) body: &'a str,
 }
 
-/// Reads one datagram; `None` where it is no SIP message that a user agent could act on.
+/// Parses one datagram; `None` if it is not a SIP message that a user agent could act on.
 pub(crate) fn read(datagram: &[u8]) -> Option<Message<'_>> {
     let text = std::str::from_utf8(datagram).ok()?;
     let (head, body) = text.split_once("\r\n\r\n")?;
@@ -95,7 +95,7 @@ impl<'a> Message<'a> {
         parameter(self.vias[0], "branch").unwrap_or("")
     }
 
-    /// Where a response goes: back where the request came from (RFC 3581; our sockets see the true source).
+    /// The tag of the To header.
     pub(crate) fn to_tag(&self) -> Option<&'a str> {
         parameter(self.to.rsplit('>').next().unwrap_or(""), "tag")
     }

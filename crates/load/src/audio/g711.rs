@@ -1,4 +1,5 @@
-//! ITU-T G.711: one 16-bit sample to one byte, A-law and µ-law. Only the encoder: bytes are compared, not sounds.
+//! ITU-T G.711: encodes a 16-bit sample as one A-law or µ-law byte. There is no decoder, because the encoded bytes are
+//! compared.
 
 /// A-law with the even bits inverted, as it goes over the wire.
 pub(super) fn a_law(sample: i16) -> u8 {

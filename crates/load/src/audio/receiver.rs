@@ -1,11 +1,11 @@
-//! The hearing end of a leg: sequence numbers, pauses, and every sample against the tone that was sent.
+//! The receiving side of a leg: checks sequence numbers, gaps, and every sample against the tone that was sent.
 
 use std::sync::Arc;
 
 use super::tone::{LONGEST, SECOND};
 use crate::AudioReport;
 
-/// What one leg heard.
+/// The receive state of one leg.
 pub(super) struct Receiver {
     expected: Arc<[u8]>,
     payload_type: u8,
@@ -18,13 +18,13 @@ pub(super) struct Receiver {
 struct Source {
     ssrc: u32,
     first_timestamp: u32,
-    /// Positions in the loop where the first packet may have started. Neighbouring phases can encode to the same
-    /// bytes for a packet or two, so all that fit are kept and later packets sieve them.
+    /// Candidate positions of the first packet in the tone's loop. Neighbouring phases can encode to the same bytes for
+    /// a packet or two, so all matches are kept and later packets narrow them down.
     positions: Vec<usize>,
     first: i64,
     highest: i64,
     unique: i64,
-    /// Which of the last 64 sequence numbers came.
+    /// Bit mask of the last 64 sequence numbers received.
     window: u64,
 }
 
@@ -61,7 +61,7 @@ impl Receiver {
         }
     }
 
-    /// The leg ends at `now`: a pause up to here counts too. Returns the longest pause in microseconds.
+    /// Ends the leg at `now` and returns the longest gap in microseconds, including one that lasts until `now`.
     pub(super) fn end(&mut self, now: u64, report: &mut AudioReport) -> Option<u64> {
         self.settle(report);
         self.last_at.map(|last| self.longest_gap.max(now - last))
@@ -81,7 +81,7 @@ impl Source {
         Self { ssrc, first_timestamp, positions: Vec::new(), first, highest: first - 1, unique: 0, window: 0 }
     }
 
-    /// Counts the sequence number; `false` for one that came before.
+    /// Counts a sequence number. Returns `false` for a duplicate.
     fn count(&mut self, sequence: u16, report: &mut AudioReport) -> bool {
         let step = i64::from(sequence.wrapping_sub(self.highest as u16) as i16);
         let behind = u32::try_from(-step).unwrap_or(0);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::g711;
 use crate::Codec;
 
-/// Different frequencies: 300 Hz to 3,369 Hz, the telephone band, three apart.
+/// The number of distinct frequencies: 300 Hz to 3,369 Hz, the telephone band, in steps of 3 Hz.
 const FREQUENCIES: u64 = 1024;
 /// A second of samples; every frequency is a whole number of hertz, so each table is a loop.
 pub(super) const SECOND: usize = 8000;
@@ -33,7 +33,7 @@ impl Tone {
     }
 }
 
-/// The encoded tones that were needed so far.
+/// A cache of encoded tones.
 #[derive(Default)]
 pub(super) struct Tones {
     a_law: Vec<Option<Arc<[u8]>>>,
@@ -41,7 +41,7 @@ pub(super) struct Tones {
 }
 
 impl Tones {
-    /// One loop of `tone`, with as much again behind it as a packet can be long.
+    /// One loop of `tone`, extended by the longest packet's length.
     pub(super) fn samples(&mut self, tone: Tone, codec: Codec) -> Arc<[u8]> {
         let (tables, encode): (_, fn(i16) -> u8) = match codec {
             Codec::Pcma => (&mut self.a_law, g711::a_law),
