@@ -1,26 +1,26 @@
-//! Whether the one who speaks may: who it says it is against its certificate and the tables.
+//! Authorises requests from other nodes by checking their claimed identity against their certificate and the tables.
 
 use crate::connections::Me;
 use crate::proto::{Identity, OLDEST_PROTOCOL, PROTOCOL};
 use placement::{Cluster, Liveness};
 use tonic::Status;
 
-/// What is asked for, from the least trust to the most.
+/// The kind of request, from least to most trusted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
-    /// To know who is here.
+    /// Discovering this node's identity.
     Hello,
-    /// Raft keeps itself safe over lives of a node, and must reach nodes whose tables are behind: a member that the tables
-    /// do not know yet is taken by its certificate.
+    /// Raft messages. Raft is safe across incarnations and must reach nodes whose tables are behind, so a member that
+    /// the tables do not list yet is accepted on its certificate.
     Raft,
-    /// To be heard and to hold a lease.
+    /// Heartbeats and lease renewals.
     Control,
-    /// To send messages to actors: not while fenced, since others act for its shards.
+    /// Messages to actors. Not allowed from a fenced node, because other nodes own its shards.
     Parcels,
 }
 
-/// Refuses with the reason. What may be otherwise a moment later is `Unavailable`; one that is not known here is told so by
-/// `NotFound`, which may be otherwise as well.
+/// Returns the reason if a request is not allowed. A temporary condition is `Unavailable`. An unknown sender gets
+/// `NotFound`, which may be temporary too.
 pub(crate) fn admit(
     me: &Me,
     cluster: &Cluster,
@@ -66,7 +66,7 @@ pub(crate) fn admit(
     }
 }
 
-/// Both sides must speak some protocol in common.
+/// The two nodes must have a protocol version in common.
 pub(crate) fn check_protocol(from: &Identity) -> Result<(), Status> {
     let (theirs, ours) = (from.oldest_protocol..=from.protocol, OLDEST_PROTOCOL..=PROTOCOL);
     if theirs.start() <= ours.end() && ours.start() <= theirs.end() {
@@ -83,7 +83,8 @@ pub(crate) fn check_protocol(from: &Identity) -> Result<(), Status> {
     )))
 }
 
-/// The certificate must be for the name. Without TLS there is none, and everything is loopback.
+/// The certificate must match the claimed node name. Without TLS there is no certificate, and all nodes are on
+/// loopback.
 pub(crate) fn check_certificate(from: &Identity, certificate: Option<&str>) -> Result<(), Status> {
     match certificate {
         Some(certified) if certified != from.name => Err(Status::unauthenticated(format!(

@@ -1,27 +1,28 @@
-//! Whose tables are wrong, where those of a member and of the leader differ: the member's, unless most others differ from the leader too.
+//! Decides which side has diverged when a member's tables differ from the leader's: the member, unless most others
+//! differ from the leader too.
 
 use clock::Instant;
 use placement::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// So long a difference is looked at before anybody acts on it: by then all others have told what they hold.
+/// How long a difference must persist before action is taken. By then all other members have reported their tables.
 const PROOF: Duration = Duration::from_millis(1000);
 
-/// What the leader concludes of a member.
+/// The leader's verdict on a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// Nothing speaks against it.
+    /// There is no sign of divergence.
     Alike,
-    /// It holds something else. Who of both is wrong will be known in a moment.
+    /// The tables differ, but it is not yet known which side has diverged.
     Open,
-    /// Its tables are wrong.
+    /// The member's tables have diverged.
     Astray,
-    /// The leader's own are.
+    /// The leader's own tables have diverged.
     LeaderAstray,
 }
 
-/// What the members hold, as this leader sees it.
+/// Which members' tables match this leader's.
 #[derive(Debug, Default)]
 pub(crate) struct Agreement {
     alike: BTreeSet<NodeId>,
@@ -29,7 +30,7 @@ pub(crate) struct Agreement {
 }
 
 impl Agreement {
-    /// A member has told what it holds; `is_same` is nothing where that cannot be compared now.
+    /// Processes a member's report of its tables. `is_same` is `None` if they cannot be compared now.
     pub(crate) fn judge(&mut self, now: Instant, node: NodeId, is_same: Option<bool>) -> Verdict {
         match is_same {
             None if self.other.contains_key(&node) => Verdict::Open,
@@ -51,7 +52,7 @@ impl Agreement {
         }
     }
 
-    /// Forgets whom nobody hears any more.
+    /// Drops members that are no longer reachable.
     pub(crate) fn retain(&mut self, is_heard: impl Fn(NodeId) -> bool) {
         self.alike.retain(|node| is_heard(*node));
         self.other.retain(|node, _| is_heard(*node));

@@ -1,4 +1,4 @@
-//! How long to wait before the next attempt: doubling to a ceiling, with jitter, so that nodes do not come in step.
+//! Exponential backoff with a ceiling, and with jitter so that nodes do not retry in lockstep.
 
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -8,7 +8,7 @@ use std::time::Duration;
 const FIRST: Duration = Duration::from_millis(100);
 const LONGEST: Duration = Duration::from_secs(2);
 
-/// See the module.
+/// The backoff state of one retry loop.
 #[derive(Debug)]
 pub(crate) struct Backoff {
     next: Duration,
@@ -27,7 +27,7 @@ impl Backoff {
         step.mul_f64(self.chance.random_range(0.5..1.0))
     }
 
-    /// It has worked.
+    /// Resets the delay after a success.
     pub(crate) fn reset(&mut self) {
         self.next = FIRST;
     }

@@ -1,6 +1,7 @@
-//! Makes a certificate authority and one certificate a node, as files: what `tandem cluster certs` does.
+//! Generates a CA and one certificate per node as files, for `tandem cluster certs`.
 //!
-//! Nothing is ever overwritten. Called again with the same folder it adds certificates of new nodes by the same authority.
+//! Nothing is ever overwritten. Running it again on the same directory adds certificates for new nodes from the same
+//! CA.
 
 use crate::Error;
 use rcgen::{
@@ -12,11 +13,11 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use time::{Duration, OffsetDateTime};
 
-/// How long the authority is good for.
+/// The CA's validity in days.
 const CA_DAYS: i64 = 3650;
-/// How long a node's certificate is good for.
+/// A node certificate's validity in days.
 const NODE_DAYS: i64 = 1825;
-/// A node whose clock is behind by less than this takes a new certificate.
+/// Certificates are backdated by this many days, so that a node with a slow clock accepts them.
 const BACK_DAYS: i64 = 1;
 
 /// A node to make a certificate for.
@@ -34,12 +35,12 @@ pub fn dns_name(node: &str) -> String {
     format!("{node}.tandem")
 }
 
-/// Writes `ca.pem` and `ca.key` unless they are there already, and `NAME.pem` and `NAME.key` for each node. Keys are readable
-/// by their owner alone. Says which files were written.
+/// Writes `ca.pem` and `ca.key` unless they exist, and `NAME.pem` and `NAME.key` for each node. Keys are readable only
+/// by their owner. Returns the files written.
 ///
 /// # Errors
-/// A file of a node is there already, a name is no DNS label, or the folder cannot be written. Files that were written
-/// before stay.
+/// Fails if a node's file already exists, a name is not a DNS label, or the directory is not writable. Files written
+/// before the error remain.
 pub fn make(out: &Path, nodes: &[Subject]) -> Result<Vec<PathBuf>, Error> {
     for node in nodes {
         check_name(out, &node.name)?;
@@ -79,7 +80,7 @@ fn refuse_existing(out: &Path, name: &str) -> Result<(), Error> {
     Ok(())
 }
 
-/// The authority of the folder, made if there is none.
+/// Loads the directory's CA, or creates one.
 fn authority(out: &Path, written: &mut Vec<PathBuf>) -> Result<Issuer<'static, KeyPair>, Error> {
     let (certificate, key) = (out.join("ca.pem"), out.join("ca.key"));
     match (certificate.exists(), key.exists()) {
@@ -148,7 +149,7 @@ pub(crate) mod tests {
         Subject { name: name.to_owned(), hosts: Vec::new() }
     }
 
-    /// A certificate of that authority which ran out yesterday.
+    /// Writes a certificate from that CA which expired yesterday.
     pub(crate) fn make_expired(out: &Path, name: &str) {
         let authority = authority(out, &mut Vec::new()).expect("an authority");
         let key = KeyPair::generate().expect("a key");

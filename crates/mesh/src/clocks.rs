@@ -1,41 +1,43 @@
-//! How the clocks of the other nodes stand to those of this one.
+//! Tracks the offsets of other nodes' clocks from this node's.
 //!
-//! People read times of all nodes side by side, so the wall clocks are compared. The steady ones show that this machine stood still where
-//! its own clocks do not: those of a virtual machine that is paused, saved or moved go on as if nothing had been, and with them a lease
-//! that others hold to have run out. Nobody sets a steady clock, so one other node is enough to tell.
+//! Wall clocks are compared because operators read the times of all nodes side by side. Monotonic clocks reveal a stall
+//! of this machine that its own clocks miss: when a virtual machine is paused, saved or migrated, its clocks resume as
+//! if no time had passed, and so does a lease that others consider expired. Monotonic clocks are never set, so one
+//! other node is enough to detect this.
 
 use clock::Instant;
 use placement::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The clocks of others run ahead by so much at once when this machine stood still. What its own lease allows for is less.
+/// The jump in other nodes' clocks, in milliseconds, that indicates a stall of this machine. The lease's own margin is
+/// smaller.
 const JUMP: i64 = 500;
-/// Jumps within this time are one.
+/// Jumps within this time count as simultaneous.
 const TOGETHER: Duration = Duration::from_millis(1000);
 
-/// The clock on the wall, to be compared with that of others.
+/// The wall-clock time, for comparison with other nodes.
 pub(crate) fn wall_ms() -> u64 {
     supervise::now().wall.0
 }
 
-/// What another node has answered to a heartbeat.
+/// The clock readings in another node's heartbeat response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
-    /// Its clock on the wall, in milliseconds since 1970.
+    /// Its wall clock, in milliseconds since 1970.
     pub(crate) wall_ms: u64,
-    /// Its steady clock, in microseconds since whenever; 0 from releases that do not say.
+    /// Its monotonic clock, in microseconds since an arbitrary origin; 0 from releases that do not send it.
     pub(crate) steady_us: u64,
-    /// How long the answer took.
+    /// The round-trip time.
     pub(crate) rtt: Duration,
 }
 
-/// By how many milliseconds clocks of one kind are ahead of ours.
+/// Each node's offset from our clock in milliseconds, for one kind of clock. Positive means ahead.
 #[derive(Debug, Default)]
 struct Ahead(BTreeMap<NodeId, i64>);
 
 impl Ahead {
-    /// Takes what a clock shows; whether it has run ahead since, by more than a slow answer explains.
+    /// Updates a node's offset, and returns whether it jumped forward by more than the round-trip time explains.
     fn take(&mut self, node: NodeId, there_ms: u64, here_ms: u64, rtt: Duration) -> bool {
         let trip = i64::try_from(rtt.as_millis()).unwrap_or(i64::MAX);
         let ahead = there_ms.cast_signed().saturating_sub(here_ms.cast_signed()).saturating_add(trip / 2);
@@ -47,27 +49,28 @@ impl Ahead {
     }
 }
 
-/// What is known of them.
+/// The clock offsets of all other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     wall: Ahead,
     steady: Ahead,
-    /// Whose clock has run ahead lately.
+    /// The nodes whose clock recently jumped forward.
     jumped: BTreeMap<NodeId, Instant>,
 }
 
 impl Clocks {
-    /// By how many milliseconds the clock of a node is ahead.
+    /// How many milliseconds a node's wall clock is ahead of ours.
     pub(crate) fn ahead(&self, node: NodeId) -> Option<i64> {
         self.wall.0.get(&node).copied()
     }
 
-    /// A node has told its time; `wall_ms` is ours. Whether this machine seems to have stood still.
+    /// Processes a node's clock reading, where `wall_ms` is our own time. Returns whether this machine appears to have
+    /// stalled.
     pub(crate) fn compare(&mut self, now: Instant, wall_ms: u64, node: NodeId, there: Reading) -> bool {
         let Reading { rtt, .. } = there;
         let was_set = self.wall.take(node, there.wall_ms, wall_ms, rtt);
         let has_jumped = match there.steady_us {
-            // It has only a clock that people set.
+            // The node reports only its wall clock, which may have been set.
             0 => was_set,
             steady_us => self.steady.take(node, steady_us / 1000, now.as_micros() / 1000, rtt),
         };
@@ -76,7 +79,7 @@ impl Clocks {
         }
         self.jumped.retain(|_, at| now.since(*at) < TOGETHER);
         self.jumped.insert(node, now);
-        // If most run ahead at once, it is this machine that did not run.
+        // If most clocks jump at once, this machine was the one that stalled.
         let stood = self.jumped.len() * 2 > self.wall.0.len();
         if stood {
             self.jumped.clear();
@@ -84,7 +87,7 @@ impl Clocks {
         stood
     }
 
-    /// Forgets who is no member.
+    /// Drops nodes that are no longer members.
     pub(crate) fn retain(&mut self, is_member: impl Fn(NodeId) -> bool) {
         for ahead in [&mut self.wall, &mut self.steady] {
             ahead.0.retain(|node, _| is_member(*node));

@@ -1,6 +1,6 @@
-//! Connections to other nodes: one each, dialled when first used and again when it broke, over TLS where there is TLS.
+//! Connections to other nodes: one per node, dialled on first use and again after a failure, over TLS if configured.
 //!
-//! Links, joins and Raft all speak over the same connection. It knows nothing of the tables, so that they can hold it.
+//! Links, joins and Raft share the same connection. This module does not depend on the tables, so they can own it.
 
 use crate::Error;
 use crate::net::{Net, Stream};
@@ -24,31 +24,31 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-/// The largest message of gRPC, in bytes.
+/// The largest gRPC message, in bytes.
 pub(crate) const MESSAGE: usize = 4 << 20;
-/// How long a connection may take, with its handshake.
+/// The connect timeout, including the handshake.
 const CONNECT: Duration = Duration::from_secs(2);
-/// A quiet connection is asked for a sign of life, and given up without one.
+/// An idle connection is pinged at this interval, and closed if it does not respond.
 pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
-/// What may be on its way in one stream, and in a whole connection: a snapshot leaves room for everything else.
+/// The flow control windows of a stream and of a whole connection. A snapshot transfer leaves room for other traffic.
 pub(crate) const STREAM_WINDOW: u32 = 1 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
-/// What is written at a time. Most batches of states fit, which cost a system call for each frame; a heartbeat waits for one frame
-/// of other streams at the most, five milliseconds at 100 Mbit/s.
+/// The frame size. Most checkpoint batches fit in one frame, and each frame costs a system call. A heartbeat waits for
+/// at most one frame of another stream: five milliseconds at 100 Mbit/s.
 pub(crate) const FRAME: u32 = 64 << 10;
-/// How many requests may wait for one connection.
+/// The most requests queued per connection.
 const WAITING: usize = 256;
-/// How many connections there may be: members, and a few that were asked for entry.
+/// The most connections: to the members, and to a few nodes contacted for joining.
 const CONNECTIONS: usize = 1024;
 
-/// Who this node is among the others.
+/// This node's identity in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Me {
-    /// Empty before it has a cluster.
+    /// Empty until the node has a cluster.
     pub(crate) cluster: String,
     pub(crate) node: NodeId,
-    /// 0 before it has entered.
+    /// 0 until the node has joined.
     pub(crate) incarnation: u64,
 }
 
@@ -60,23 +60,23 @@ pub(crate) struct Connections {
     tls: Option<Own>,
     name: String,
     me: watch::Sender<Me>,
-    /// Who is known, from the tables and, before they are here, from the answer to the join.
+    /// The known members, from the tables or, until those arrive, from the join response.
     known: ArcSwap<BTreeMap<NodeId, Neighbour>>,
-    /// Members that are elsewhere than the tables say: where those say, and where they are.
+    /// Members whose address differs from the tables: the address in the tables, and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
     connections: Mutex<BTreeMap<(NodeId, String), Connection>>,
 }
 
-/// One connection. Cheap to clone; dropped when nobody holds it.
+/// One connection. Cheap to clone, and closed when the last clone is dropped.
 #[derive(Clone)]
 pub(crate) struct Connection {
     pub(crate) client: Client,
-    /// The node that must answer; any if none.
+    /// The name of the node that must be at the other end; `None` accepts any.
     expected: Option<String>,
     certificates: Certificates,
 }
 
-/// What is wrong with certificates by the last handshake of a connection; none if nothing is.
+/// The certificate error from a connection's last handshake, if any.
 #[derive(Clone, Default)]
 pub(crate) struct Certificates(Arc<Mutex<Option<String>>>);
 
@@ -94,7 +94,7 @@ impl Connections {
         })
     }
 
-    /// For one handshake: the next one may go by others.
+    /// The TLS configuration for one handshake. It may be reloaded before the next.
     pub(crate) fn tls(&self) -> Option<Arc<Tls>> {
         self.tls.as_ref().map(Own::now)
     }
@@ -103,17 +103,17 @@ impl Connections {
         self.me.borrow().clone()
     }
 
-    /// Who it is, not to be held over an await.
+    /// Borrows this node's identity. Do not hold it across an await.
     pub(crate) fn borrow_me(&self) -> watch::Ref<'_, Me> {
         self.me.borrow()
     }
 
-    /// Its number, which is asked for with every message.
+    /// This node's ID, which is needed for every message.
     pub(crate) fn node(&self) -> NodeId {
         self.me.borrow().node
     }
 
-    /// Its life.
+    /// This node's incarnation.
     pub(crate) fn incarnation(&self) -> u64 {
         self.me.borrow().incarnation
     }
@@ -122,19 +122,20 @@ impl Connections {
         self.me.subscribe()
     }
 
-    /// Speaks as this one from now on; links open anew.
+    /// Changes this node's identity, which makes the links reopen.
     pub(crate) fn become_node(&self, me: Me) {
         self.me.send_if_modified(|now| std::mem::replace(now, me.clone()) != me);
     }
 
-    /// What this node says of itself.
+    /// The identity that this node sends to others.
     pub(crate) fn identity(&self) -> Identity {
         let Me { cluster, node, incarnation } = self.me();
         let (protocol, oldest_protocol, name) = (PROTOCOL, OLDEST_PROTOCOL, self.name.clone());
         Identity { protocol, oldest_protocol, cluster, node, name, incarnation }
     }
 
-    /// Takes what the tables say of the members. Connections to others are given up, but not before the tables have arrived.
+    /// Updates the members from the tables, and drops connections to non-members. Does nothing until the tables have
+    /// arrived.
     pub(crate) fn learn(&self, cluster: &Cluster) {
         if cluster.members().is_empty() {
             return;
@@ -160,12 +161,13 @@ impl Connections {
         self.known.store(Arc::new(known));
     }
 
-    /// A member says, or another says of it, that it is at this address. That holds until the tables say something new.
+    /// Records a member's address, as reported by itself or another node. It overrides the tables until their entry
+    /// changes.
     pub(crate) fn is_at(&self, node: NodeId, name: &str, address: &str) {
         let known = self.known.load();
         let Some(said) = known.get(&node).filter(|known| known.name == name && node != self.node()) else { return };
         if address.is_empty() {
-            // One of an older release does not say where it is.
+            // Older releases do not report their address.
             return;
         }
         let mut moved = self.moved.lock();
@@ -184,7 +186,7 @@ impl Connections {
         }
     }
 
-    /// Members that are elsewhere than the tables say.
+    /// The members whose address differs from the tables.
     pub(crate) fn moved(&self) -> Vec<Neighbour> {
         let known = self.known.load();
         let moved = self.moved.lock();
@@ -192,12 +194,12 @@ impl Connections {
         there.map(|(member, mesh)| Neighbour { mesh: mesh.clone(), ..member.clone() }).collect()
     }
 
-    /// Takes what the answer to a join says of the members.
+    /// Sets the members from a join response.
     pub(crate) fn learn_neighbours(&self, members: Vec<Neighbour>) {
         self.known.store(Arc::new(members.into_iter().map(|member| (member.node, member)).collect()));
     }
 
-    /// The connection to a node: at the address that the tables know, else at the one given.
+    /// The connection to a node, at its known address or else at the given one.
     pub(crate) fn to(&self, node: NodeId, address: &str) -> Result<Connection, Error> {
         let known = self.known.load();
         let known = known.get(&node);
@@ -217,7 +219,8 @@ impl Connections {
         Ok(connection)
     }
 
-    /// A connection of its own to an address, to whichever node is there if none is expected. Fails if the address is none.
+    /// Creates an unshared connection to an address. Without `expected`, any node is accepted. Fails if the address is
+    /// invalid.
     pub(crate) fn dial(&self, address: &str, expected: Option<String>) -> Result<Connection, String> {
         let uri =
             format!("http://{address}").parse::<Uri>().map_err(|_| format!("`{address}` is not a valid host:port"))?;
@@ -255,19 +258,19 @@ impl Connections {
 }
 
 impl Connection {
-    /// Why the last handshake failed, if that was about certificates.
+    /// The certificate error that made the last handshake fail, if any.
     pub(crate) fn certificate_fault(&self) -> Option<String> {
         self.certificates.0.lock().clone()
     }
 
-    /// What to tell of a call that failed.
+    /// The error message for a failed RPC.
     pub(crate) fn explain(&self, status: &tonic::Status) -> String {
         self.certificate_fault().unwrap_or_else(|| status.message().to_owned())
     }
 }
 
 impl Certificates {
-    /// Remembers what the failure says of certificates, which gRPC's errors lose.
+    /// Records the certificate details of an error, which gRPC's errors lose.
     fn note(&self, error: io::Error) -> io::Error {
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
         if let Some(fault) = inner.and_then(explain) {
@@ -277,8 +280,9 @@ impl Certificates {
     }
 }
 
-/// With TLS 1.3 the other end refuses our certificate after the handshake is over for us: its alert comes with the first
-/// bytes that are read. The first that are good clear what an earlier attempt has left.
+/// A stream that records certificate errors. In TLS 1.3 the peer rejects our certificate after our side of the
+/// handshake is complete, so its alert arrives with the first read. A successful read clears the error of an earlier
+/// attempt.
 struct Watched<S> {
     stream: S,
     seen: Certificates,
@@ -313,7 +317,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
     }
 }
 
-/// Raft's messages, over the connections.
+/// The Raft transport over these connections.
 pub(crate) struct Carrier(pub(crate) Arc<Connections>);
 
 impl Transport for Carrier {

@@ -1,5 +1,5 @@
-//! The control loop: hands time and messages to the machines of liveness, lease, handover and leader's duties, and does what
-//! they want done. It decides nothing itself.
+//! The control loop. Feeds time and messages to the state machines for liveness, lease, handover and leader duties, and
+//! executes their effects. It makes no decisions itself.
 
 mod effects;
 mod former_leader;
@@ -30,18 +30,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// How long Raft may take to say whether this node leads; without an answer it does not.
+/// The timeout for asking Raft whether this node is the leader. No answer counts as no.
 const LEADS: Duration = Duration::from_millis(20);
-/// How far behind the leader's log a node may be to be given a vote.
+/// How many log entries a node may lag behind the leader and still become a voter.
 const NEAR_THE_END: u64 = 1000;
-/// Why this node cannot begin is said again so often.
+/// How often to log again why this node cannot start.
 const REMIND: Duration = Duration::from_secs(30);
-/// The longest sleep: metrics are brought up to date.
+/// The longest sleep, so that metrics stay current.
 const IDLE: Duration = Duration::from_secs(1);
 /// How often the peers and the metrics are published while nothing changes.
 const PUBLISH: Duration = Duration::from_millis(100);
 
-/// What came of something that took its time.
+/// The result of a background task.
 enum Done {
     Start(Start),
     Duty {
@@ -52,7 +52,7 @@ enum Done {
         about: NodeId,
         answered: bool,
     },
-    /// Everything that was committed before this term is applied here.
+    /// The read barrier: all entries committed before this term are applied here.
     Barrier {
         term: u64,
         reached: bool,
@@ -67,33 +67,33 @@ struct Control {
     duties: Duties,
     leads: Option<u64>,
     former_leader: FormerLeader,
-    /// The term in which the barrier was reached, and the one for which it is being waited for.
+    /// The term in which the barrier was reached. `settling` is the term whose barrier is pending.
     settled_term: u64,
     settling: Option<u64>,
-    /// The newest stream of control of each node, for answers that take a thought.
+    /// Each node's newest control stream, for deferred replies.
     replies: BTreeMap<NodeId, Queue<ControlReply>>,
     agreement: Agreement,
-    /// A leader has said that the tables here are not those of the cluster.
+    /// A leader has reported that this node's tables have diverged.
     astray: bool,
     clocks: Clocks,
     router: Router,
-    /// Why this node could not begin last, and when that was said.
+    /// The last reason why this node could not start, and when it was logged.
     told: Option<(String, Instant)>,
     work: JoinSet<Done>,
-    /// Something has changed that others wait for.
+    /// The state has changed and must be published.
     changed: bool,
     publish_at: Instant,
     raft_members_at: Instant,
 }
 
-/// Enters and then runs for as long as it is not stopped.
+/// Joins the cluster, then runs until stopped.
 pub(crate) async fn run(core: Arc<Core>) -> String {
     let entered = match entry::enter(&core).await {
         Ok(entered) => entered,
         Err(error) => {
             tracing::error!(%error, "cluster: this node cannot become an active member");
             core.phase.send_replace(Phase::Out(error));
-            // A restart would change nothing; whoever owns the node ends it.
+            // A restart would not help. The node's owner shuts it down.
             return std::future::pending().await;
         }
     };
@@ -170,7 +170,7 @@ impl Control {
         timeouts.into_iter().flatten().fold(idle, Instant::min)
     }
 
-    /// Lets every machine do what is due, and does what they want, until none wants anything.
+    /// Processes all state machines' timers, then executes their effects until none remain.
     fn settle(&mut self) {
         let now = self.core.now();
         self.liveness.handle_timeout(now);
@@ -220,7 +220,7 @@ impl Control {
         let raft_member = |node: NodeId| {
             let behind = matched.get(&node).copied().flatten();
             RaftMember {
-                // The lines go where the tables say, whatever Raft has written down.
+                // Connections use the address in the tables, regardless of what Raft has stored.
                 address: cluster.member(node).map(|member| member.mesh.to_string()).unwrap_or_default(),
                 voter: voters.contains(&node),
                 current: node == self.me || behind.is_some_and(|index| index + NEAR_THE_END >= leadership.log),
@@ -231,7 +231,7 @@ impl Control {
         self.duties.handle_input(now, LeaderInput::Raft(raft_members));
     }
 
-    /// Whether this node leads is asked anew before each decision that rests on it.
+    /// Rechecks with Raft whether this node is the leader, before each decision that depends on it.
     async fn ask_raft(&mut self, leadership: &watch::Receiver<tables::Leadership>) {
         let (me, term) = {
             let leadership = leadership.borrow();
@@ -244,7 +244,7 @@ impl Control {
             self.work.spawn(async move { Done::Barrier { term, reached: tables.read_index().await.is_ok() } });
         }
         self.lead((leads && self.settled_term == term).then_some(term));
-        // Not every change of Raft's members is one of the leadership.
+        // Raft membership can change without a leadership update.
         if leads && self.core.now() >= self.raft_members_at {
             self.on_leadership(leadership);
         }
@@ -266,7 +266,7 @@ impl Control {
         match done {
             Done::Start(Start::Begun(incarnation)) => {
                 self.holder.handle_input(now, LeaseInput::Started(incarnation));
-                // The tables may have shown it before the answer came.
+                // The tables may have shown the new incarnation before the response arrived.
                 self.on_cluster();
             }
             Done::Start(Start::Failed(why)) => {
@@ -344,14 +344,14 @@ impl Control {
         match self.duties.renew(now, node, incarnation) {
             Answer::Granted { version } => {
                 let grant = Grant { sent_us: renew.sent_us, incarnation, version };
-                // One whose queue is full is about to lose its stream, and its lease with it.
+                // A node whose queue is full is about to lose its stream, and with it its lease.
                 let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Grant(grant)) }, 0);
             }
             Answer::Refused(denial) => tracing::debug!(node, ?denial, "cluster: lease not renewed"),
         }
     }
 
-    /// Whether a node may have its lease as far as its tables go: whoever holds others than the cluster does would send calls elsewhere.
+    /// Whether a node's tables allow renewing its lease. A node with diverged tables would misroute calls.
     fn agrees(&mut self, node: NodeId, incarnation: u64, renew: &Renew, replies: &Queue<ControlReply>) -> bool {
         let (now, tables) = (self.core.now(), self.core.tables.clone());
         let content = renew.content.filter(|content| content.protocol == PROTOCOL);
@@ -370,7 +370,7 @@ impl Control {
                 );
                 self.duties.handle_input(now, LeaderInput::Astray { node, incarnation });
                 let astray = control_reply::Frame::Astray(Astray { incarnation });
-                // It asks again.
+                // If this is lost, the node will ask again.
                 let _ = replies.push(ControlReply { frame: Some(astray) }, 0);
                 false
             }
@@ -420,7 +420,7 @@ impl Control {
         }
     }
 
-    /// Another node has answered with what its clock says. One of an older release says nothing of it.
+    /// Processes another node's clock reading. Older releases send none.
     fn compare_clocks(&mut self, node: NodeId, there: Reading) {
         if there.wall_ms == 0 {
             return;
@@ -433,7 +433,7 @@ impl Control {
         }
     }
 
-    /// This node is no member any more.
+    /// Handles this node's removal from the cluster.
     fn on_expelled(&self) {
         let why = "this node was removed from the cluster; empty its data_dir to join again".to_owned();
         self.core.phase.send_if_modified(|phase| {

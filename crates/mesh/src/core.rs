@@ -1,4 +1,4 @@
-//! What all parts of a running mesh share.
+//! State shared by all parts of a running mesh.
 
 use crate::connections::Connections;
 use crate::event::Event;
@@ -17,40 +17,40 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tokio::sync::{Mutex, mpsc, watch};
 
-/// How many events may wait for the control loop: about ten a node and second come in.
+/// The capacity of the control loop's event queue. About ten events arrive per node per second.
 const EVENTS: usize = 4096;
 
-/// See the module.
+/// The state shared by the mesh's server, links and control loop.
 pub(crate) struct Core {
     pub(crate) options: Options,
     pub(crate) connections: Arc<Connections>,
     pub(crate) tables: tables::Handle,
     pub(crate) receiver: Arc<dyn Receiver>,
-    /// One a member, this node left out.
+    /// One link per member, except this node.
     pub(crate) links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
     /// Written by the control loop. Kept here so that generations keep rising when that loop restarts.
     pub(crate) routes: ArcSwap<BTreeMap<NodeId, Route>>,
     pub(crate) inbound: Inbound,
-    /// What newcomers were answered lately, by their request ids: the member that a lost answer has made is not refused as a second one
-    /// of its name. The lock is held over the whole join, so that they come one after the other.
+    /// Recent join responses by request ID, so that a retry after a lost response is not rejected as a duplicate name.
+    /// The lock is held for the whole join, which serialises joins.
     pub(crate) joined: Mutex<VecDeque<(Bytes, Answer)>>,
     pub(crate) status: Status,
     pub(crate) phase: watch::Sender<Phase>,
-    /// A node of another cluster that takes this one for a member of it.
+    /// A node of another cluster that considers this node one of its members.
     pub(crate) claim: watch::Sender<Option<Identity>>,
     events: mpsc::Sender<Event>,
     /// Held by the control loop while it runs.
     pub(crate) events_in: Mutex<mpsc::Receiver<Event>>,
 }
 
-/// How far this node is with its entry.
+/// This node's progress in joining the cluster.
 #[derive(Clone, Debug)]
 pub(crate) enum Phase {
-    /// It founds, joins or starts; or comes back after it was fenced.
+    /// The node is founding, joining or starting, or rejoining after being fenced.
     Entering,
-    /// It takes part.
+    /// The node is an active member.
     In,
-    /// It is refused for good.
+    /// The node is permanently rejected.
     Out(Error),
 }
 
@@ -83,14 +83,15 @@ impl Core {
         (self.options.clock)()
     }
 
-    /// Hands something to the control loop. Lost if that is far behind, and counted: everything in it is repeated.
+    /// Sends an event to the control loop. If the queue is full the event is dropped and counted; all events are
+    /// repeated.
     pub(crate) fn event(&self, event: Event) {
         if self.events.try_send(event).is_err() {
             metrics::counter!("tandem_queue_full_total", "queue" => "mesh_events").increment(1);
         }
     }
 
-    /// What people call a node.
+    /// A node's name.
     pub(crate) fn name(&self, node: NodeId) -> String {
         self.tables.cluster().member(node).map_or_else(String::new, |member| member.name.to_string())
     }
@@ -100,7 +101,7 @@ impl Core {
     }
 }
 
-/// Counts something from another node that was not taken.
+/// Counts a rejected connection or message from another node.
 pub(crate) fn count_refused(reason: &'static str) {
     metrics::counter!("tandem_mesh_refused_total", "reason" => reason).increment(1);
 }

@@ -1,5 +1,5 @@
-//! A node that goes gives its vote on first. Of two nodes only one votes: without it the other has no leader, no lease and no calls, and
-//! nothing can be changed about that.
+//! A departing node first hands over its Raft vote. In a two-node cluster only one node votes, and without it the other
+//! would have no leader, no lease and no calls, and no way to change that.
 
 use crate::Handle;
 use crate::core::Core;
@@ -7,14 +7,14 @@ use placement::{Cluster, NodeId, voters};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// How many changes of the voters it may take, each of one seat or two.
+/// The most voter changes that a departure may need. Each changes one or two seats.
 const STEPS: usize = 4;
-/// How long a node that stops waits until another has its vote.
+/// How long a stopping node waits for another to take over its vote.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 impl Handle {
-    /// Sees to it that the others can decide without `leaving`, from any node. `false` if they could not: there is nobody who is up and has
-    /// the tables, or who votes now is no majority.
+    /// Changes the voters so that they have a quorum without `leaving`. Can be called on any node. Returns `false` if
+    /// that is impossible: no other live node has the tables, or the current voters have no quorum.
     ///
     /// # Errors
     /// As [`tables::Handle::set_voters`].
@@ -22,7 +22,7 @@ impl Handle {
         give_vote_on(self.core(), leaving).await
     }
 
-    /// Before a planned stop: gives the lead on, and the vote where nobody else has one.
+    /// Before a planned stop, transfers leadership, and the vote too if this node is the only voter.
     pub async fn retire(&self) {
         let me = self.me();
         if self.core().tables.voters().iter().eq([&me]) && self.peers().iter().any(crate::Peer::is_up) {
@@ -60,29 +60,29 @@ pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, t
     Ok(!tables.voters().contains(&leaving))
 }
 
-/// Why a node does not go on without others.
+/// Why a rescue is refused.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoRescue {
-    /// It has its lease: who votes can decide.
+    /// This node holds its lease, so the cluster has a quorum.
     #[error("this node has its lease, so the cluster has a quorum; use `tandem cluster remove` for lost nodes")]
     Needless,
-    /// Others are up.
+    /// Other nodes are up.
     #[error("{0} is still reachable and would be cut off; fix the connection between the voters instead")]
     Heard(String),
-    /// Not all others were named.
+    /// Not all other members were named.
     #[error("to confirm, name all other nodes as permanently lost: {0}")]
     Unnamed(String),
-    /// The tables say no.
+    /// The tables returned an error.
     #[error("{0}")]
     Tables(String),
 }
 
 impl Handle {
-    /// Makes this node a cluster of its own, with all that it has, because most of those that vote are lost for good. `lost` are the names of
-    /// all other members.
+    /// Makes this node a single-node cluster with all its data, because a majority of the voters is permanently lost.
+    /// `lost` must name all other members.
     ///
     /// # Errors
-    /// See [`NoRescue`]: nothing has changed but for the last.
+    /// See [`NoRescue`]. Nothing has changed, except possibly after [`NoRescue::Tables`].
     pub async fn rescue(&self, lost: &[String]) -> Result<(), NoRescue> {
         let core = self.core();
         if self.holds_lease(core.now()) {
@@ -105,7 +105,7 @@ impl Handle {
     }
 }
 
-/// Who votes next on the way to a cluster without `leaving`.
+/// The next set of voters on the way to a cluster without `leaving`.
 fn next_voters(
     cluster: &Cluster,
     current: &BTreeSet<NodeId>,

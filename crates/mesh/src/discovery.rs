@@ -1,8 +1,9 @@
-//! Looks around while this node has no lease: where the others are if all have moved at once, and whether a node that founded a cluster is
-//! taken for a member of another.
+//! Discovery while this node has no lease: finds the other members if all have changed address at once, and detects a
+//! node that founded a cluster although another cluster counts it as a member.
 //!
-//! The tables say where the members are, and nobody can change them without a quorum. Those of `[cluster] join` are asked instead, and tell
-//! whom they know to be elsewhere. What is learnt so holds until the tables say something new.
+//! Member addresses are in the tables, which cannot change without a quorum. So the nodes in `[cluster] join` are asked
+//! instead, and they report the members that they know to have moved. Addresses learnt this way apply until the tables'
+//! entry changes.
 
 use crate::core::{Core, Phase};
 use crate::proto::{HelloRequest, Identity};
@@ -11,12 +12,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often it looks.
+/// The discovery interval.
 const EVERY: Duration = Duration::from_secs(2);
-/// How long one that is asked may take.
+/// The timeout per queried node.
 const GREETING: Duration = Duration::from_millis(1500);
 
-/// Runs for as long as it is not stopped.
+/// Runs until stopped.
 pub(crate) async fn run(core: Arc<Core>) -> String {
     loop {
         tokio::time::sleep(EVERY).await;
@@ -32,7 +33,7 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
     }
 }
 
-/// Why a node alone, with nothing in its tables, is no cluster of its own.
+/// The error if this node is alone with empty tables while another cluster counts it as a member.
 fn second(core: &Core) -> Option<Error> {
     let is_new = core.tables.revision() == 0 && core.tables.cluster().members().len() == 1;
     let claim = core.claim.borrow();
@@ -40,7 +41,7 @@ fn second(core: &Core) -> Option<Error> {
     by_another.map(entry::claimed)
 }
 
-/// Asks everybody whose address is known otherwise than by the tables.
+/// Queries all addresses known from sources other than the tables.
 async fn look(core: &Core) {
     let moved = core.connections.moved().into_iter().map(|member| member.mesh);
     let addresses: Vec<String> = core.options.join.iter().cloned().chain(moved).collect();
@@ -59,8 +60,8 @@ async fn look(core: &Core) {
     }
 }
 
-/// Where a node is that was reached at this address. One of an older release does not say so itself: it is there, unless that is a name, which
-/// may lead to several nodes. Nothing if that cannot be known.
+/// The address of a node that was reached at `address`. Older releases do not report their own, so `address` is used,
+/// unless it is a host name that may resolve to several nodes. Empty if it is unknown.
 fn place<'a>(said: &'a str, address: &'a str) -> &'a str {
     if said.is_empty() && address.parse::<SocketAddr>().is_ok() { address } else { said }
 }

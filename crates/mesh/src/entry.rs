@@ -1,6 +1,6 @@
-//! How this node comes to take part: it founds a cluster, joins one, or starts again with its data.
+//! How this node becomes an active member: it founds a cluster, joins one, or restarts with its data.
 //!
-//! What may work a moment later is tried until it does; what will never work ends it with the reason.
+//! Temporary failures are retried indefinitely. A permanent one ends the attempt with its reason.
 
 use crate::Error;
 use crate::backoff::Backoff;
@@ -15,29 +15,30 @@ use rand::{RngCore as _, SeedableRng as _};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How long one node may take to answer a newcomer: it commits the join.
+/// The timeout for one join request, which includes committing the join.
 const PATIENCE: Duration = Duration::from_secs(6);
-/// How long those whom this node was told to join may take to say of which cluster they are, when it has one already.
+/// How long a node that already has a cluster waits for the `join` nodes to report their cluster ID.
 const GREETING: Duration = Duration::from_millis(500);
-/// How long a node that is to found a cluster listens whether it is a member of one. Its peers give up an attempt after two seconds and wait as
-/// long for the next one at most (`links/session.rs`); a line that has just come up needs some more.
+/// How long a node listens for an existing cluster that counts it as a member before founding a new one. Peers time out
+/// a connection attempt after two seconds and back off for at most two more (`links/session.rs`), and a network link
+/// that has just come up needs extra time.
 const LISTENING: Duration = Duration::from_secs(6);
-/// The same where only nodes of this machine can reach it, as in a first try.
+/// Like [`LISTENING`], if only local nodes can connect, as in a first trial.
 const LISTENING_AT_HOME: Duration = Duration::from_secs(1);
-/// What a newcomer waits for is said again so often.
+/// How often a joining node logs again what it is waiting for.
 const REMIND: Duration = Duration::from_secs(30);
-/// How often a newcomer follows from one node to the leader that it names, in one round.
+/// The most redirects to the leader that a joining node follows per round.
 const HOPS: usize = 4;
 
-/// Which node this is.
+/// This node's identity after joining.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entered {
     pub(crate) node: NodeId,
-    /// Its incarnation, if it was given one by founding or joining in this process.
+    /// The incarnation, if this process obtained one by founding or joining.
     pub(crate) incarnation: Option<u64>,
 }
 
-/// Finds out which node this is, and makes it one if it is none. Waits for as long as it takes.
+/// Determines this node's identity, founding or joining a cluster if it has none. Waits indefinitely.
 pub(crate) async fn enter(core: &Core) -> Result<Entered, Error> {
     match core.tables.identity() {
         Some(identity) if identity.name != core.options.name => Err(Error::NotTaken {
@@ -45,7 +46,7 @@ pub(crate) async fn enter(core: &Core) -> Result<Entered, Error> {
             why: format!("it belongs to node {}, not to {}", identity.name, core.options.name),
         }),
         Some(tables::Identity { cluster, node, .. }) => {
-            // After a restart of the mesh in this process it still has its incarnation.
+            // If only the mesh restarted within this process, the incarnation is still valid.
             let incarnation = Some(core.connections.incarnation()).filter(|incarnation| *incarnation > 0);
             if incarnation.is_none() {
                 let foreign = tokio::time::timeout(GREETING, foreign(core, &cluster)).await.ok().flatten();
@@ -59,8 +60,8 @@ pub(crate) async fn enter(core: &Core) -> Result<Entered, Error> {
     }
 }
 
-/// Whether one of those whom this node was told to join is of another cluster than the data folder: then the folder or the
-/// address is a mistake, and the node would be alone without a word. Who does not answer is asked nothing more.
+/// An error if a `join` node belongs to a different cluster than the data directory. The directory or the address is
+/// then wrong, and the node would otherwise run alone silently. Nodes that do not respond are skipped.
 async fn foreign(core: &Core, own: &str) -> Option<Error> {
     for address in &core.options.join {
         let Ok(mut connection) = core.connections.dial(address, None) else { continue };
@@ -80,7 +81,7 @@ async fn foreign(core: &Core, own: &str) -> Option<Error> {
     None
 }
 
-/// Why a node that others call as a member of theirs founds nothing.
+/// The error for a node that must not found a cluster because another cluster counts it as a member.
 pub(crate) fn claimed(by: &Identity) -> Error {
     let why = format!(
         "this node has no tables and no `join`, but {} of cluster {} treats it as a member; if its disk is not mounted, mount it; otherwise save the files in `data_dir/cdr`, empty `data_dir` and name nodes of that cluster in `join`",
@@ -89,7 +90,8 @@ pub(crate) fn claimed(by: &Identity) -> Error {
     Error::NotTaken { by: "another cluster".to_owned(), why }
 }
 
-/// A node whose disk is lost, or not there yet, would found a second switch beside the one that it belongs to.
+/// Founds a cluster, after listening for an existing one. Otherwise a node whose disk is lost or not yet mounted would
+/// found a second cluster next to its own.
 async fn found(core: &Core) -> Result<Entered, Error> {
     let mut claim = core.claim.subscribe();
     let listening = if is_loopback(&core.options.mesh) { LISTENING_AT_HOME } else { LISTENING };
@@ -106,17 +108,17 @@ async fn found(core: &Core) -> Result<Entered, Error> {
     Ok(Entered { node, incarnation: Some(incarnation) })
 }
 
-/// How a new life of a known node begins, after the start of its process or after it was fenced.
+/// The result of starting a new incarnation of a known node, after a process start or fencing.
 pub(crate) enum Start {
-    /// With this incarnation.
+    /// Started with this incarnation.
     Begun(u64),
-    /// Not now.
+    /// A temporary failure.
     Failed(String),
-    /// Never.
+    /// A permanent rejection.
     Refused(Error),
 }
 
-/// Tries once to begin a new life.
+/// Tries once to start a new incarnation.
 pub(crate) async fn start(core: &Core) -> Start {
     let member = Member { id: core.connections.node(), ..core.options.member() };
     match core.tables.start(member).await {
@@ -154,7 +156,7 @@ enum Attempt {
     Again(String),
 }
 
-/// Asks each of the addresses once. Certificates that do not fit end it only if no address could be asked otherwise.
+/// Tries each `join` address once. A certificate error is final only if no other address failed temporarily.
 async fn round(core: &Core, request: &[u8]) -> Result<Joined, Attempt> {
     let mut again: Vec<String> = Vec::new();
     let mut certificates = None;
@@ -179,7 +181,7 @@ enum Failed {
     Now(String),
 }
 
-/// Asks an address, and the leader that it names.
+/// Sends a join request to an address, following redirects to the leader.
 async fn follow(core: &Core, address: &str, request: &[u8]) -> Result<Joined, Failed> {
     let mut address = address.to_owned();
     for _ in 0..HOPS {
@@ -229,11 +231,11 @@ fn application(core: &Core, request: &[u8]) -> JoinRequest {
     }
 }
 
-/// Makes it known to the tables, which write it down, and waits until they are here.
+/// Stores the new identity in the tables, and waits until the cluster's tables have arrived.
 async fn settle(core: &Core, joined: Joined) -> Result<Entered, Error> {
     let Joined { cluster, node, incarnation, members } = joined;
     core.connections.learn_neighbours(members);
-    // Known before the leader sends the first of the log, which is refused by one without a cluster.
+    // Set the cluster ID before the leader starts replicating, because a node without a cluster rejects Raft messages.
     core.connections.become_node(Me { cluster: cluster.clone(), node, incarnation: 0 });
     let identity = tables::Identity { cluster: cluster.clone(), node, name: core.options.name.clone() };
     core.tables.join_as(identity).await.map_err(|error| Error::Tables(error.to_string()))?;

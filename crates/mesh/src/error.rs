@@ -1,70 +1,71 @@
-//! Why a message does not go out, or this node cannot take part.
+//! Errors in sending messages and in joining the cluster.
 
 use placement::NodeId;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-/// Everything that can go wrong.
+/// An error of the mesh.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// The node is not a member that can be reached now.
     #[error("node {0} cannot be reached")]
     Unreachable(NodeId),
-    /// Too much waits for that node already; this message was dropped.
+    /// The queue for that node is full, so the message was dropped.
     #[error("the send queue for node {0} is full")]
     Full(NodeId),
-    /// The body is larger than a parcel may be.
+    /// The body exceeds the size limit of an inter-node message.
     #[error("an inter-node message of {found} bytes exceeds the limit of {limit}")]
     TooLarge {
-        /// Its bytes.
+        /// The body's size in bytes.
         found: usize,
-        /// The most that is sent.
+        /// The limit in bytes.
         limit: usize,
     },
-    /// No answer within the asker's patience; the question may have been taken.
+    /// No response within the timeout. The request may have been processed.
     #[error("node {0} did not answer in time")]
     TimedOut(NodeId),
-    /// The node answered that it would not.
+    /// The node rejected the request.
     #[error("node {0} refused")]
     Refused(NodeId),
-    /// The address of gRPC cannot be listened on.
+    /// The gRPC address cannot be bound.
     #[error("cannot listen for other nodes on {address}: {why}")]
     Listen {
         /// `[cluster] listen` of node.toml.
         address: SocketAddr,
-        /// Another process has it, or the machine has not got it yet.
+        /// Another process uses the address, or the machine does not have it yet.
         taken: bool,
-        /// What the system said.
+        /// The operating system's error.
         why: String,
     },
-    /// Everything is refused without TLS unless all of it is loopback.
+    /// Without TLS, all addresses must be loopback.
     #[error(
         "{0} is not loopback and [cluster.tls] is missing; make certificates with `tandem cluster certs` and name them there"
     )]
     Bare(String),
-    /// A file of `[cluster.tls]` is unreadable or not what it should be.
+    /// A file in `[cluster.tls]` is unreadable or invalid.
     #[error(transparent)]
     Tls(#[from] certificates::Unfit),
-    /// The node's certificate has ended or begins later, by the clock of this machine: another file or another hour may do.
+    /// The node's certificate has expired or is not yet valid by this machine's clock. Another file or a later attempt
+    /// may work.
     #[error(transparent)]
     NotInDate(certificates::Unfit),
-    /// A certificate was not to be made or written.
+    /// A certificate could not be generated or written.
     #[error("{path}: {what}")]
     Certificate {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// Why.
         what: String,
     },
-    /// The cluster does not take this node, and will not if it asks again.
+    /// The cluster permanently rejects this node.
     #[error("{by} refuses this node: {why}")]
     NotTaken {
-        /// Who said so: an address.
+        /// The address of the rejecting node.
         by: String,
         /// The reason.
         why: String,
     },
-    /// The tables say no.
+    /// The tables returned an error.
     #[error("tables: {0}")]
     Tables(String),
     /// The mesh is not running.

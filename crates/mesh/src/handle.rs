@@ -1,4 +1,4 @@
-//! What everybody else holds of the mesh.
+//! The mesh's public handle.
 
 use crate::core::{Core, Phase};
 use crate::link::{Envelope, Link};
@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Knows the other nodes and sends to them. Cheap to clone.
+/// Provides cluster state and sends messages to other nodes. Cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
     core: Arc<Core>,
@@ -30,10 +30,10 @@ impl Handle {
         &self.core
     }
 
-    /// Waits until this node takes part: it has founded, joined, or begun a new life.
+    /// Waits until this node is an active member: it has founded, joined or started a new incarnation.
     ///
     /// # Errors
-    /// [`Error::NotTaken`]: it never will. [`Error::Stopped`].
+    /// Returns [`Error::NotTaken`] if it never will be, or [`Error::Stopped`].
     pub async fn entered(&self) -> Result<(), Error> {
         let mut phase = self.core.phase.subscribe();
         let phase = phase.wait_for(|phase| !matches!(phase, Phase::Entering)).await.map_err(|_| Error::Stopped)?;
@@ -43,7 +43,7 @@ impl Handle {
         }
     }
 
-    /// Waits until the cluster refuses this node for good, after which it can do nothing but end.
+    /// Waits until the cluster permanently rejects this node, which must then shut down.
     pub async fn expelled(&self) -> Error {
         let mut phase = self.core.phase.subscribe();
         let phase = phase.wait_for(|phase| matches!(phase, Phase::Out(_))).await;
@@ -53,7 +53,7 @@ impl Handle {
         }
     }
 
-    /// Why the cluster has refused this node for good, if it has.
+    /// Why the cluster has permanently rejected this node, if it has.
     #[must_use]
     pub fn refusal(&self) -> Option<Error> {
         match &*self.core.phase.borrow() {
@@ -62,13 +62,13 @@ impl Handle {
         }
     }
 
-    /// This node's number; 0 before it is known.
+    /// This node's ID; 0 until it is known.
     #[must_use]
     pub fn me(&self) -> NodeId {
         self.core.connections.node()
     }
 
-    /// Which life of this node this is; 0 before it has begun.
+    /// This node's incarnation; 0 until it has started.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.core.connections.incarnation()
@@ -86,33 +86,32 @@ impl Handle {
         !self.lease_remaining(now).is_zero()
     }
 
-    /// For how long it may, unless the lease is renewed.
+    /// The time until the lease expires, unless it is renewed.
     #[must_use]
     pub fn lease_remaining(&self, now: Instant) -> Duration {
-        // Whoever takes its tables anew acts for nothing, whatever it was granted.
+        // A node that is resynchronising its tables must not act as an owner, whatever it was granted.
         if self.core.tables.is_whole() { self.core.status.lease_until().since(now) } else { Duration::ZERO }
     }
 
-    /// Whether the tables here are those of the cluster, as far as this node knows: else nothing may be decided by them.
+    /// Whether this node's tables match the cluster's, as far as it knows. Otherwise no decision may be based on them.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.core.tables.is_whole()
     }
 
-    /// Who owns a shard.
+    /// The owner of a shard.
     #[must_use]
     pub fn owner(&self, shard: u16) -> Option<NodeId> {
         self.core.tables.cluster().shard(shard).owner
     }
 
-    /// Whether this node acts for a shard: it is the owner, holds its lease, and nobody who owned the shard before can still
-    /// be acting.
+    /// Whether this node acts for a shard: it is the owner, holds its lease, and no previous owner can still be acting.
     #[must_use]
     pub fn acts_for(&self, shard: u16, now: Instant) -> bool {
         self.core.status.acts_for(shard, now, self.holds_lease(now))
     }
 
-    /// All shards that this node acts for, as [`Handle::acts_for`] has it.
+    /// All shards for which [`Handle::acts_for`] is true.
     #[must_use]
     pub fn acting(&self, now: Instant) -> Vec<u16> {
         if self.holds_lease(now) { self.core.status.acting(now) } else { Vec::new() }
@@ -130,10 +129,10 @@ impl Handle {
         self.core.status.peers().to_vec()
     }
 
-    /// Sends at most once, never waits. To this node itself it is handed over at once.
+    /// Sends a message at most once, without waiting. A message to this node is delivered immediately.
     ///
     /// # Errors
-    /// [`Error::Full`], [`Error::Unreachable`], [`Error::TooLarge`]: it was not sent.
+    /// Returns [`Error::Full`], [`Error::Unreachable`] or [`Error::TooLarge`] if it was not sent.
     pub fn tell(&self, to: NodeId, parcel: Parcel) -> Result<(), Error> {
         check(&parcel)?;
         if to == self.me() {
@@ -144,10 +143,11 @@ impl Handle {
         link.tell(envelope, parcel.kind.code(), parcel.body)
     }
 
-    /// Sends at most once, and waits for the answer. This node itself may be asked as well.
+    /// Sends a request at most once and waits for the response. The target may be this node.
     ///
     /// # Errors
-    /// As [`Handle::tell`]; [`Error::TimedOut`] and [`Error::Unreachable`] after it was sent as well; [`Error::Refused`].
+    /// As [`Handle::tell`], or [`Error::Refused`]. [`Error::TimedOut`] and [`Error::Unreachable`] can also occur after
+    /// the request was sent.
     pub async fn ask(&self, to: NodeId, parcel: Parcel, patience: Duration) -> Result<Bytes, Error> {
         check(&parcel)?;
         if to == self.me() {
@@ -157,7 +157,8 @@ impl Handle {
         link.ask(envelope, parcel.kind.code(), parcel.body)?.answer(patience).await
     }
 
-    /// Rises with each change of members, shards, liveness, the lease, and what this node acts for.
+    /// A counter that increases with every change of members, shards, liveness, the lease or the shards that this node
+    /// acts for.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.core.status.watch()

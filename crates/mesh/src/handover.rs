@@ -1,8 +1,8 @@
-//! Which shards this node acts for: those that it owns and that nobody else can still be acting for.
+//! Decides which shards this node acts for: those that it owns and that no other node can still be acting for.
 //!
-//! A former owner that is fenced has no lease, so its shards are taken at once. One that lives may not have heard of the move:
-//! the new owner waits until it says that it has stopped, or until its lease cannot have lasted. It says so only when its
-//! own wait was over, so that what it says covers everybody before it.
+//! A fenced previous owner has no lease, so its shards are taken at once. A live one may not know of the move yet, so
+//! the new owner waits until it sends a release or its lease must have expired. A node sends a release only after its
+//! own wait has ended, so the release covers all earlier owners too.
 
 #[cfg(test)]
 mod tests;
@@ -13,31 +13,31 @@ use placement::{Cluster, Liveness, NodeId, SHARDS, Shard};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-/// What it is told.
+/// An input to the handover state machine.
 #[derive(Debug)]
 pub enum Input<'a> {
-    /// The cluster as this node sees it now. Versions may be left out.
+    /// This node's current view of the cluster. Versions may be skipped.
     Cluster(&'a Cluster),
-    /// A former owner has stopped acting.
+    /// A previous owner has stopped acting.
     Released {
-        /// Who.
+        /// The previous owner.
         from: NodeId,
-        /// For which shards, each with the epoch that ended its own.
+        /// The released shards, each with the epoch that ended its ownership.
         shards: &'a [(u16, u32)],
     },
 }
 
-/// What it wants done.
+/// An effect of the handover state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Tell the new owner that we have stopped. If it is lost the other waits.
+    /// Notify the new owner that we have stopped acting. If the message is lost, the new owner waits out the lease.
     Release {
         /// The new owner.
         to: NodeId,
         /// Each shard with its new epoch.
         shards: Vec<(u16, u32)>,
     },
-    /// Which shards this node acts for, given its lease, has changed.
+    /// The set of shards that this node acts for, given a lease, has changed.
     Changed,
 }
 
@@ -46,13 +46,13 @@ pub enum Effect {
 struct Ownership {
     owner: Option<NodeId>,
     epoch: u32,
-    /// Who owned it in the epoch before.
+    /// The owner in the previous epoch.
     former: Option<NodeId>,
-    /// From when on nobody before the owner can be acting.
+    /// The time from which no previous owner can be acting.
     clear_at: Instant,
 }
 
-/// What a new owner is to be told, once our own wait is over.
+/// A release to send to a new owner once our own wait has ended.
 #[derive(Clone, Copy, Debug)]
 struct Owed {
     due: Instant,
@@ -60,7 +60,7 @@ struct Owed {
     epoch: u32,
 }
 
-/// The shards of this node.
+/// The state machine that tracks which shards this node may act for.
 #[derive(Debug)]
 pub struct Handover {
     me: NodeId,
@@ -69,7 +69,7 @@ pub struct Handover {
     seen: bool,
     version: u64,
     owed: BTreeMap<u16, Owed>,
-    /// Releases that overtook the change that they belong to: one a shard.
+    /// Releases that arrived before the corresponding ownership change, one per shard.
     early: BTreeMap<u16, (u32, NodeId)>,
     /// When the next wait for one of our shards ends.
     next_clear: Option<Instant>,
@@ -77,7 +77,7 @@ pub struct Handover {
 }
 
 impl Handover {
-    /// Of a process that has just begun.
+    /// Creates the state for a newly started process.
     #[must_use]
     pub fn new(me: NodeId, waits: Waits) -> Self {
         Self {
@@ -105,7 +105,7 @@ impl Handover {
         (0..SHARDS).filter(move |shard| self.acts_for(*shard, now, true))
     }
 
-    /// Takes what happened.
+    /// Processes an input.
     pub fn handle_input(&mut self, now: Instant, input: Input<'_>) {
         match input {
             Input::Cluster(cluster) => self.on_cluster(now, cluster),
@@ -120,7 +120,7 @@ impl Handover {
         self.handle_timeout(now);
     }
 
-    /// Does what is due.
+    /// Processes expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.next_clear.is_some_and(|at| now >= at) {
             self.wait(now);
@@ -142,7 +142,7 @@ impl Handover {
         self.owed.values().map(|owed| owed.due).chain(self.next_clear).min()
     }
 
-    /// The next thing to do. To be emptied after each call.
+    /// Returns the next effect. Drain the effects after each call.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -177,7 +177,7 @@ impl Handover {
         }
     }
 
-    /// Whether nobody who owned the shard since we last looked can be acting: each is fenced now, or is this node.
+    /// Whether no owner of the shard since our last view can still be acting: each is now fenced or is this node.
     fn all_silent(&self, cluster: &Cluster, before: &Ownership, state: &Shard) -> bool {
         let silent = |node: NodeId| {
             node == self.me || cluster.member(node).is_some_and(|member| member.liveness == Liveness::Fenced)
@@ -187,7 +187,7 @@ impl Handover {
         (begin..state.epoch).all(|epoch| state.owner_at(epoch).is_some_and(silent))
     }
 
-    /// We owned it until now: the next owner is told, but not before we could act ourselves.
+    /// Schedules the release of a shard that we owned until now, no earlier than the end of our own wait.
     fn owe(&mut self, now: Instant, shard: u16, before: &Ownership, state: &Shard) {
         let epoch = before.epoch + 1;
         match state.owner_at(epoch) {

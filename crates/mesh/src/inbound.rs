@@ -1,36 +1,36 @@
-//! The streams that other nodes have opened here: one of a kind a node, the newest life and the newest stream win.
+//! Streams opened by other nodes: one per kind and node. The newest incarnation and the newest stream win.
 
 use parking_lot::Mutex;
 use placement::NodeId;
 use std::collections::BTreeMap;
 use tokio::sync::oneshot;
 
-/// Which stream.
+/// The kind of stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Lane {
     Control,
     Parcels,
 }
 
-/// See the module.
+/// The registry of inbound streams, by node.
 #[derive(Debug, Default)]
 pub(crate) struct Inbound(Mutex<BTreeMap<NodeId, Node>>);
 
 #[derive(Debug, Default)]
 struct Node {
-    /// The newest life that has opened a stream; remembered when its streams have ended.
+    /// The newest incarnation that has opened a stream. Kept after its streams end.
     incarnation: u64,
     /// The highest route generation among its parcels.
     generation: u64,
     lanes: BTreeMap<Lane, oneshot::Sender<()>>,
 }
 
-/// A node that has opened a stream in a newer life.
+/// The error if the node has already opened a stream in this newer incarnation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Older(pub(crate) u64);
 
 impl Inbound {
-    /// A stream opens. What comes back ends when another takes its place.
+    /// Registers a stream. The returned receiver completes when another stream replaces it.
     pub(crate) fn open(&self, node: NodeId, incarnation: u64, lane: Lane) -> Result<oneshot::Receiver<()>, Older> {
         let mut nodes = self.0.lock();
         let known = nodes.entry(node).or_default();
@@ -38,7 +38,7 @@ impl Inbound {
             return Err(Older(known.incarnation));
         }
         if incarnation > known.incarnation {
-            // The streams of the older life end, whichever they are.
+            // End all streams of the older incarnation.
             *known = Node { incarnation, ..Node::default() };
         }
         let (holds, replaced) = oneshot::channel();
@@ -46,7 +46,7 @@ impl Inbound {
         Ok(replaced)
     }
 
-    /// Whether this is still the newest life that was heard of.
+    /// Whether this is still the node's newest known incarnation.
     pub(crate) fn is_current(&self, node: NodeId, incarnation: u64) -> bool {
         self.0.lock().get(&node).is_none_or(|known| known.incarnation <= incarnation)
     }
@@ -66,7 +66,7 @@ impl Inbound {
         is_in_order
     }
 
-    /// Forgets nodes that are no members any more, and ends their streams.
+    /// Drops nodes that are no longer members and ends their streams.
     pub(crate) fn retain(&self, is_member: impl Fn(NodeId) -> bool) {
         self.0.lock().retain(|node, _| is_member(*node));
     }

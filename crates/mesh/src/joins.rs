@@ -1,4 +1,4 @@
-//! The leader's side of a join: checks the newcomer, commits it as a member, and tells it who the others are.
+//! The leader's side of a join: validates the new node, commits it as a member, and returns the member list.
 
 use crate::admit::{check_certificate, check_protocol};
 use crate::core::{Core, count_refused};
@@ -8,10 +8,10 @@ use crate::proto::{Identity, JoinRequest, Joined, Leader, Neighbour, Reason, Ref
 use placement::{ClusterChange, Liveness, Member, Outcome, Stale};
 use tonic::Status;
 
-/// How many answers are kept for newcomers that did not get them.
+/// How many join responses are kept for retries.
 const KEPT: usize = 64;
 
-/// Answers a newcomer.
+/// Handles a join request.
 pub(crate) async fn answer(core: &Core, request: JoinRequest, certificate: Option<&str>) -> Answer {
     let from = request.from.clone().unwrap_or_default();
     let answer = match check(core, &from, certificate) {
@@ -80,8 +80,9 @@ fn member(request: JoinRequest, from: &Identity) -> Member {
     }
 }
 
-/// Takes a member out that comes back without its disk, as `tandem cluster remove` would. It is known by its name at its address. A vote that it
-/// has forgotten could be given twice, so that it becomes another member: when it was fenced, and the others have its shards.
+/// Removes a member that returns without its disk, as `tandem cluster remove` would. It is recognised by name and
+/// address. Having forgotten its Raft vote, it could vote twice, so it must rejoin as a new member, once it is fenced
+/// and its shards have moved.
 async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
     let cluster = core.tables.cluster();
     let is_former = |member: &&Member| member.mesh == newcomer.mesh;
@@ -99,7 +100,8 @@ async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
     match core.tables.change_cluster(ClusterChange::Remove(former.id)).await {
         Ok(Outcome::Done { .. }) => {
             tracing::warn!(node = former.id, name = %former.name, "cluster: a node returned without its disk and joins as a new member");
-            // What Raft sends the former one would reach the newcomer, at the same address and between what is meant for it.
+            // Otherwise Raft messages for the old member would reach the new one at the same address, interleaved with
+            // its own.
             if let Err(error) = core.tables.remove_learner(former.id).await {
                 tracing::warn!(node = former.id, %error, "cluster: still replicating the log to a removed node; this stops shortly");
             }
@@ -122,7 +124,7 @@ async fn commit(core: &Core, member: Member) -> Answer {
         Err(tables::Error::Membership(why)) => return Answer::Refused(refuse(Reason::Protocol, why)),
         Err(error) => return Answer::Refused(refuse(Reason::NotNow, error.to_string())),
     };
-    // The leader's duties do it again for a member that has no log, so that a failure here is only told.
+    // Only log a failure: the leader's duties retry this for any member without the log.
     if let Err(error) = core.tables.add_learner(node, mesh).await {
         tracing::warn!(node, name = core.name(node), %error, "cluster: a new node has not received the Raft log yet");
     }

@@ -1,8 +1,8 @@
-//! The leader's duties: to fence the dead, to place shards, to keep Raft's voters and learners.
+//! The leader's duties: fencing dead nodes, placing shards, and maintaining Raft's voters and learners.
 //!
-//! One decision after the other, in small steps, each on the cluster that the former one led to; nothing without leadership,
-//! and nothing on what may have changed while this process slept. The leases are granted here too, so that the promise to
-//! a node and the decision to fence it are made in one place.
+//! Decisions are made one at a time in small steps, each on the cluster state that the previous one produced. None is
+//! made without leadership, or on state that may have changed while this process was stalled. Leases are granted here
+//! too, so that granting a lease and fencing its holder are decided in one place.
 
 mod slots;
 #[cfg(test)]
@@ -18,57 +18,59 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the duties are looked at.
+/// How often the duties are evaluated.
 const TICK: Duration = Duration::from_millis(50);
-/// Between two steps of shards whose owner is alive; those of the dead do not wait.
+/// The pause between placement steps for shards with a live owner. Shards of dead nodes move without a pause.
 const PLACE_PAUSE: Duration = Duration::from_millis(200);
-/// Between two changes of Raft's members, and after leadership is gained.
+/// The pause between Raft membership changes, and after gaining leadership.
 const VOTERS_PAUSE: Duration = Duration::from_millis(2000);
-/// While a node that carries is suspect, nothing is moved without need; for so long at most.
+/// The longest that non-urgent shard moves are suspended while a call-carrying node is suspect.
 const TROUBLE: Duration = Duration::from_secs(10);
-/// Who has had no lease for so long acts for nothing, and is fenced whoever hears it.
+/// A node without a lease for this long serves no shards, and is fenced even if other nodes can reach it.
 const UNLEASED: Duration = Duration::from_millis(4000);
-/// Who has had none for so long does not reach this leader: the lead goes to a voter that it reaches, if there is one.
+/// A node without a lease for this long cannot reach this leader. Leadership moves to a voter that it can reach, if
+/// there is one.
 const OUT_OF_REACH: Duration = Duration::from_millis(2000);
-/// Between two times that this node gives its lead away.
+/// The minimum interval between leadership transfers by this node.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 
-/// What it is told. All but [`Input::Done`] is told whether this node leads or not.
+/// An input to the leader's duties. All except [`Input::Done`] are delivered whether or not this node is the leader.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The term in which this node leads: it was elected, a quorum confirms it, and it has applied what was committed
-    /// before that term. Nothing while it does not, or cannot tell.
+    /// The term in which this node is the leader: it was elected, a quorum confirms it, and it has applied all entries
+    /// committed before that term. `None` if it is not the leader or cannot be sure.
     Leads(Option<Lead>),
     /// The cluster as this node sees it now.
     Cluster(Arc<Cluster>),
-    /// What an observer takes a node for: this node itself at every change; others about every 200 ms, if at all.
+    /// An observer's view of a node's liveness. This node reports every change; others report about every 200 ms, if at
+    /// all.
     Opinion {
-        /// Whose opinion.
+        /// The observing node.
         observer: NodeId,
-        /// About whom.
+        /// The observed node.
         about: NodeId,
-        /// What it is taken for.
+        /// The observed state.
         state: State,
     },
     /// The members of the Raft group as the leader sees them.
     Raft(BTreeMap<NodeId, RaftMember>),
-    /// The tables of a node are not those of the cluster: in this life it gets no lease.
+    /// A node's tables have diverged, so this incarnation gets no lease.
     Astray {
-        /// Which node.
+        /// The node.
         node: NodeId,
-        /// In which life of it.
+        /// Its incarnation.
         incarnation: u64,
     },
-    /// What came of a duty.
+    /// The result of a duty.
     Done {
-        /// The one of its [`Effect`].
+        /// The ticket of its [`Effect`].
         ticket: u64,
-        /// Whether it was made. One that was stale was not.
+        /// Whether it took effect. A stale change does not.
         made: bool,
     },
 }
 
-/// A lead that was won.
+/// A term of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Lead {
     /// Raft's term.
@@ -88,39 +90,39 @@ pub struct RaftMember {
     pub current: bool,
 }
 
-/// Something to be done, by this node as the leader: never handed on to another that leads meanwhile.
+/// A duty for this node to perform as the leader. It is never forwarded to a later leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Effect {
-    /// To be brought back with [`Input::Done`].
+    /// Returned in [`Input::Done`].
     pub ticket: u64,
-    /// What is to be done.
+    /// The duty.
     pub duty: Duty,
 }
 
-/// What is to be done.
+/// An action of the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Duty {
-    /// Propose the fencing of a node: its lease has run out.
+    /// Propose fencing a node whose lease has expired.
     Fence {
-        /// Which node.
+        /// The node.
         node: NodeId,
-        /// In which life of it.
+        /// Its incarnation.
         incarnation: u64,
     },
     /// Propose these moves.
     Place(Vec<Move>),
-    /// Take a member into Raft as a learner, or tell Raft its new address.
+    /// Add a member to Raft as a learner, or update its address.
     AddLearner {
-        /// Which node.
+        /// The node.
         node: NodeId,
         /// Host and port of its gRPC.
         address: String,
     },
-    /// Let a learner go that is no member any more.
+    /// Remove a learner that is no longer a member.
     DropLearner(NodeId),
-    /// Make these the voters; all others learn.
+    /// Make these nodes the voters, and all others learners.
     SetVoters(BTreeSet<NodeId>),
-    /// Give the lead to this voter, which more nodes reach.
+    /// Transfer leadership to this voter, which more nodes can reach.
     TransferLead(NodeId),
 }
 
@@ -131,19 +133,20 @@ pub struct Duties {
     leads: Option<u64>,
     cluster: Arc<Cluster>,
     grantor: Grantor,
-    /// By (observer, about): what it says, since when it says so, and when it said so last.
+    /// Liveness reports by (observer, subject): the state, since when it has been reported, and when it was last
+    /// reported.
     opinions: BTreeMap<(NodeId, NodeId), Opinion>,
     fenced_since: BTreeMap<NodeId, Instant>,
-    /// The incarnation of each member, and since when we know of it.
+    /// Each member's incarnation, and when we first saw it.
     lives: BTreeMap<NodeId, (u64, Instant)>,
     raft: BTreeMap<NodeId, RaftMember>,
-    /// Lives of nodes whose tables are not those of the cluster.
+    /// The incarnations whose tables have diverged.
     astray: BTreeMap<NodeId, u64>,
     slots: Slots,
     /// The plan, and the version of the cluster that it was made for.
     plan: Option<(u64, Vec<Move>)>,
     tick_at: Instant,
-    /// Not before may the lead be given away.
+    /// The earliest time for the next leadership transfer.
     transfer_at: Instant,
     /// Whether something has changed that the duties depend on.
     fresh: bool,
@@ -158,7 +161,7 @@ struct Opinion {
 }
 
 impl Duties {
-    /// Of a node that does not lead yet.
+    /// Creates the state for a node that is not yet the leader.
     #[must_use]
     pub fn new(me: NodeId, waits: Waits) -> Self {
         Self {
@@ -180,13 +183,13 @@ impl Duties {
         }
     }
 
-    /// A node asks for its lease; to be asked only in a moment in which Raft confirms that this node leads.
+    /// Handles a lease renewal. Call it only while Raft confirms that this node is the leader.
     pub fn renew(&mut self, now: Instant, node: NodeId, incarnation: u64) -> Answer {
         self.notice_stall(now);
         self.grantor.renew(now, &self.cluster, node, incarnation)
     }
 
-    /// Takes what happened.
+    /// Processes an input.
     pub fn handle_input(&mut self, now: Instant, input: Input) {
         self.notice_stall(now);
         match input {
@@ -205,24 +208,24 @@ impl Duties {
         self.work(now);
     }
 
-    /// Does what is due.
+    /// Processes expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.notice_stall(now);
         self.work(now);
     }
 
-    /// When [`Self::handle_timeout`] has something to do. Being called much later than this is taken for having slept.
+    /// When [`Self::handle_timeout`] is due. A much later call is treated as a process stall.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.leads.map(|_| self.tick_at)
     }
 
-    /// The next thing to do. To be emptied after each call.
+    /// Returns the next effect. Drain the effects after each call.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// Having slept, this node may have been voted down and somebody else have granted leases: it waits as a new leader does.
+    /// After a stall, another leader may have been elected and granted leases, so wait as a new leader does.
     fn notice_stall(&mut self, now: Instant) {
         if let Some(term) = self.leads.filter(|_| now > self.tick_at + LATE) {
             self.grantor.lead(now, term, None);
@@ -304,8 +307,9 @@ impl Duties {
         self.opinions.get(&(self.me, about))
     }
 
-    /// Dead in our own eyes, and nobody whom we hear has said lately that it hears it. Who has just started was alive then,
-    /// whatever we thought of its former life: it must be silent for as long as a first contact takes, or have died since.
+    /// Whether a node is dead in our view and no live observer has recently reported it up. A node that just started a
+    /// new incarnation was alive then, whatever we thought of its previous one. It must have died since, or be silent
+    /// for the whole first-contact timeout.
     fn is_dead(&self, now: Instant, node: NodeId) -> bool {
         let heard = |observer: NodeId| self.own_opinion(observer).is_some_and(|opinion| opinion.state == State::Up);
         let vetoed = self.opinions.iter().any(|((observer, about), opinion)| {
@@ -318,14 +322,15 @@ impl Duties {
         self.own_opinion(node).is_some_and(dead) && !vetoed
     }
 
-    /// Whether a node has had no lease for so long, of those that lasted in its present life.
+    /// Whether a node has had no lease for `long` within its current incarnation.
     fn is_unleased(&self, now: Instant, node: NodeId, long: Duration) -> bool {
         let lives = self.lives.get(&node).is_some_and(|(_, since)| now >= *since + long);
         lives && self.grantor.unleased(node, now) >= long
     }
 
-    /// Where a line between two sites is cut, those behind it get no lease from this leader though others hear them. Another voter may
-    /// reach all that this one reaches, and them.
+    /// Transfers leadership during a partial partition. If the link between two sites is cut, the nodes behind it get
+    /// no lease from this leader although others reach them. Another voter may reach both them and all the nodes that
+    /// this one reaches.
     fn transfer_lead(&mut self, now: Instant) {
         if now < self.transfer_at || !self.slots.is_free(now, Slot::Raft, 0) {
             return;
@@ -351,8 +356,8 @@ impl Duties {
         }
     }
 
-    /// Fences the dead, and who has no lease; and finishes what was begun, since a node whose fencing failed half-way would get no lease
-    /// for ever.
+    /// Fences dead nodes and those without a lease. Also completes any fencing that was started, because a half-fenced
+    /// node would never get a lease again.
     fn fence(&mut self, now: Instant) {
         let cluster = Arc::clone(&self.cluster);
         for member in cluster.members().values() {
@@ -369,8 +374,8 @@ impl Duties {
         }
     }
 
-    /// The next step of the plan, but nothing of a node that was fenced while it may still hold a lease: that fence was decided
-    /// by another leader.
+    /// Proposes the next placement step. Skips the shards of a fenced node that may still hold a lease, which happens
+    /// if another leader fenced it.
     fn place(&mut self, now: Instant) {
         if self.slots.fencing() || !self.slots.is_free(now, Slot::Place, self.cluster.version) {
             return;
@@ -399,7 +404,7 @@ impl Duties {
         }
     }
 
-    /// Somebody who carries has just become silent, or was never heard: who moves shards now may move them twice.
+    /// Whether a call-carrying node has just gone silent or was never seen. Shards moved now might have to move twice.
     fn in_trouble(&self, now: Instant) -> bool {
         let carriers = self.cluster.members().values().filter(|member| member.carries() && member.id != self.me);
         carriers.map(|member| self.own_opinion(member.id)).any(|opinion| {

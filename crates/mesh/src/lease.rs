@@ -1,12 +1,12 @@
-//! The lease of a node: the right to act as owner, for one second at a time.
+//! A node's lease: the right to act as an owner, for one second at a time.
 //!
-//! A node asks the Raft leader every 200 ms. The [`Holder`] counts from the moment at which it *sent* what was granted, the
-//! [`Grantor`] from the moment at which it *granted*, later by all that happened in between: so the holder stops
-//! first, whatever the network does. A grant names the version of the cluster that the leader knew; it counts only for a
-//! holder whose own view is as new, so that nobody acts for long on shards that he does not know he lost.
+//! A node renews it with the Raft leader every 200 ms. The [`Holder`] counts from when it *sent* the request, and the
+//! [`Grantor`] from when it *granted* it, which is later. So the holder stops first, whatever the network delay. A
+//! grant names the cluster version that the leader knew and is valid only once the holder's view is as new, so no node
+//! acts for long on shards that it has lost without knowing.
 //!
-//! Instants are compared and nothing else: a process that was stopped finds its lease run out when it wakes, if the
-//! clock that it is given went on meanwhile.
+//! Only instants are compared. A process that was paused finds its lease expired on waking, provided that its clock
+//! kept running.
 
 mod grantor;
 mod holder;

@@ -1,13 +1,13 @@
-//! The nodes as one cluster: who is there, who may act for what, what the leader does about it, and how one node's actors
-//! reach another's.
+//! The cluster layer: membership, failure detection, leases, the leader's duties, and messaging between the actors of
+//! different nodes.
 //!
-//! The decisions are pure machines with the verbs of every core here: [`liveness::Liveness`] (whom we hear),
-//! [`lease::Holder`] and [`lease::Grantor`] (who may act at all), [`handover::Handover`] (who acts for a shard) and
-//! [`leader::Duties`] (the leader's duties). They read no clock and open no socket; the control loop hands in the time,
-//! performs the effects and brings back what came of them.
+//! Decisions are made by pure state machines with the project's usual sans-I/O methods: [`liveness::Liveness`] (failure
+//! detection), [`lease::Holder`] and [`lease::Grantor`] (which nodes may act at all), [`handover::Handover`] (which
+//! node acts for a shard) and [`leader::Duties`] (the leader's duties). They read no clock and open no socket. The
+//! control loop supplies the time, executes their effects and feeds the results back.
 //!
-//! Around them: gRPC between nodes over mutual TLS, one link a node, and the way into a cluster. What it never does: look
-//! into Raft's messages or into parcels, or keep anything on disk.
+//! Around them are gRPC between nodes over mutual TLS, one link per node, and the procedure for joining a cluster. The
+//! mesh never inspects Raft or application messages, and stores nothing on disk.
 
 mod admit;
 mod agreement;
@@ -63,52 +63,53 @@ use std::sync::Arc;
 use supervise::{Child, Never, Plan, Strategy, Supervisor, tasked};
 use tables::Transport;
 
-/// The mesh before it runs: the tables are opened with its transport, and then it is spawned with the tables.
+/// The mesh before it runs. The tables are opened with its transport, and it is then spawned with the tables.
 pub struct Mesh {
     options: Options,
     connections: Arc<Connections>,
 }
 
 impl Mesh {
-    /// Checks the addresses. Opens no socket.
+    /// Validates the addresses. Opens no socket.
     ///
     /// # Errors
-    /// [`Error::Bare`].
+    /// Returns [`Error::Bare`] for a non-loopback address without TLS.
     pub fn new(options: Options) -> Result<Self, Error> {
         let connections = Arc::new(Connections::new(&options)?);
         Ok(Self { options, connections })
     }
 
-    /// Carries Raft's messages.
+    /// The transport for Raft messages.
     #[must_use]
     pub fn transport(&self) -> Arc<dyn Transport> {
         Arc::new(Carrier(Arc::clone(&self.connections)))
     }
 
-    /// What runs it, once its tables are there: to be spawned by [`Service::spawn`], again after it has failed.
+    /// Combines the mesh with its tables. Run the result with [`Service::spawn`], and again after a failure.
     #[must_use]
     pub fn service(self, tables: tables::Handle, receiver: Arc<dyn Receiver>) -> Service {
         Service { core: Arc::new(Core::new(self.options, self.connections, tables, receiver)) }
     }
 }
 
-/// The mesh with all it needs.
+/// A mesh that is ready to be spawned.
 #[derive(Clone)]
 pub struct Service {
     core: Arc<Core>,
 }
 
 impl Service {
-    /// What everybody else holds of it; good before it is spawned.
+    /// The mesh's public handle. Valid even before the mesh is spawned.
     #[must_use]
     pub fn handle(&self) -> Handle {
         Handle::new(Arc::clone(&self.core))
     }
 
-    /// Listens, links and enters the cluster, under a supervisor. Returns when it listens; [`Handle::entered`] waits for more.
+    /// Starts listening, linking and joining the cluster under a supervisor. Returns once it listens;
+    /// [`Handle::entered`] waits for the join.
     ///
     /// # Errors
-    /// The address cannot be listened on, or the supervisor is going down.
+    /// Fails if the address cannot be bound or the supervisor is shutting down.
     pub async fn spawn(&self, supervisor: ActorCell) -> Result<ActorCell, ractor::SpawnErr> {
         let (actor, _) = Actor::spawn_linked(None, Supervisor, self.plan(), supervisor).await?;
         Ok(actor.get_cell())
@@ -122,7 +123,8 @@ impl Service {
         Actor::spawn(None, Supervisor, self.plan()).await.map(|(actor, _)| actor)
     }
 
-    /// The control loop fails alone; the links stand before it since it speaks through them.
+    /// The supervision plan. The control loop restarts on its own, and starts after the links because it sends through
+    /// them.
     fn plan(&self) -> Plan {
         let core = Arc::clone(&self.core);
         let server = Child::new("mesh_server", move |up| {

@@ -1,4 +1,4 @@
-//! The link to one node, for those who send: what it carries, and who waits for answers. It is kept up by [`crate::links`].
+//! The sending side of the link to one node, with its pending requests. [`crate::links`] keeps it connected.
 
 use crate::Error;
 use crate::proto::{Answer, Ask, ControlRequest, Forwarding, ParcelRequest, Tell, control_request, parcel_request};
@@ -13,10 +13,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
-/// How many questions to one node may be open.
+/// The most pending requests per node.
 const ASKS: usize = 4096;
 
-/// What others see of the link; the streams change under it.
+/// A stable handle to the link, whose streams are replaced on reconnection.
 #[derive(Debug)]
 pub(crate) struct Link {
     pub(crate) node: NodeId,
@@ -24,15 +24,15 @@ pub(crate) struct Link {
     next_ask: AtomicU64,
 }
 
-/// One life of the streams.
+/// One set of open streams.
 #[derive(Debug)]
 pub(crate) struct Session {
     control: Queue<ControlRequest>,
     parcels: Queue<ParcelRequest>,
     asks: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
-    /// Told when the other node does not read what it is sent.
+    /// Notified when the other node stops reading.
     pub(crate) stuck: Notify,
-    /// What both sides speak.
+    /// The negotiated protocol version.
     protocol: u32,
 }
 
@@ -41,7 +41,7 @@ impl Session {
         Self { control, parcels, asks: Mutex::default(), stuck: Notify::new(), protocol }
     }
 
-    /// Hands an answer to whoever asked. It may have lost patience.
+    /// Delivers a response to its requester, which may have timed out.
     pub(crate) fn answered(&self, answer: Answer) {
         if let Some(asker) = self.asks.lock().remove(&answer.id) {
             let _ = asker.send(answer);
@@ -54,22 +54,22 @@ impl Link {
         Self { node, session: ArcSwapOption::empty(), next_ask: AtomicU64::new(1) }
     }
 
-    /// Sends by these streams from now on.
+    /// Switches to these streams.
     pub(crate) fn open(&self, session: Arc<Session>) {
         self.session.store(Some(session));
     }
 
-    /// Sends nothing any more; whether it was open.
+    /// Closes the link and returns whether it was open.
     pub(crate) fn close(&self) -> bool {
         self.session.swap(None).is_some()
     }
 
-    /// The protocol that both sides speak; 0 while it is down.
+    /// The negotiated protocol version; 0 while the link is down.
     pub(crate) fn protocol(&self) -> u32 {
         self.session.load().as_ref().map_or(0, |session| session.protocol)
     }
 
-    /// Sends something of control. A node that does not even read these is cut off.
+    /// Sends a control frame. A node that does not even read these is disconnected.
     pub(crate) fn control(&self, frame: control_request::Frame) {
         let Some(session) = self.session.load_full() else { return };
         if session.control.push(ControlRequest { frame: Some(frame) }, 0) == Err(Dropped::Full) {
@@ -77,7 +77,7 @@ impl Link {
         }
     }
 
-    /// Sends a parcel, or drops it.
+    /// Sends a one-way message, or drops it.
     pub(crate) fn tell(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<(), Error> {
         let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
         self.push(&session, envelope, parcel_request::Frame::Tell(Tell { kind, body }))
@@ -124,7 +124,7 @@ pub(crate) struct Envelope {
     pub(crate) forwarding: Option<Forwarding>,
 }
 
-/// A question that is open; forgotten when nobody waits any more.
+/// Removes a pending request when its requester stops waiting.
 pub(crate) struct Question {
     session: Arc<Session>,
     id: u64,

@@ -1,4 +1,4 @@
-//! Supervises one link actor a member: makes them as members come, stops them as members go, restarts what fails.
+//! Supervises one link actor per member: starts and stops them as the membership changes, and restarts failed ones.
 
 mod session;
 
@@ -11,23 +11,23 @@ use std::sync::Arc;
 use supervise::{INTENSITY, WINDOW, tasked};
 use tokio::time::Instant;
 
-/// The actor; see the module.
+/// The supervisor actor of all links.
 pub(crate) struct Links;
 
-/// What it is told.
+/// A message to the supervisor.
 pub(crate) enum Message {
-    /// The members may have changed. At most one waits: [`watch`] sends the next when this is done.
+    /// The members may have changed. At most one is queued: [`watch`] sends the next after this one is handled.
     Members(ractor::RpcReplyPort<()>),
 }
 
-/// What it knows.
+/// The supervisor's state.
 pub(crate) struct Running {
     core: Arc<Core>,
     links: BTreeMap<NodeId, (Arc<Link>, ActorCell)>,
     restarts: VecDeque<Instant>,
 }
 
-/// Tells the links of each change of the members.
+/// Notifies the supervisor of each membership change.
 pub(crate) async fn watch(core: Arc<Core>, links: ActorRef<Message>) -> String {
     let mut versions = core.tables.cluster_watch();
     let mut me = core.connections.watch_me();
@@ -65,7 +65,7 @@ impl Actor for Links {
         state: &mut Running,
     ) -> Result<(), ActorProcessingErr> {
         state.follow(&myself).await?;
-        // Whoever watches the members may be stopping.
+        // The watcher may be stopping.
         let _ = done.send(());
         Ok(())
     }
@@ -130,7 +130,7 @@ impl Running {
 
     async fn ended(&mut self, myself: &ActorRef<Message>, who: ActorId, why: String) -> Result<(), ActorProcessingErr> {
         let Some(node) = self.links.iter().find(|(_, (_, cell))| cell.get_id() == who).map(|(node, _)| *node) else {
-            // One that was stopped here is no longer among them; only the watch over the members is left.
+            // Links that we stopped are no longer in the map. The only other child is the membership watcher.
             let stopping = self.links.is_empty() || why == STOPPED;
             return if stopping { Ok(()) } else { Err(why.into()) };
         };
@@ -152,7 +152,7 @@ impl Running {
 const STOPPED: &str = "no longer a member";
 
 async fn stop(cell: &ActorCell) {
-    // One that does not end in time has only its task left, which ends with the runtime.
+    // If the actor does not stop in time, only its task remains, which ends with the runtime.
     if cell.stop_and_wait(Some(STOPPED.to_owned()), Some(std::time::Duration::from_secs(2))).await.is_err() {
         cell.kill();
     }

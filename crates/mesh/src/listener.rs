@@ -1,4 +1,4 @@
-//! Takes connections of other nodes: within limits, over TLS where there is TLS, and hands them to gRPC.
+//! Accepts connections from other nodes, within limits and over TLS if configured, and passes them to gRPC.
 
 use crate::Error;
 use crate::connections::{CONNECTION_WINDOW, FRAME, KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE, STREAM_WINDOW};
@@ -21,16 +21,16 @@ use tonic::transport::server::Connected;
 
 /// How many connections may be open, handshakes included. A member has one, two while it replaces a broken one.
 const CONNECTIONS: usize = 512;
-/// How many streams a connection may have: control, parcels, and calls of Raft.
+/// The most streams per connection: control, messages and Raft RPCs.
 const STREAMS: u32 = 256;
-/// How long a handshake may take, and after it the beginning of HTTP/2.
+/// The timeout for the TLS handshake, and then for the HTTP/2 preface.
 const HANDSHAKE: Duration = Duration::from_secs(3);
-/// How many bytes HTTP/2 begins with (RFC 9113 §3.4). Who has sent them is asked for signs of life from then on.
+/// The length of the HTTP/2 connection preface (RFC 9113 §3.4). Keep-alive pings take over once it is received.
 const PREFACE: usize = 24;
-/// How long to wait after the system refused a connection: it may be out of file descriptors.
+/// The pause after a failed accept, which may mean that file descriptors have run out.
 const REST: Duration = Duration::from_millis(100);
 
-/// Listens, or says why not.
+/// Binds the listening socket.
 pub(crate) async fn listen(core: &Core) -> Result<Box<dyn Listener>, Error> {
     let address = core.options.listen;
     core.options.net.listen(address).await.map_err(|error| {
@@ -40,7 +40,7 @@ pub(crate) async fn listen(core: &Core) -> Result<Box<dyn Listener>, Error> {
     })
 }
 
-/// Serves until it is dropped or cannot go on; connections end with it.
+/// Serves until it is dropped or fails. Its connections end with it.
 pub(crate) async fn serve(core: Arc<Core>, listener: Box<dyn Listener>) -> String {
     let (connections, incoming) = mpsc::channel(16);
     let service = MeshServer::new(Service(Arc::clone(&core)))
@@ -97,7 +97,7 @@ async fn accept(
                 Ok(Ok((stream, certificate))) => {
                     let caller = Caller { certificate };
                     let gone = Box::pin(gone(over));
-                    // Nobody takes it any more if the server ends just now.
+                    // The send below fails only if the server is shutting down.
                     let mute = Some(Mute { until: Box::pin(tokio::time::sleep(HANDSHAKE)), owed: PREFACE });
                     let _ = connections.send(Ok(Connection { stream, caller, gone, mute, _place: place })).await;
                 }
@@ -128,24 +128,24 @@ async fn handshake(core: &Core, stream: Box<dyn Stream>) -> Result<(Box<dyn Stre
     Ok((Box::new(stream), Some(node.into())))
 }
 
-/// A connection that ends when the server does, or when it does not begin to speak HTTP/2, and gives its place back.
+/// A connection that holds a slot. It ends with the server, or if the HTTP/2 preface does not arrive in time.
 struct Connection {
     stream: Box<dyn Stream>,
     caller: Caller,
     gone: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// Until it has begun to speak.
+    /// Set until the preface has arrived.
     mute: Option<Mute>,
     _place: OwnedSemaphorePermit,
 }
 
-/// How long a connection may still be silent, and what it has to say.
+/// The deadline for the preface, and the number of bytes still missing.
 struct Mute {
     until: Pin<Box<tokio::time::Sleep>>,
     owed: usize,
 }
 
 impl Mute {
-    /// Whether it was silent for too long, given how much it has just said.
+    /// Counts `said` received bytes and returns whether the preface has timed out.
     fn is_over(&mut self, cx: &mut Context<'_>, said: usize) -> bool {
         self.owed = self.owed.saturating_sub(said);
         self.owed > 0 && self.until.as_mut().poll(cx).is_ready()

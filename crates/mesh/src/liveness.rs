@@ -1,8 +1,8 @@
-//! Whom this node hears, and whom it gives up.
+//! Failure detection.
 //!
-//! Within a site a peer is dead by its silence alone. Between sites the silence may be the link's: then an observer that looks
-//! along another way must agree, and a peer that an observer hears, or whose SIP address answers, is not dead. Nobody is
-//! called dead because *we* stood still: a call that comes late begins all windows anew.
+//! Within a site, silence alone makes a peer dead. Between sites the link may be at fault, so an observer with a
+//! different network path must agree, and a peer is not dead if an observer reaches it or its SIP address responds. A
+//! stall of *this* node never marks a peer dead: a late timer restarts all timeouts.
 
 mod peer;
 #[cfg(test)]
@@ -18,64 +18,64 @@ use std::time::Duration;
 
 pub use peer::{Figures, State};
 
-/// What it is told.
+/// An input to the failure detector.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The cluster as this node sees it now: who there is to listen for.
+    /// This node's current view of the cluster, which lists the peers to monitor.
     Cluster(Arc<Cluster>),
     /// A heartbeat.
     Heard {
-        /// Of whom.
+        /// The sender.
         from: NodeId,
-        /// Its incarnation, as it says.
+        /// The incarnation that it reports.
         incarnation: u64,
-        /// The round trip, where the heartbeat answers one of ours.
+        /// The round-trip time, if the heartbeat echoes one of ours.
         rtt: Option<Duration>,
     },
-    /// A peer asks whether we hear another.
+    /// A peer asks whether we can reach another.
     Asked {
-        /// Who asks.
+        /// The asking peer.
         from: NodeId,
-        /// About whom.
+        /// The peer in question.
         about: NodeId,
-        /// Goes back with the answer.
+        /// Echoed in the answer.
         round: u32,
     },
     /// An observer's answer to [`Effect::Probe`].
     Answered {
         /// The observer.
         via: NodeId,
-        /// About whom.
+        /// The peer in question.
         about: NodeId,
-        /// The round of the question.
+        /// The round of the probe.
         round: u32,
-        /// Whether it hears it.
+        /// Whether the observer can reach it.
         heard: bool,
     },
-    /// What an OPTIONS to the SIP address of a silent peer led to ([`Effect::ProbeSip`]).
+    /// The result of an OPTIONS to a silent peer's SIP address ([`Effect::ProbeSip`]).
     SipProbed {
-        /// Whose address.
+        /// The silent peer.
         about: NodeId,
-        /// Whether anything came back.
+        /// Whether any response arrived.
         answered: bool,
     },
 }
 
-/// What it wants done.
+/// An effect of the failure detector.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Send a heartbeat, with our incarnation.
     Beat {
-        /// To whom.
+        /// The recipient.
         to: NodeId,
     },
-    /// Ask an observer whether it hears a silent peer.
+    /// Ask an observer whether it can reach a silent peer.
     Probe {
         /// The observer.
         via: NodeId,
         /// The silent peer.
         about: NodeId,
-        /// To be brought back with the answer.
+        /// Echoed in the answer.
         round: u32,
     },
     /// Send an OPTIONS to a SIP address of a silent peer.
@@ -83,52 +83,52 @@ pub enum Effect {
         /// The silent peer.
         about: NodeId,
     },
-    /// Answer a peer that asked.
+    /// Answer a peer's probe.
     Answer {
-        /// Who asked.
+        /// The asking peer.
         to: NodeId,
-        /// About whom.
+        /// The peer in question.
         about: NodeId,
-        /// Of its question.
+        /// The round of the probe.
         round: u32,
-        /// Whether we hear it.
+        /// Whether we can reach it.
         heard: bool,
     },
     /// A peer's state or incarnation has changed.
     Changed {
-        /// Which peer.
+        /// The peer.
         node: NodeId,
         /// Its state now.
         state: State,
-        /// The newest incarnation that was heard of it.
+        /// Its newest known incarnation.
         incarnation: u64,
     },
 }
 
-/// Counts since this process began.
+/// Counters since this process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Totals {
-    /// Peers called dead.
+    /// Peers declared dead.
     pub deaths: u64,
-    /// Peers called dead that came back in the same incarnation.
+    /// Peers declared dead that came back in the same incarnation.
     pub false_alarms: u64,
-    /// Questions sent to observers.
+    /// Probes sent to observers.
     pub probes: u64,
-    /// How often a peer was kept from being called dead by an observer or its SIP address.
+    /// How often an observer or a SIP response kept a peer from being declared dead.
     pub vetoes: u64,
-    /// How often this process was found to have stood still.
+    /// Detected stalls of this process.
     pub stalls: u64,
-    /// Heartbeats of a former life, or of nobody we know.
+    /// Heartbeats from an old incarnation or an unknown node.
     pub strays: u64,
 }
 
-/// The liveness of all peers, in the eyes of this node.
+/// The failure detector: this node's view of all peers' liveness.
 #[derive(Debug)]
 pub struct Liveness {
     me: NodeId,
     cluster: Arc<Cluster>,
     peers: BTreeMap<NodeId, Peer>,
-    /// The last call, and by when the next one was asked for.
+    /// When this state machine was last called. `expected` is the deadline for the next call.
     called: Instant,
     expected: Option<Instant>,
     totals: Totals,
@@ -136,7 +136,7 @@ pub struct Liveness {
 }
 
 impl Liveness {
-    /// Of a node that knows no peer yet.
+    /// Creates a detector with no peers.
     #[must_use]
     pub fn new(me: NodeId, now: Instant) -> Self {
         Self {
@@ -150,7 +150,7 @@ impl Liveness {
         }
     }
 
-    /// What a peer is taken for; nothing for strangers and for this node itself.
+    /// A peer's state; `None` for unknown nodes and for this node.
     #[must_use]
     pub fn state(&self, node: NodeId) -> Option<State> {
         self.peers.get(&node).map(Peer::state)
@@ -162,19 +162,19 @@ impl Liveness {
         self.peers.iter().filter(|(_, peer)| peer.state() == State::Up).map(|(node, _)| *node).collect()
     }
 
-    /// What is measured of each peer.
+    /// The statistics of each peer.
     pub fn figures(&self, now: Instant) -> impl Iterator<Item = (NodeId, Figures)> + '_ {
         self.peers.iter().map(move |(node, peer)| (*node, peer.figures(now)))
     }
 
-    /// What is counted.
+    /// The counters.
     #[must_use]
     pub const fn totals(&self) -> Totals {
         self.totals
     }
 
-    /// Takes what happened. `now` is when it is handled, not when it came: what waited while we slept is judged by when we
-    /// woke.
+    /// Processes an input. `now` is the time of processing, not of arrival, so inputs queued during a stall count from
+    /// the end of the stall.
     pub fn handle_input(&mut self, now: Instant, input: Input) {
         self.notice_stall(now);
         match input {
@@ -200,19 +200,19 @@ impl Liveness {
         self.run(now);
     }
 
-    /// Does what is due.
+    /// Processes expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.notice_stall(now);
         self.run(now);
     }
 
-    /// When [`Self::handle_timeout`] has something to do. Being called much later than this is taken for having slept.
+    /// When [`Self::handle_timeout`] is due. A much later call is treated as a process stall.
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<Instant> {
         self.expected
     }
 
-    /// The next thing to do. To be emptied after each call.
+    /// Returns the next effect. Drain the effects after each call.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }

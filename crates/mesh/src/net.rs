@@ -1,4 +1,4 @@
-//! Sockets, as the mesh sees them: so that a simulation can put others in the place of TCP.
+//! The mesh's socket abstraction, which lets a simulation replace TCP.
 
 use std::future::Future;
 use std::io;
@@ -7,14 +7,14 @@ use std::pin::Pin;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 
-/// A future in a box.
+/// A boxed future.
 pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// Where connections come from and go to.
+/// Creates listeners and outgoing connections.
 pub trait Net: Send + Sync + 'static {
     /// Listens.
     fn listen(&self, at: SocketAddr) -> Boxed<'_, io::Result<Box<dyn Listener>>>;
@@ -26,23 +26,23 @@ pub trait Net: Send + Sync + 'static {
 pub trait Listener: Send + 'static {
     /// The next connection.
     fn accept(&mut self) -> Boxed<'_, io::Result<(Box<dyn Stream>, SocketAddr)>>;
-    /// Where it listens.
+    /// The listening address.
     ///
     /// # Errors
-    /// What the system said.
+    /// Returns the operating system's error.
     fn address(&self) -> io::Result<SocketAddr>;
 }
 
-/// TCP of the system.
+/// The operating system's TCP.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp {
-    /// Connections leave from this address, so that a firewall between sites can tell nodes apart; `None` leaves it to the
-    /// system.
+    /// The source address of outgoing connections, so that a firewall between sites can distinguish nodes. `None` lets
+    /// the system choose.
     pub from: Option<IpAddr>,
 }
 
 impl Tcp {
-    /// Whose connections leave from the address that it listens on, unless it listens on all.
+    /// Uses the listening address as the source address, unless it is the wildcard.
     #[must_use]
     pub fn of(listen: SocketAddr) -> Self {
         Self { from: Some(listen.ip()).filter(|ip| !ip.is_unspecified()) }

@@ -1,4 +1,4 @@
-//! What a node brings to the mesh: `[node]` and `[cluster]` of node.toml, and its surroundings.
+//! The mesh's configuration: `[node]` and `[cluster]` of node.toml, and its environment.
 
 use crate::Error;
 use crate::net::{Boxed, Net, Tcp};
@@ -11,10 +11,10 @@ use rand::{Rng as _, SeedableRng as _};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// A monotonic clock; the lease is counted on it.
+/// The monotonic clock on which leases are measured.
 pub type Clock = Arc<dyn Fn() -> Instant + Send + Sync>;
 
-/// Sends an OPTIONS to a SIP address: a node whose SIP edge answers is not dead, only out of reach of the mesh.
+/// Sends an OPTIONS to a SIP address. A node that responds there is not dead, only unreachable over the mesh.
 pub trait SipProbe: Send + Sync + 'static {
     /// Whether anything came back from this host and port, within half a second.
     fn answers<'a>(&'a self, address: &'a str) -> Boxed<'a, bool>;
@@ -30,14 +30,14 @@ impl SipProbe for Nobody {
     }
 }
 
-/// See the fields.
+/// The configuration and environment of a node's mesh.
 #[derive(Clone)]
 pub struct Options {
     /// Where to listen for other nodes.
     pub listen: SocketAddr,
-    /// Members to ask for entry; empty founds a cluster. Not looked at once the data folder has an identity.
+    /// The members to contact for joining; empty founds a cluster. Ignored once the data directory has an identity.
     pub join: Vec<String>,
-    /// `[cluster.tls]`. Whoever keeps a clone may renew them.
+    /// `[cluster.tls]`. The certificates can be reloaded through any clone.
     pub tls: Option<tls::Certificates>,
     /// `[node] name`.
     pub name: String,
@@ -55,16 +55,16 @@ pub struct Options {
     pub net: Arc<dyn Net>,
     /// Must be the one that callers of [`crate::Handle::holds_lease`] read.
     pub clock: Clock,
-    /// Asks a silent node's SIP address whether anybody is there.
+    /// Probes a silent node's SIP address.
     pub sip_probe: Arc<dyn SipProbe>,
-    /// For back-off and requests' names.
+    /// The seed for backoff jitter and request IDs.
     pub seed: u64,
-    /// The default, but for a simulation.
+    /// The safety delays. Only simulations change the default.
     pub waits: Waits,
 }
 
 impl Options {
-    /// A node on TCP without TLS, on the clock of the runtime, with chance from the system.
+    /// Options for TCP without TLS, with the runtime's clock and a random seed.
     #[must_use]
     pub fn new(name: &str, site: &str, listen: SocketAddr) -> Self {
         Self {
@@ -85,7 +85,7 @@ impl Options {
         }
     }
 
-    /// This node as a member; the cluster fills in the number and the incarnation.
+    /// This node as a member. The cluster assigns the ID and the incarnation.
     pub(crate) fn member(&self) -> Member {
         Member {
             id: 0,
@@ -101,10 +101,10 @@ impl Options {
         }
     }
 
-    /// Without TLS everything must be loopback.
+    /// Checks that all addresses are loopback if there is no TLS.
     ///
     /// # Errors
-    /// [`Error::Bare`] with an address that is not.
+    /// Returns [`Error::Bare`] with the offending address.
     pub fn check(&self) -> Result<(), Error> {
         if self.tls.is_some() {
             return Ok(());
@@ -115,15 +115,15 @@ impl Options {
     }
 }
 
-/// Whether a host and port is on this machine by its looks: no name but `localhost` is looked up.
+/// Whether a host and port is a loopback address or `localhost`. Names are not resolved.
 pub(crate) fn is_loopback(address: &str) -> bool {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     let host = host.trim_start_matches('[').trim_end_matches(']');
     host == "localhost" || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
 }
 
-/// The clock of tokio, which tests pause and simulations drive. It begins one second after its origin, so that "a moment
-/// before now" can always be said.
+/// The tokio clock, which tests pause and simulations drive. It starts one second after its origin, so that a moment
+/// before now is always representable.
 pub fn runtime_clock() -> Clock {
     let origin = tokio::time::Instant::now();
     Arc::new(move || {

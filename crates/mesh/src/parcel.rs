@@ -1,4 +1,4 @@
-//! What actors send to actors of other nodes. The mesh carries it and does not look inside.
+//! Inter-node messages ("parcels") between actors. The mesh transports them without inspecting them.
 
 use crate::proto::{Answer, ParcelReply, parcel_reply};
 use crate::queue::Queue;
@@ -11,19 +11,19 @@ pub const LARGEST: usize = 1 << 20;
 /// A message to an actor of another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Parcel {
-    /// What the body is.
+    /// The type of the body.
     pub kind: Kind,
     /// At most [`LARGEST`] bytes.
     pub body: Bytes,
 }
 
-/// What a body is. The numbers are on the wire and never change their meaning.
+/// The type of a message body. The numbers are part of the wire format and never change their meaning.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 #[repr(u8)]
 pub enum Kind {
     /// A SIP message for a call or registration of the other node.
     Sip = 1,
-    /// What is to be sent for a SIP message that was forwarded.
+    /// The reply to send for a forwarded SIP message.
     SipReply = 2,
     /// To the actor of a trunk.
     Trunk = 3,
@@ -31,13 +31,13 @@ pub enum Kind {
     Registration = 4,
     /// A query about recent calls.
     Call = 5,
-    /// A question about what the other node has: its calls, its state.
+    /// A query about the other node's calls or state.
     Query = 6,
-    /// The state of a call, for its backup.
+    /// A call checkpoint, for its standby.
     Checkpoint = 7,
-    /// Call records, for whoever holds their copy.
+    /// CDRs, for the node that holds their replica.
     Records = 8,
-    /// What lines do in the calls of the other node. Since protocol 7.
+    /// The states of SIP users in the other node's calls, for BLF. Since protocol 7.
     Lines = 9,
     /// How many calls of the other node signal through the sockets of this one. Since protocol 8.
     Dependents = 10,
@@ -72,13 +72,13 @@ impl Kind {
     }
 }
 
-/// Who takes parcels on this node.
+/// Receives inter-node messages on this node.
 pub trait Receiver: Send + Sync + 'static {
     /// Must not block: it runs on the link from that node. With `reply` an answer is expected.
     fn receive(&self, from: NodeId, parcel: Parcel, reply: Option<Reply>);
 }
 
-/// The way back to one who asked. Dropped without an answer it refuses, so that nobody waits for a lost question.
+/// The reply channel of a request. Dropping it rejects the request, so the requester does not wait in vain.
 #[derive(Debug)]
 pub struct Reply {
     id: u64,
@@ -90,8 +90,8 @@ impl Reply {
         Self { id, queue: Some(queue) }
     }
 
-    /// Answers. If too much waits for the asker already, or it is gone, the answer is dropped and counted; an answer larger
-    /// than [`LARGEST`] refuses.
+    /// Sends the response. It is dropped and counted if the requester's queue is full or the requester is gone. A
+    /// response larger than [`LARGEST`] becomes a rejection.
     pub fn send(mut self, body: Bytes) {
         let refused = body.len() > LARGEST;
         self.answer(refused, if refused { Bytes::new() } else { body });
@@ -101,7 +101,7 @@ impl Reply {
         let Some(queue) = self.queue.take() else { return };
         let size = body.len();
         let answer = Answer { id: self.id, refused, body };
-        // A full queue is counted by the queue; the asker's patience ends by itself.
+        // The queue counts overflows, and the requester will time out.
         let _ = queue.push(ParcelReply { frame: Some(parcel_reply::Frame::Answer(answer)) }, size);
     }
 }

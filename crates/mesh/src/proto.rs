@@ -1,9 +1,9 @@
-//! The messages of `proto/tandem/v1/mesh.proto`, as compiled.
+//! The generated code for `proto/tandem/v1/mesh.proto`.
 
 #![allow(missing_docs, unreachable_pub, clippy::wildcard_enum_match_arm, clippy::too_many_lines)]
 
 tonic::include_proto!("tandem.v1");
 
 pub use placement::PROTOCOL;
-/// The oldest protocol that it still speaks.
+/// The oldest protocol version that this release supports.
 pub const OLDEST_PROTOCOL: u32 = 1;

@@ -1,4 +1,4 @@
-//! The bounded queue before each stream: what does not fit is dropped and counted, nobody waits.
+//! The bounded queue in front of each stream. Overflow is dropped and counted, so senders never block.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::sync::mpsc;
 
-/// How much may wait in a queue.
+/// The capacity of a queue.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limit {
     pub(crate) messages: usize,
@@ -17,10 +17,10 @@ pub(crate) struct Limit {
 
 /// Heartbeats, leases, probes: a peer that does not read a hundred of them is stuck.
 pub(crate) const CONTROL: Limit = Limit { messages: 128, bytes: 1 << 20, name: "mesh_control" };
-/// Parcels to one node.
+/// Inter-node messages to one node.
 pub(crate) const PARCELS: Limit = Limit { messages: 4096, bytes: 16 << 20, name: "mesh" };
 
-/// The end that is written to.
+/// The sending end.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     to: mpsc::Sender<(T, usize)>,
@@ -28,7 +28,7 @@ pub(crate) struct Queue<T> {
     limit: Limit,
 }
 
-/// The end that a stream of gRPC reads.
+/// The receiving end, read by a gRPC stream.
 #[derive(Debug)]
 pub(crate) struct Outgoing<T> {
     from: mpsc::Receiver<(T, usize)>,
@@ -49,7 +49,7 @@ pub(crate) fn queue<T>(limit: Limit) -> (Queue<T>, Outgoing<T>) {
 }
 
 impl<T> Queue<T> {
-    /// Queues it, with what its body weighs.
+    /// Queues an item whose body has `size` bytes.
     pub(crate) fn push(&self, item: T, size: usize) -> Result<(), Dropped> {
         if self.bytes.fetch_add(size, Ordering::Relaxed) + size > self.limit.bytes {
             self.bytes.fetch_sub(size, Ordering::Relaxed);
@@ -77,7 +77,7 @@ impl<T> Clone for Queue<T> {
 }
 
 impl<T> Outgoing<T> {
-    /// The next one, for those who read it on this node.
+    /// The next item, for a reader on this node.
     pub(crate) async fn next(&mut self) -> Option<T> {
         let (item, size) = self.from.recv().await?;
         self.bytes.fetch_sub(size, Ordering::Relaxed);
@@ -94,7 +94,7 @@ impl<T> Outgoing<T> {
     }
 }
 
-/// What the side that asks sends.
+/// The client's request stream.
 impl<T> tokio_stream::Stream for Outgoing<T> {
     type Item = T;
 
@@ -103,7 +103,7 @@ impl<T> tokio_stream::Stream for Outgoing<T> {
     }
 }
 
-/// What the side that answers sends.
+/// The server's response stream.
 #[derive(Debug)]
 pub(crate) struct Answers<T>(pub(crate) Outgoing<T>);
 

@@ -1,7 +1,8 @@
 //! Chooses the route of parcels to each peer: the direct link, or a third node while that link is down.
 //!
-//! Every heartbeat lists the members that its sender has a working link to. Only parcels are forwarded. Heartbeats, leases
-//! and Raft stay on direct links, so failure detection is not affected; the leader moves if it is at one end of the cut.
+//! Every heartbeat lists the members that its sender has a working link to. Only parcels are forwarded. Heartbeats,
+//! leases and Raft stay on direct links, so failure detection is not affected; the leader moves if it is at one end of
+//! the cut.
 
 use crate::times::FAR;
 use clock::Instant;
@@ -12,8 +13,8 @@ use std::time::Duration;
 /// The first protocol that forwards parcels and accepts forwarded ones.
 pub(crate) const FORWARDING: u32 = 8;
 
-/// How long the direct link must be unusable before a detour is taken. When a process dies, all its links close at once,
-/// and by this time the other nodes have stopped listing it.
+/// How long the direct link must be unusable before a detour is taken. When a process dies, all its links close at
+/// once, and by this time the other nodes have stopped listing it.
 const DETOUR_AFTER: Duration = FAR.suspect;
 
 /// The route to one peer.

@@ -1,4 +1,4 @@
-//! What this node answers to others over gRPC.
+//! The gRPC service that this node provides to others.
 
 use crate::admit::{Purpose, admit, check_certificate};
 use crate::clocks::wall_ms;
@@ -23,14 +23,14 @@ use tonic::{Request, Response, Status, Streaming};
 /// How long the first message of a stream may take.
 const OPENING: Duration = Duration::from_secs(2);
 
-/// Who has called, as far as the connection shows it.
+/// The client's identity, as far as the connection proves it.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     /// The node that its certificate is for; none without TLS.
     pub(crate) certificate: Option<Arc<str>>,
 }
 
-/// See the module.
+/// The implementation of the `Mesh` gRPC service.
 pub(crate) struct Service(pub(crate) Arc<Core>);
 
 #[tonic::async_trait]
@@ -63,7 +63,7 @@ impl Mesh for Service {
         let certificate = certificate(&request);
         let RaftRequest { from, call, body } = request.into_inner();
         let from = from.unwrap_or_default();
-        // Only members are sent anything of it.
+        // Raft messages go only to members, so the sender counts this node as one.
         self.note_claim(&from, certificate.as_deref());
         self.admit(&from, certificate.as_deref(), Purpose::Raft)?;
         let Some(call) = u8::try_from(call).ok().and_then(RaftCall::of_code) else {
@@ -123,7 +123,8 @@ impl Service {
             .inspect_err(|status| refused(from, status))
     }
 
-    /// Another node takes this one for a member of its cluster. Whoever merely looks around, be it of another cluster, does not.
+    /// Records that a node of another cluster counts this node as a member. Discovery requests do not count, even from
+    /// another cluster.
     fn note_claim(&self, from: &Identity, certificate: Option<&str>) {
         let core = &self.0;
         let is_foreign = !from.cluster.is_empty() && from.cluster != core.connections.borrow_me().cluster;
@@ -162,8 +163,8 @@ async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
     opening.ok_or_else(|| Status::invalid_argument("a stream must start with its opening message"))
 }
 
-/// Serves a stream until it ends, another takes its place, or this node begins a new life or stops: the one who has opened
-/// it then sees its end and opens another.
+/// Serves a stream until it ends or is replaced, or this node starts a new incarnation or stops. The client then sees
+/// the stream end and opens another.
 async fn until_replaced(
     mut life: watch::Receiver<Me>,
     replaced: oneshot::Receiver<()>,
@@ -189,7 +190,7 @@ async fn control(
             continue;
         };
         if let control_request::Frame::Heartbeat(Heartbeat { sent_us, .. }) = frame {
-            // One that does not read what it asked for is cut off.
+            // A client that does not read its responses is disconnected.
             let (wall_ms, steady_us) = (wall_ms(), core.now().as_micros());
             let echo = control_reply::Frame::Echo(Heartbeat { sent_us, wall_ms, steady_us, reaches: Vec::new() });
             let echo = ControlReply { frame: Some(echo) };
@@ -207,7 +208,7 @@ async fn parcels(
     replies: Queue<ParcelReply>,
 ) -> Result<(), Status> {
     while let Some(request) = stream.message().await? {
-        // The tables may have learnt of a fence or of a newer life since the stream was opened.
+        // The sender may have been fenced or started a new incarnation since the stream was opened.
         admit(&core.connections.borrow_me(), &core.tables.cluster(), &from, Some(&from.name), Purpose::Parcels)?;
         if !core.inbound.is_current(from.node, from.incarnation) {
             return Err(Status::failed_precondition("the node has started a newer incarnation"));

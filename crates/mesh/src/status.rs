@@ -1,4 +1,4 @@
-//! What the control loop publishes for everybody to read without waiting.
+//! State that the control loop publishes for non-blocking reads.
 
 use crate::handover::Handover;
 use crate::liveness::State;
@@ -14,23 +14,23 @@ use tokio::sync::watch;
 /// Another member, as this node sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// Its number.
+    /// Its node ID.
     pub id: NodeId,
     /// Its name.
     pub name: String,
     /// Its site.
     pub site: String,
-    /// What it is taken for.
+    /// Its liveness state.
     pub state: State,
-    /// The newest life that was heard of it.
+    /// Its newest known incarnation.
     pub incarnation: u64,
-    /// Whether parcels can be sent to it now.
+    /// Whether messages can be sent to it now.
     pub linked: bool,
     /// The node that forwards parcels to it while the direct link is down.
     pub via: Option<NodeId>,
-    /// The protocol that both speak, by the last greeting; 0 where it is not linked.
+    /// The protocol version negotiated in the last hello; 0 if it is not linked.
     pub protocol: u32,
-    /// The smoothed round trip, if there was one.
+    /// The smoothed round-trip time, if one was measured.
     pub rtt: Option<Duration>,
     /// By how many milliseconds its wall clock is ahead of this node's, as far as a round trip can tell.
     pub clock_ms: Option<i64>,
@@ -50,7 +50,7 @@ impl Peer {
     }
 }
 
-/// See the module.
+/// The published lease, shard and peer state.
 #[derive(Debug)]
 pub(crate) struct Status {
     lease_until: AtomicU64,
@@ -89,7 +89,7 @@ impl Status {
         self.handover.read().as_ref().map_or_else(Vec::new, |handover| handover.acting(now).collect())
     }
 
-    /// The machine of the shards: written by the control loop alone.
+    /// The handover state machine. Only the control loop writes it.
     pub(crate) const fn handover(&self) -> &RwLock<Option<Handover>> {
         &self.handover
     }

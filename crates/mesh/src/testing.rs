@@ -1,9 +1,9 @@
-//! Clusters and moments for the tests of this crate.
+//! Cluster and time fixtures for this crate's tests.
 
 use clock::Instant;
 use placement::{Cluster, ClusterChange, Liveness, Member, NodeId, Outcome, balance};
 
-/// A moment, in milliseconds.
+/// An instant, in milliseconds.
 pub(crate) const fn at(ms: u64) -> Instant {
     Instant::from_micros(1_000_000_000 + ms * 1000)
 }
@@ -24,7 +24,7 @@ pub(crate) fn member(id: NodeId, site: &str) -> Member {
     }
 }
 
-/// Makes a change that must be possible.
+/// Applies a change that must succeed.
 pub(crate) fn make(cluster: &mut Cluster, change: &ClusterChange) {
     let outcome = cluster.apply(change);
     assert!(matches!(outcome, Outcome::Done { .. }), "{change:?}: {outcome:?}");
@@ -45,7 +45,7 @@ pub(crate) fn founded(sites: &[&str]) -> Cluster {
     cluster
 }
 
-/// The same, with the shards spread.
+/// Like [`founded`], with the shards balanced.
 pub(crate) fn balanced(sites: &[&str]) -> Cluster {
     let mut cluster = founded(sites);
     while let Some(moves) = Some(balance(&cluster)).filter(|moves| !moves.is_empty()) {

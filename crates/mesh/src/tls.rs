@@ -1,6 +1,7 @@
-//! Mutual TLS: loads the node's certificate, and checks that the one at the other end is who it says it is.
+//! Mutual TLS: loads the node's certificate and verifies the peer's identity.
 //!
-//! A certificate names its node as the DNS name `NAME.tandem`. Hosts and addresses in it are not looked at: a node may move.
+//! A certificate names its node as the DNS name `NAME.tandem`. Its other hosts and addresses are not checked, because a
+//! node may move.
 
 use crate::Error;
 use crate::certs::dns_name;
@@ -19,7 +20,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 /// `[cluster.tls]` of node.toml: PEM files.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Files {
-    /// The authority of the cluster.
+    /// The cluster's CA.
     pub ca: PathBuf,
     /// The node's certificate.
     pub cert: PathBuf,
@@ -27,7 +28,7 @@ pub struct Files {
     pub key: PathBuf,
 }
 
-/// The certificates of a node that runs. Clones share them.
+/// The reloadable certificates of a running node. Clones share them.
 #[derive(Clone)]
 pub struct Certificates {
     files: Files,
@@ -36,20 +37,19 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    /// Reads the files, for the node of this name.
+    /// Loads the files for the node with this name.
     ///
     /// # Errors
-    /// [`Error::Tls`], [`Error::NotInDate`]: what is wrong with which of them.
+    /// Returns [`Error::Tls`] or [`Error::NotInDate`], naming the file and its problem.
     pub fn load(files: Files, name: &str) -> Result<Self, Error> {
         let now = Arc::new(ArcSwap::from_pointee(Tls::load(&files, name)?));
         Ok(Self { files, name: name.into(), now })
     }
 
-    /// Reads the files again. Every handshake from then on goes by them; connections that are open stay as they are, so that nobody is
-    /// cut off.
+    /// Reloads the files for all later handshakes. Open connections are unaffected, so no node is disconnected.
     ///
     /// # Errors
-    /// As [`Certificates::load`]; then those that were read before are used on.
+    /// As [`Certificates::load`]. The previous certificates then remain in use.
     pub fn renew(&self) -> Result<(), Error> {
         self.now.store(Arc::new(Tls::load(&self.files, &self.name)?));
         Ok(())
@@ -66,18 +66,18 @@ impl std::fmt::Debug for Certificates {
     }
 }
 
-/// Both sides, ready for use.
+/// The server and client TLS configurations.
 #[derive(Clone)]
 pub(crate) struct Tls {
     pub(crate) acceptor: TlsAcceptor,
     pub(crate) connector: TlsConnector,
 }
 
-/// What stands for "whoever it is, as long as it is a node of this cluster".
+/// The placeholder server name that accepts any node of this cluster.
 const ANYBODY: &str = "anybody.invalid";
 
 impl Tls {
-    /// Reads the files and checks that the certificate is for this node, in date and of the authority.
+    /// Loads the files and checks that the certificate is for this node, currently valid and signed by the CA.
     pub(crate) fn load(files: &Files, name: &str) -> Result<Self, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let [ca, cert, key] = [("ca", &files.ca), ("cert", &files.cert), ("key", &files.key)]
@@ -109,7 +109,7 @@ impl Tls {
     }
 }
 
-/// What to ask the other end for: the node of this name, or any node.
+/// The TLS server name to expect: that of this node, or the placeholder for any node.
 pub(crate) fn server_name(node: Option<&str>) -> Option<ServerName<'static>> {
     ServerName::try_from(node.map_or_else(|| ANYBODY.to_owned(), dns_name)).ok()
 }
@@ -121,7 +121,7 @@ pub(crate) fn node_of(certificates: Option<&[CertificateDer<'_>]>) -> Option<Str
     names.next().filter(|_| names.next().is_none()).map(str::to_owned)
 }
 
-/// What a failed handshake means for the operator; none if it was not about certificates.
+/// Describes a failed handshake for the operator; `None` if the failure was not about certificates.
 pub(crate) fn explain(error: &rustls::Error) -> Option<String> {
     use rustls::AlertDescription as Alert;
     #[allow(clippy::wildcard_enum_match_arm, reason = "both enums of rustls are open")]
@@ -160,7 +160,7 @@ fn reason(why: &CertificateError) -> String {
     }
 }
 
-/// Whether others will take the node's own certificate.
+/// Checks that other nodes will accept this node's certificate.
 fn check_own(
     verifier: &WebPkiServerVerifier,
     cert: Named<'_>,
@@ -192,7 +192,8 @@ fn check_own(
     })
 }
 
-/// Checks the chain as for any server; where no node is asked for by name, against the name that the certificate has.
+/// Verifies the chain as for any server. If no particular node is expected, verifies it against the certificate's own
+/// name.
 #[derive(Debug)]
 struct NodeVerifier(Arc<WebPkiServerVerifier>);
 
@@ -208,7 +209,7 @@ impl ServerCertVerifier for NodeVerifier {
         if wanted.to_str() != ANYBODY {
             return self.0.verify_server_cert(certificate, intermediates, wanted, ocsp, now);
         }
-        // The chain is checked first, so that a foreign certificate is called foreign whatever its name.
+        // The chain is checked first, so a certificate from another CA is reported as such whatever its name.
         let found = node_of(Some(std::slice::from_ref(certificate)));
         let wanted = server_name(found.as_deref()).ok_or(CertificateError::NotValidForName)?;
         self.0.verify_server_cert(certificate, intermediates, &wanted, ocsp, now)

@@ -1,4 +1,4 @@
-//! What the machines want done, and what is shown of them.
+//! Executes the state machines' effects and publishes their state.
 
 use super::{Control, Done, PUBLISH};
 use crate::connections::Me;
@@ -18,7 +18,7 @@ use placement::{ClusterChange, NodeId, Outcome};
 use std::sync::Arc;
 
 impl Control {
-    /// Does one thing of each machine; says whether there was any.
+    /// Executes one effect of each state machine. Returns whether there was any.
     pub(super) fn perform(&mut self) -> bool {
         let mut any = false;
         if let Some(effect) = self.liveness.poll_effect() {
@@ -42,7 +42,7 @@ impl Control {
     }
 
     fn send(&self, to: NodeId, frame: control_request::Frame) {
-        // Without a link it is lost, as anything may be; the machines say it again.
+        // Without a link the frame is dropped. The state machines tolerate loss and resend.
         if let Some(link) = self.core.link(to) {
             link.control(frame);
         }
@@ -62,7 +62,7 @@ impl Control {
             liveness::Effect::Answer { to, about, round, heard } => {
                 let answer = ProbeAnswer { node: about, round, heard };
                 if let Some(replies) = self.replies.get(&to) {
-                    // Lost as any message may be; it is asked again.
+                    // If this is dropped, the probe will be repeated.
                     let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Probe(answer)) }, 0);
                 }
             }
@@ -89,7 +89,7 @@ impl Control {
 
     fn on_lease(&mut self, effect: lease::Effect) {
         match effect {
-            // Whoever takes its tables anew decides nothing meanwhile.
+            // A node that is resynchronising its tables must not get a lease meanwhile.
             lease::Effect::Renew { .. } if !self.core.tables.is_whole() => {}
             lease::Effect::Renew { to, incarnation, .. } if to == self.me => self.renew_here(incarnation),
             lease::Effect::Renew { to, stamp, incarnation } => {
@@ -117,7 +117,7 @@ impl Control {
         }
     }
 
-    /// The leader grants itself its lease, by the same rules, but for as long only as nobody else can be elected.
+    /// Grants the leader its own lease by the usual rules, but only for as long as no other leader can be elected.
     fn renew_here(&mut self, incarnation: u64) {
         let now = self.core.now();
         let Some(age) = self.leads.and_then(|_| self.core.tables.quorum_age()) else { return };
@@ -181,7 +181,7 @@ impl Control {
         });
     }
 
-    /// What everybody may read, and the metrics.
+    /// Publishes the shared status and the metrics.
     pub(super) fn publish(&mut self) {
         let now = self.core.now();
         let remaining = self.holder.remaining(now);

@@ -1,4 +1,5 @@
-//! Whom this node has followed as its leader, and since when: what a new leader may conclude of the one before it.
+//! Tracks which leader this node last followed and since when, so that as a new leader it can reason about its
+//! predecessor's lease.
 
 use crate::times::{LEASE, MARGIN};
 use clock::Instant;
@@ -16,7 +17,7 @@ struct Seen {
 }
 
 impl FormerLeader {
-    /// Another node leads in this term, as far as this one knows, or nobody does.
+    /// Records the other node that leads in this term, if any is known.
     pub(super) fn see(&mut self, now: Instant, leader: Option<NodeId>, term: u64) {
         let Some(node) = leader else { return };
         if self.0.is_none_or(|seen| (seen.node, seen.term) != (node, term)) {
@@ -24,8 +25,8 @@ impl FormerLeader {
         }
     }
 
-    /// The former leader, if it can only have a lease that it gave itself: by the log nobody has led between it and this node,
-    /// and it has led for so long that whatever its own former leader granted it has run out.
+    /// The previous leader, if its only possible lease is one that it granted itself. That requires that the log shows
+    /// no leader in between, and that it led long enough for any lease from its own predecessor to expire.
     pub(super) fn node(&self, now: Instant, by_the_log: Option<NodeId>) -> Option<NodeId> {
         let Seen { node, since, .. } = self.0?;
         (by_the_log == Some(node) && now.since(since) >= LEASE + MARGIN).then_some(node)

@@ -1,18 +1,18 @@
-//! What is under way: one fencing a node, one step of shards, one change of Raft's members.
+//! Tracks duties in progress: one fencing per node, one placement step and one Raft membership change.
 
 use clock::Instant;
 use placement::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// After a failure the same is not tried again for so long.
+/// The retry delay after a failure.
 const AGAIN: Duration = Duration::from_millis(300);
-/// A duty of which nothing is heard for so long counts as failed.
+/// The timeout after which a duty without a result counts as failed.
 const FORGOTTEN: Duration = Duration::from_secs(10);
-/// How long to wait for the cluster to show what was made.
+/// How long to wait for a completed change to appear in the cluster state.
 const SHOWN: Duration = Duration::from_millis(1000);
 
-/// Of each kind there is one at a time.
+/// A kind of duty. Only one of each runs at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Slot {
     Fence(NodeId),
@@ -22,11 +22,11 @@ pub(super) enum Slot {
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    /// Nothing is heard of it yet.
+    /// Waiting for the result.
     Open { ticket: u64, since: Instant, version: u64 },
-    /// It was made on this version; the cluster has to show it.
+    /// Completed on this version, and waiting for the cluster state to reflect it.
     Made { version: u64, since: Instant },
-    /// Not again before.
+    /// Failed, and not to be retried before this time.
     Failed(Instant),
 }
 
@@ -38,7 +38,7 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    /// Whether the next of this kind may begin, on a cluster of this version (0 where that does not matter).
+    /// Whether the next duty of this kind may start on this cluster version. Pass 0 if the version is irrelevant.
     pub(super) fn is_free(&self, now: Instant, slot: Slot, version: u64) -> bool {
         let rested = self.rests.get(&slot).is_none_or(|until| now >= *until);
         rested
@@ -52,7 +52,7 @@ impl Slots {
             }
     }
 
-    /// Whether a fencing is under way.
+    /// Whether a fencing is in progress.
     pub(super) fn fencing(&self) -> bool {
         self.stages.iter().any(|(slot, stage)| matches!((slot, stage), (Slot::Fence(_), Stage::Open { .. })))
     }
@@ -63,7 +63,7 @@ impl Slots {
         self.last_ticket
     }
 
-    /// No other of this kind before.
+    /// Blocks duties of this kind until `until`.
     pub(super) fn rest(&mut self, slot: Slot, until: Instant) {
         self.rests.insert(slot, until);
     }
@@ -79,13 +79,13 @@ impl Slots {
         }
     }
 
-    /// Nothing is under way any more; what is heard of it later means nothing, since no ticket is given twice.
+    /// Discards all duties in progress. Late results are ignored, because tickets are never reused.
     pub(super) fn drop_all(&mut self) {
         self.stages.clear();
         self.rests.clear();
     }
 
-    /// Lets go of what nobody reported on, and of what is long over.
+    /// Drops duties that timed out or finished long ago.
     pub(super) fn expire(&mut self, now: Instant) {
         self.stages.retain(|_, stage| match *stage {
             Stage::Open { since, .. } => now.since(since) < FORGOTTEN,

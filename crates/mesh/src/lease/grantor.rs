@@ -1,4 +1,4 @@
-//! The leader's side: who holds a lease until when, and from when on a node may be fenced.
+//! The leader's side of leases: which node holds one until when, and when a node may be fenced.
 
 use crate::times::Waits;
 use clock::Instant;
@@ -6,63 +6,66 @@ use placement::{Cluster, Liveness, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// What a node is told that asks for its lease.
+/// The response to a lease request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// It has it for [`LEASE`](crate::times::LEASE) from when it sent the question, once its view has this version.
+    /// The node holds the lease for [`LEASE`](crate::times::LEASE) from when it sent the request, once its view has
+    /// this version.
     Granted {
         /// The leader's [`Cluster::version`].
         version: u64,
     },
-    /// It has not.
+    /// The lease is refused.
     Refused(Denial),
 }
 
-/// Why there is no lease.
+/// Why a lease is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Denial {
-    /// This node does not lead.
+    /// This node is not the leader.
     NotLeading,
-    /// The node is no member.
+    /// The node is not a member.
     Unknown,
     /// The node was fenced, or is about to be; it needs a new incarnation.
     Fenced,
-    /// The node has started anew since, or the leader has not heard of its start yet.
+    /// The incarnation does not match: the node has restarted since, or the leader has not seen its start yet.
     Incarnation,
 }
 
-/// Grants leases while this node leads.
+/// Grants leases while this node is the leader.
 ///
-/// Asked only while Raft confirms the lead: a leader that was voted down without knowing it must not grant.
+/// Use it only while Raft confirms the leadership: a leader that was deposed without knowing must not grant.
 #[derive(Debug, Default)]
 pub struct Grantor {
     leading_since: Option<Instant>,
     term: u64,
-    /// The leader before this one, if it can only have a lease that it gave itself.
+    /// The previous leader, if its only possible lease is one that it granted itself.
     former: Option<NodeId>,
     /// When each node was granted its lease last.
     granted: BTreeMap<NodeId, Instant>,
     waits: Waits,
-    /// Incarnations that are being fenced. That may be in the log even if nobody said so: they get no lease any more.
+    /// Incarnations that are being fenced. They get no more leases, because the fencing may be in the log even without
+    /// a confirmation.
     being_fenced: BTreeMap<NodeId, u64>,
 }
 
 impl Grantor {
-    /// One that fences by these waits.
+    /// Creates a grantor with these safety delays.
     #[must_use]
     pub fn new(waits: Waits) -> Self {
         Self { waits, ..Self::default() }
     }
 
-    /// This node leads from now on in this term, and has applied everything that was committed before it. Said again when
-    /// it may have slept: somebody else may have led, and granted, meanwhile.
+    /// Starts granting in this term, once all earlier committed entries are applied. Call it again after a possible
+    /// stall, because another leader may have granted leases meanwhile.
     ///
-    /// What it wanted to fence in another term is decided by now, one way or the other; of the same term it may still lie
-    /// undecided in the log.
+    /// Fencing proposed in an earlier term is decided by now, one way or the other. Fencing from the same term may
+    /// still be pending in the log.
     ///
-    /// `former` is who led before, if nobody else can have granted anything since and any lease that others granted it has run
-    /// out: what it gave itself ended before anybody voted for this node ([`OWN_LEASE`](crate::times::OWN_LEASE)). Said again in the
-    /// same term it counts only if this node has granted that one nothing since.
+    /// `former` is the previous leader, if no other node can have granted anything since and any lease that others
+    /// granted it has expired. The lease that it granted itself ended before any node voted for this one
+    /// ([`OWN_LEASE`](crate::times::OWN_LEASE)). On a repeated call in the same term, `former` applies only if this
+    /// node has not granted it a lease since.
     pub fn lead(&mut self, now: Instant, term: u64, former: Option<NodeId>) {
         let former = former.filter(|_| self.term != term || self.former == former);
         if self.term != term {
@@ -71,13 +74,13 @@ impl Grantor {
         (self.leading_since, self.term, self.former) = (Some(now), term, former);
     }
 
-    /// This node leads no more, or cannot tell.
+    /// Stops granting, because this node is no longer the leader or cannot be sure.
     pub fn resign(&mut self) {
         self.leading_since = None;
         self.granted.clear();
     }
 
-    /// A node asks for its lease.
+    /// Handles a lease request.
     pub fn renew(&mut self, now: Instant, cluster: &Cluster, node: NodeId, incarnation: u64) -> Answer {
         let denial = match cluster.member(node) {
             _ if self.leading_since.is_none() => Denial::NotLeading,
@@ -94,8 +97,8 @@ impl Grantor {
         Answer::Refused(denial)
     }
 
-    /// From when on the node certainly holds no lease; nothing while this node does not lead. A new leader does not know
-    /// what the former one granted to others, so it waits for as long as that can last.
+    /// The time from which the node certainly holds no lease; `None` if this node is not the leader. A new leader does
+    /// not know its predecessor's grants, so it waits for the longest that they can last.
     #[must_use]
     pub fn free_at(&self, node: NodeId) -> Option<Instant> {
         let since = self.leading_since?;
@@ -105,7 +108,7 @@ impl Grantor {
         }
     }
 
-    /// For how long the node has been granted nothing, as far as this leader can know. Nothing while it does not lead.
+    /// How long the node has had no grant, as far as this leader knows. Zero if this node is not the leader.
     #[must_use]
     pub fn unleased(&self, node: NodeId, now: Instant) -> Duration {
         let last = self.leading_since.map(|since| self.granted.get(&node).map_or(since, |granted| since.max(*granted)));
@@ -118,19 +121,19 @@ impl Grantor {
         self.free_at(node).is_some_and(|free| now >= free)
     }
 
-    /// The fencing of an incarnation begins: it gets no lease again, even if nobody can say what came of it.
+    /// Starts fencing an incarnation. It never gets a lease again, even if the outcome of the fencing is unknown.
     pub fn begin_fence(&mut self, node: NodeId, incarnation: u64) {
         let being_fenced = self.being_fenced.entry(node).or_default();
         *being_fenced = incarnation.max(*being_fenced);
     }
 
-    /// Whether the fencing of an incarnation has begun. It has to be brought to its end, even if the node is heard again.
+    /// Whether fencing of an incarnation has started. It must be completed even if the node responds again.
     #[must_use]
     pub fn is_being_fenced(&self, node: NodeId, incarnation: u64) -> bool {
         self.being_fenced.get(&node).is_some_and(|being_fenced| *being_fenced >= incarnation)
     }
 
-    /// Forgets nodes that are no members, once what they were granted has run out.
+    /// Drops nodes that are no longer members, once their grants have expired.
     pub fn keep(&mut self, now: Instant, cluster: &Cluster) {
         self.being_fenced.retain(|node, _| cluster.member(*node).is_some());
         let fence = self.waits.fence;

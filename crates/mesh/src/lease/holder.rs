@@ -1,4 +1,4 @@
-//! A node's own side: its incarnation, and until when it may act.
+//! The holder's side of a lease: this node's incarnation, and until when it may act.
 
 use crate::times::{LEASE, RENEW};
 use clock::Instant;
@@ -6,72 +6,73 @@ use placement::{Cluster, Liveness, NodeId};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// How long until a start that failed is tried again.
+/// The retry delay after a failed start.
 const START_AGAIN: Duration = Duration::from_millis(300);
-/// How long until a start of which nothing was heard is tried again.
+/// The timeout after which a start without a result is retried.
 const START_PATIENCE: Duration = Duration::from_secs(5);
-/// How many grants may wait for our view; as many as are renewed within a lease.
+/// The most grants queued until our view catches up. Covers the renewals within one lease.
 const WAITING: usize = 8;
 
-/// What a holder is told.
+/// An input to the holder.
 #[derive(Debug)]
 pub enum Input<'a> {
-    /// Who leads now, as far as this node knows.
+    /// The current leader, as far as this node knows.
     Leader(Option<NodeId>),
     /// The cluster as this node sees it now.
     Cluster(&'a Cluster),
     /// The leader has granted a renewal.
     Granted {
-        /// When it was sent, by our clock: the stamp of [`Effect::Renew`].
+        /// When the request was sent, by our clock: the stamp of [`Effect::Renew`].
         stamp: Instant,
-        /// For which incarnation.
+        /// The incarnation that the grant is for.
         incarnation: u64,
-        /// Which version of the cluster the leader knew.
+        /// The cluster version that the leader knew.
         version: u64,
     },
-    /// What a [`Effect::Start`] led to: our incarnation from now on.
+    /// An [`Effect::Start`] succeeded, with our new incarnation.
     Started(u64),
-    /// It led to nothing: no quorum, no leader, no answer.
+    /// An [`Effect::Start`] failed: no quorum, no leader or no response.
     StartFailed,
-    /// The cluster refuses this node for good, as it does one that was removed.
+    /// The cluster permanently rejects this node, for example because it was removed.
     Refused,
-    /// The lease may have run out for others before it does here: this node gives its lead away, or stood still with its clocks.
+    /// Give up the lease, because others may consider it expired before we do: this node is transferring leadership, or
+    /// stalled along with its clocks.
     Waived,
-    /// Another node does not know this one. That node's view may be old; without a lease as well this node may have been
-    /// removed unheard, and finds out as it begins anew.
+    /// Another node does not know this one. Its view may be stale. But if this node also has no lease, it may have been
+    /// removed unnoticed, and a new start will reveal that.
     Disowned,
 }
 
-/// What a holder wants done.
+/// An effect of the holder.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Ask the leader for the lease.
     Renew {
         /// The leader.
         to: NodeId,
-        /// Now; it comes back with the grant.
+        /// The current time, which the grant echoes.
         stamp: Instant,
         /// Our incarnation.
         incarnation: u64,
     },
-    /// Propose `ClusterChange::Start` for this node, with the incarnation that our view shows, and say what came of it. One
-    /// that is stale by its incarnation has failed, not been refused.
+    /// Propose `ClusterChange::Start` for this node with the incarnation in our view, and report the result. A stale
+    /// incarnation counts as a failure, not a rejection.
     Start,
-    /// Speak as this incarnation from now on: it has begun.
+    /// This incarnation has started. Use it from now on.
     Begun(u64),
-    /// The lease was gained or lost. Asked in between, [`Holder::holds`] knows better.
+    /// The lease was gained or lost. Between these effects, [`Holder::holds`] is more accurate.
     Held(bool),
-    /// This node is no member any more: it stops.
+    /// This node is no longer a member and must stop.
     Expelled,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Life {
-    /// Without an incarnation; when it is to be proposed, or proposed again.
+    /// No incarnation yet. `due` is when to propose, or retry, a start.
     Starting { due: Instant },
-    /// With one; whether our view shows it yet.
+    /// An incarnation is running. `shown` is whether our view has it yet.
     Running { incarnation: u64, shown: bool },
-    /// No member.
+    /// No longer a member.
     Expelled,
 }
 
@@ -80,14 +81,14 @@ enum Life {
 pub struct Holder {
     me: NodeId,
     life: Life,
-    /// Starts of which nothing was heard yet.
+    /// The number of starts without a result yet.
     asked: u32,
     leader: Option<NodeId>,
     /// The version of our view, and our newest incarnation in it.
     version: u64,
     known: u64,
     until: Instant,
-    /// Grants for views that we do not have yet, as (version, end).
+    /// Grants for cluster versions that our view has not reached, as (version, expiry).
     waiting: VecDeque<(u64, Instant)>,
     renew_at: Instant,
     told: bool,
@@ -95,7 +96,8 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// A node that joined or founded in this process has its incarnation; any other starts first.
+    /// Creates the holder. A node that joined or founded in this process passes its incarnation; any other must start
+    /// one first.
     #[must_use]
     pub fn new(me: NodeId, incarnation: Option<u64>, now: Instant) -> Self {
         let life = match incarnation {
@@ -123,7 +125,7 @@ impl Holder {
         matches!(self.life, Life::Running { .. }) && now < self.until
     }
 
-    /// For how long it may, unless it is granted more.
+    /// The time until the lease expires, unless it is renewed.
     #[must_use]
     pub fn remaining(&self, now: Instant) -> Duration {
         if self.holds(now) { self.until.since(now) } else { Duration::ZERO }
@@ -138,7 +140,7 @@ impl Holder {
         }
     }
 
-    /// Takes what happened.
+    /// Processes an input.
     pub fn handle_input(&mut self, now: Instant, input: Input<'_>) {
         match input {
             Input::Leader(leader) => {
@@ -151,7 +153,7 @@ impl Holder {
             Input::Granted { stamp, incarnation, version } => self.on_grant(now, stamp, incarnation, version),
             Input::Started(incarnation) => {
                 self.asked = self.asked.saturating_sub(1);
-                // An older start may be answered last, when its life is over.
+                // The result of an older start may arrive last, when its incarnation is already over.
                 if matches!(self.life, Life::Starting { .. }) && incarnation >= self.known {
                     self.life = Life::Running { incarnation, shown: false };
                     self.renew_at = now;
@@ -178,7 +180,7 @@ impl Holder {
         self.handle_timeout(now);
     }
 
-    /// Does what is due.
+    /// Processes expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         match &mut self.life {
             Life::Starting { due } if now >= *due => {
@@ -212,7 +214,7 @@ impl Holder {
         due.into_iter().chain(self.told.then_some(self.until)).min()
     }
 
-    /// The next thing to do. To be emptied after each call.
+    /// Returns the next effect. Drain the effects after each call.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -222,13 +224,14 @@ impl Holder {
         self.known = cluster.member(self.me).map_or(0, |member| member.incarnation);
         let Life::Running { incarnation, shown } = self.life else { return };
         match cluster.member(self.me) {
-            // A view from before we joined knows nothing of us; one that knew us has lost us.
+            // A view from before we joined does not list us. If an earlier view did, we were removed.
             None if shown => self.expel(),
             None => {}
             // A view from before we started.
             Some(member) if member.incarnation < incarnation => {}
             Some(member) if member.incarnation > incarnation || member.liveness == Liveness::Fenced => {
-                // Another start of ours may have led to it, whose answer is on its way. One more would overtake that, and so on for ever.
+                // The newer incarnation may stem from another start of ours whose result is in flight. Starting again
+                // would supersede it, and so on indefinitely.
                 let is_ours = self.asked > 0 && member.liveness != Liveness::Fenced;
                 self.life = Life::Starting { due: if is_ours { now + START_PATIENCE } else { now } };
                 self.drop_lease();
@@ -251,7 +254,7 @@ impl Holder {
         self.count_grants();
     }
 
-    /// Grants of a version that our view has reached count from now on.
+    /// Activates the grants whose version our view has reached.
     fn count_grants(&mut self) {
         let reached = self.waiting.iter().filter(|(version, _)| *version <= self.version);
         self.until = reached.map(|(_, until)| *until).fold(self.until, Instant::max);

@@ -1,6 +1,7 @@
-//! Keeps the link to one node up: greets it, opens the streams for control and parcels, and opens them again when they end.
+//! Keeps the link to one node up: sends the hello, opens the control and message streams, and reopens them when they
+//! end.
 //!
-//! It carries and counts; what a heartbeat or a grant means is decided in the control loop.
+//! It only transports and counts frames. The control loop interprets heartbeats and grants.
 
 use crate::admit::check_protocol;
 use crate::backoff::Backoff;
@@ -18,22 +19,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use tonic::{Code, Status, Streaming};
 
-/// How long the greeting and the opening of a stream may take.
+/// The timeout for the hello and for opening a stream.
 const OPENING: Duration = Duration::from_secs(2);
 
-/// Keeps the link up for as long as it is not stopped.
+/// Keeps the link up until stopped.
 pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
     let mut backoff = Backoff::new(core.options.seed ^ link.node.rotate_left(32));
     let mut me = core.connections.watch_me();
     loop {
-        // A node that has not entered has nothing to say.
+        // Wait until this node has an incarnation.
         if me.wait_for(|me| me.incarnation > 0).await.is_err() {
             return "the mesh has ended".to_owned();
         }
         me.mark_unchanged();
         let ended = tokio::select! {
             ended = session(&core, &link) => ended,
-            // In a new life everything is opened anew.
+            // A new incarnation reopens all streams.
             _ = me.changed() => "a new life".to_owned(),
         };
         if link.close() {
@@ -47,7 +48,7 @@ pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
     }
 }
 
-/// One life of the link; ends with the reason.
+/// Runs one session of the link and returns why it ended.
 async fn session(core: &Arc<Core>, link: &Link) -> String {
     let opened = match open(core, link).await {
         Ok(opened) => opened,
@@ -70,7 +71,7 @@ struct Opened {
     session: Arc<Session>,
     control: Streaming<ControlReply>,
     parcels: Streaming<ParcelReply>,
-    /// The life of the other node that has answered.
+    /// The other node's incarnation.
     peer: u64,
 }
 
@@ -93,14 +94,14 @@ async fn open(core: &Arc<Core>, link: &Link) -> Result<Opened, String> {
     Ok(Opened { session, control: control_in, parcels: parcels_in, peer: peer.incarnation })
 }
 
-/// A node that was removed while it stood still gets no log that would say so.
+/// Reports that a peer does not know this node. A node removed while stalled gets no log entry about its removal.
 fn notice_disowned(core: &Core, status: &Status) {
     if status.code() == Code::NotFound {
         core.event(Event::Disowned);
     }
 }
 
-/// Makes sure that the one at the address is the node that is meant.
+/// Verifies that the node at the address is the expected one.
 async fn greet(core: &Core, node: NodeId, connection: &Connection, client: &mut Client) -> Result<Identity, String> {
     let (from, mesh, member) = (Some(core.connections.identity()), core.options.mesh.clone(), core.name(node));
     let request = HelloRequest { from, mesh, member };

@@ -1,4 +1,4 @@
-//! One peer: what was heard of it, and what others say while it is silent.
+//! The liveness of one peer: its heartbeats, and observers' reports while it is silent.
 
 use crate::times::{ALONE, FAR, FIRST_CONTACT, FRESH, NEAR, PROBE, Pace};
 use clock::Instant;
@@ -6,46 +6,46 @@ use placement::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Heartbeats in a row that bring a dead peer back, when it did not die lately.
+/// The consecutive heartbeats needed to revive a dead peer that has not been flapping.
 const PROOF: u32 = 3;
-/// Doubled by every death of the last minute, up to this many.
+/// The cap on that number, which doubles with each death in the last minute.
 const MOST_PROOF: u32 = 12;
 /// How long a death counts against a peer.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// What a peer is taken for.
+/// A peer's liveness state.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum State {
-    /// It is heard.
+    /// Its heartbeats are arriving.
     Up,
-    /// It is silent, or was never heard.
+    /// It is silent, or has never responded.
     Suspect,
     /// It was silent for too long.
     Dead,
 }
 
-/// What is measured of a peer.
+/// A peer's liveness statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Figures {
-    /// What it is taken for.
+    /// Its state.
     pub state: State,
     /// Its newest incarnation.
     pub incarnation: u64,
-    /// How long nothing was heard of it.
+    /// The time since its last heartbeat.
     pub silent: Duration,
-    /// The smoothed round trip.
+    /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
-    /// Deaths of the last minute.
+    /// Deaths in the last minute.
     pub flaps: u32,
 }
 
-/// What others say about a silent peer.
+/// The observers' reports about a silent peer.
 #[derive(Debug)]
 struct Inquiry {
     ask_at: Instant,
-    /// Whom we asked last.
+    /// The observers asked last.
     asked: Vec<NodeId>,
-    /// The last answer of each, and when it came.
+    /// Each observer's last answer, and when it arrived.
     answers: BTreeMap<NodeId, (bool, Instant)>,
     /// When its SIP address answered last.
     answered: Option<Instant>,
@@ -58,11 +58,11 @@ pub(super) struct Peer {
     incarnation: u64,
     state: State,
     heard_at: Instant,
-    /// Whether it was heard since we began, or since we slept.
+    /// Whether it has responded since we started or last had a long stall.
     met: bool,
     beat_at: Instant,
     rtt: Option<Duration>,
-    /// Heartbeats in a row since it died.
+    /// Consecutive heartbeats since it was declared dead.
     proof: u32,
     flaps: u32,
     died_at: Instant,
@@ -119,7 +119,7 @@ impl Peer {
         }
     }
 
-    /// It has started anew, so it lived a moment ago: it is awaited as one that we meet for the first time.
+    /// Handles a new incarnation. The peer was alive a moment ago, so it gets the first-contact timeout.
     fn begin_life(&mut self, now: Instant, incarnation: u64) {
         self.incarnation = incarnation;
         if self.state != State::Up {
@@ -146,7 +146,8 @@ impl Peer {
         (self.state, self.met) = (State::Up, true);
     }
 
-    /// We stood still: what was not heard meanwhile proves nothing. After a long sleep the links must be made anew.
+    /// Restarts the timeouts after our own stall, during which silence proves nothing. After a long stall the links
+    /// must reconnect too.
     pub(super) fn begin_anew(&mut self, now: Instant, slept: bool) {
         (self.heard_at, self.beat_at, self.inquiry) = (now, now, None);
         self.met &= !slept;
@@ -160,7 +161,7 @@ impl Peer {
         due
     }
 
-    /// Whether others are to be asked now; the round of the question.
+    /// The round number, if observers should be probed now.
     pub(super) fn asks(&mut self, now: Instant) -> Option<u32> {
         let silent = !self.near && self.state != State::Dead && now >= self.heard_at + self.pace().suspect;
         if !silent || self.inquiry.as_ref().is_some_and(|inquiry| now < inquiry.ask_at) {
@@ -179,7 +180,7 @@ impl Peer {
         }
     }
 
-    /// Answers to questions of long ago, and of who was not asked, count for nothing.
+    /// Records an observer's answer. Stale and unsolicited answers are ignored.
     pub(super) fn on_answer(&mut self, now: Instant, via: NodeId, round: u32, heard: bool) {
         let late = self.round.wrapping_sub(round) > 2;
         if let Some(inquiry) = self.inquiry.as_mut().filter(|inquiry| !late && inquiry.asked.contains(&via)) {
@@ -193,12 +194,12 @@ impl Peer {
         }
     }
 
-    /// How long it may be silent until it is dead.
+    /// How long the peer may be silent before it is declared dead.
     fn patience(&self) -> Duration {
         if self.met { self.pace().dead } else { FIRST_CONTACT }
     }
 
-    /// Judges the silence; whether somebody's word has just begun to keep it alive.
+    /// Updates the state from the silence so far. Returns whether a veto has just started to keep the peer alive.
     pub(super) fn judge(&mut self, now: Instant) -> bool {
         let silent = now.since(self.heard_at);
         if self.state == State::Up && silent >= self.pace().suspect {
@@ -225,7 +226,7 @@ impl Peer {
         })
     }
 
-    /// Whether a second observer agrees, and none objects. With nobody to ask, more silence has to do.
+    /// Whether an observer confirms the silence and none objects. Without observers, a longer silence suffices.
     fn is_agreed(&self, now: Instant, silent: Duration) -> bool {
         let Some(inquiry) = &self.inquiry else { return false };
         let deaf = inquiry.answers.values().any(|(heard, at)| !*heard && now.since(*at) < FRESH);
@@ -233,7 +234,7 @@ impl Peer {
         !self.is_vetoed(now) && (deaf || alone)
     }
 
-    /// When there is something to do.
+    /// The next timer deadline.
     pub(super) fn due(&self, now: Instant) -> Instant {
         let marks = [self.pace().suspect, self.patience()].map(|mark| self.heard_at + mark);
         let ahead = marks.into_iter().filter(|at| self.state != State::Dead && *at > now);
