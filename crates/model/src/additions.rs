@@ -1,7 +1,8 @@
-//! What rows can say only since a later protocol between nodes, each named once, with that protocol.
+//! The table columns and values added in later inter-node protocol versions, each listed once with its version.
 //!
-//! A member of an older release stores a row without the columns that it does not know, and stays without them after its own
-//! upgrade; a word or a table that it does not know stops it. So nothing of this list is written before every member knows it.
+//! A member on an older release stores a row without the columns that it does not know, and still lacks them after its
+//! own upgrade. An unknown value or table stops it. So nothing in this list may be written until every member supports
+//! it.
 
 use crate::document::Document;
 use crate::error::Error;
@@ -12,18 +13,18 @@ use crate::validate::{Fault, MAX_FAULTS};
 use placement::Cluster;
 use secret::Algorithm;
 
-/// A column, or a word in one.
+/// A column, or a value of one.
 #[derive(Clone, Copy, Debug)]
 struct Addition {
     /// The column, as operators write it.
     column: &'static str,
-    /// The protocol between nodes whose speakers keep it. Those of one release share its protocol.
+    /// The first inter-node protocol version that stores it. Additions of one release share its version.
     since: u32,
-    /// Whether a row says something by it that would be lost: not what is meant where it is not written.
+    /// Whether a row sets it to a non-default value, which would be lost.
     is_used: fn(&Row) -> bool,
 }
 
-/// A new column is added here, in the same commit.
+/// Add every new column here, in the commit that introduces it.
 const ADDITIONS: &[Addition] = &[
     Addition { column: "digest", since: 4, is_used: wants_digest },
     Addition { column: "progress_seconds", since: 4, is_used: sets_progress },
@@ -85,7 +86,7 @@ const ADDITIONS: &[Addition] = &[
     },
 ];
 
-/// Lost, it would lead calls to another country.
+/// Losing this would route calls to the wrong country.
 fn has_numbering(row: &Row) -> bool {
     match row {
         Row::Account(account) => account.numbering.is_some(),
@@ -105,13 +106,13 @@ fn has_national_emergency(row: &Row) -> bool {
     matches!(row, Row::Screen(screen) if screen.emergency.iter().any(|emergency| emergency.country.is_some()))
 }
 
-/// Lost, it would refuse its calls, or let in whoever has its address.
+/// Losing this would reject the trunk's calls, or admit anyone with its address.
 fn has_certificate(row: &Row) -> bool {
     let ingress = if let Row::Trunk(trunk) = row { trunk.ingress.as_ref() } else { None };
     ingress.is_some_and(|ingress| ingress.certificate.is_some())
 }
 
-/// An older release has the word for trunks and sends their media in the clear.
+/// Older releases know the setting for trunks, but send their media unencrypted.
 fn wants_encryption(row: &Row) -> bool {
     match row {
         Row::Trunk(trunk) => trunk.srtp == Srtp::Required,
@@ -121,7 +122,7 @@ fn wants_encryption(row: &Row) -> bool {
     }
 }
 
-/// Lost, it would let in whoever proves the secret by a weaker algorithm.
+/// Losing this would allow authentication with a weaker algorithm.
 fn wants_digest(row: &Row) -> bool {
     let digest = match row {
         Row::User(user) => Some(user.digest),
@@ -137,42 +138,42 @@ fn sets_progress(row: &Row) -> bool {
     egress.is_some_and(|egress| egress.progress_seconds != Egress::PROGRESS_SECONDS)
 }
 
-/// The column of a trunk is older.
+/// A SIP user's `channels`. The trunk column of that name is older.
 fn limits_line(row: &Row) -> bool {
     matches!(row, Row::User(user) if user.channels != User::CHANNELS)
 }
 
-/// What some members of a cluster do not know yet. Empty where all run the same release.
+/// The additions that some cluster members do not support yet. Empty if all run the same release.
 #[derive(Clone, Debug, Default)]
 pub struct Withheld(Vec<(Addition, String)>);
 
 impl Withheld {
-    /// What its members do not know.
+    /// The additions that some member of this cluster does not support.
     #[must_use]
     pub fn from(cluster: &Cluster) -> Self {
         let members: Vec<_> = cluster.members().values().map(|member| (&*member.name, member.protocol)).collect();
         Self::of(ADDITIONS, &members)
     }
 
-    /// What a node does not know that speaks this protocol.
+    /// The additions that a node with this protocol version does not support.
     #[must_use]
     pub fn from_node(name: &str, protocol: u32) -> Self {
         Self::of(ADDITIONS, &[(name, protocol)])
     }
 
-    /// Whether nothing is.
+    /// Whether nothing is withheld.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a column is among it.
+    /// Whether a column is withheld.
     #[must_use]
     pub fn has(&self, column: &str) -> bool {
         self.0.iter().any(|(addition, _)| addition.column == column)
     }
 
-    /// Of nodes with their protocols.
+    /// The additions that any of these nodes, given with their protocol versions, does not support.
     fn of(additions: &[Addition], nodes: &[(&str, u32)]) -> Self {
         let older = |addition: &Addition| {
             let older = nodes.iter().filter(|(_, protocol)| *protocol < addition.since);
@@ -181,10 +182,10 @@ impl Withheld {
         Self(additions.iter().map(older).filter(|(_, nodes)| !nodes.is_empty()).collect())
     }
 
-    /// Refuses rows that use any of it, with file and line where the document wrote them.
+    /// Rejects rows that use a withheld addition, with their file and line in the document.
     ///
     /// # Errors
-    /// Each use, at most a hundred.
+    /// Returns each use, up to a hundred.
     pub fn check<'r>(
         &self,
         rows: impl IntoIterator<Item = &'r Row>,
@@ -198,10 +199,10 @@ impl Withheld {
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
-    /// As [`Withheld::check`], of all rows that are there.
+    /// Like [`Withheld::check`], for all rows of the tables.
     ///
     /// # Errors
-    /// Each use, at most a hundred.
+    /// Returns each use, up to a hundred.
     pub fn check_all(&self, tables: &Tables) -> Result<(), Vec<Error>> {
         if self.0.is_empty() {
             return Ok(());

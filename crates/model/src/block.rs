@@ -1,9 +1,10 @@
-//! Blocks: rates of one deck, or ported numbers, packed for storage and for the wire.
+//! Blocks: a compact encoding of one deck's rates, or of ported numbers, for storage and transfer.
 //!
-//! A block is `kind, version, count`, then the rows in ascending order, each as what differs from the row before it: about
-//! ten bytes a rate, five a ported number. Every number is a varint (LEB128), seven bits a byte, the lowest first. A block
-//! says nothing of its deck: whoever stores or sends it does. What a later version wrote is refused, never guessed at; rates that say
-//! nothing new are written as the first version has them, so that older releases read them.
+//! A block is `kind, version, count`, followed by the rows in ascending order, each delta-encoded against the previous
+//! one: about ten bytes per rate and five per ported number. Every number is a varint (LEB128), with seven bits per
+//! byte, lowest first. A block does not name its deck; the code that stores or sends it does. Blocks of a later version
+//! are rejected, never guessed at. Rates that use no newer fields are written in the first version, so that older
+//! releases can read them.
 
 mod wire;
 
@@ -17,15 +18,15 @@ use wire::{Reader, Writer};
 /// The most rows of a block.
 pub const MAX_ROWS: usize = 4096;
 
-/// The first byte, the same letters as of the keys of rows.
+/// The first byte. The letters are the same as in row keys.
 const RATES: u8 = b'E';
 const PORTED: u8 = b'O';
-/// The second byte. Rows of a version never change their form: another form is another version.
+/// The second byte. A version's row format never changes; a new format needs a new version.
 const VERSION: u8 = 1;
-/// Of rates that are closed or name their destination.
+/// The version for rates that are blocked (`closed`) or have a destination name.
 const NAMED: u8 = 2;
 
-/// Why some bytes are no block.
+/// Why bytes cannot be decoded as a block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadBlock {
     /// Of another kind, or no block at all.
@@ -34,15 +35,15 @@ pub enum BadBlock {
     /// Written by a later version.
     #[error("the block has version {0}, and this program reads up to version {NAMED}")]
     Version(u8),
-    /// It ends within a row, or holds what no row has.
+    /// The block is truncated or contains invalid data.
     #[error("the block is damaged: {0}")]
     Damaged(&'static str),
 }
 
-/// Packs up to [`MAX_ROWS`] rates.
+/// Encodes up to [`MAX_ROWS`] rates.
 ///
 /// # Panics
-/// There are more, or they do not ascend by prefix and begin of validity: the caller's mistake.
+/// Panics if there are more, or they are not in ascending order of prefix and effective date.
 #[must_use]
 pub fn encode_rates(rates: &[Price]) -> Vec<u8> {
     assert!(rates.len() <= MAX_ROWS, "at most {MAX_ROWS} rates");
@@ -57,10 +58,10 @@ pub fn encode_rates(rates: &[Price]) -> Vec<u8> {
     writer.into_bytes()
 }
 
-/// Unpacks what [`encode_rates`] packed: rates that ascend by prefix and begin of validity.
+/// Decodes the output of [`encode_rates`]: rates in ascending order of prefix and effective date.
 ///
 /// # Errors
-/// It is no block of rates of a version that is known here.
+/// Fails unless the bytes are a valid rate block of a supported version.
 pub fn decode_rates(bytes: &[u8]) -> Result<Vec<Price>, BadBlock> {
     let version = if bytes.get(1) == Some(&NAMED) { NAMED } else { VERSION };
     let (mut reader, count) = Reader::begin(bytes, RATES, version, MAX_ROWS)?;
@@ -79,10 +80,10 @@ pub fn decode_rates(bytes: &[u8]) -> Result<Vec<Price>, BadBlock> {
     Ok(rates)
 }
 
-/// Packs up to [`MAX_ROWS`] ported numbers.
+/// Encodes up to [`MAX_ROWS`] ported numbers.
 ///
 /// # Panics
-/// There are more, or they do not ascend: the caller's mistake.
+/// Panics if there are more, or they are not in ascending order.
 #[must_use]
 pub fn encode_ported(ported: &[Ported]) -> Vec<u8> {
     assert!(ported.len() <= MAX_ROWS, "at most {MAX_ROWS} numbers");
@@ -97,10 +98,10 @@ pub fn encode_ported(ported: &[Ported]) -> Vec<u8> {
     writer.into_bytes()
 }
 
-/// Unpacks what [`encode_ported`] packed: numbers that ascend.
+/// Decodes the output of [`encode_ported`]: numbers in ascending order.
 ///
 /// # Errors
-/// It is no block of ported numbers of a version that is known here.
+/// Fails unless the bytes are a valid block of ported numbers of a supported version.
 pub fn decode_ported(bytes: &[u8]) -> Result<Vec<Ported>, BadBlock> {
     let (mut reader, count) = Reader::begin(bytes, PORTED, VERSION, MAX_ROWS)?;
     let mut ported: Vec<Ported> = Vec::with_capacity(count);
@@ -120,7 +121,7 @@ pub fn decode_ported(bytes: &[u8]) -> Result<Vec<Ported>, BadBlock> {
     Ok(ported)
 }
 
-/// What the first row of a block is told from.
+/// The baseline against which a block's first row is delta-encoded.
 const ORIGIN: Price = Price {
     prefix: crate::Prefix::EMPTY,
     rate: Decimal::ZERO,
@@ -137,7 +138,7 @@ const fn key(price: &Price) -> (u64, Option<Wall>) {
     (price.prefix.word(), price.from)
 }
 
-/// The bits of a rate's second byte: which of its fields are not those of the rate before.
+/// Flags in the byte after a rate's prefix, marking the fields that differ from the previous rate.
 mod differs {
     pub(super) const RATE: u8 = 1;
     pub(super) const CONNECT_FEE: u8 = 2;
@@ -145,7 +146,7 @@ mod differs {
     pub(super) const NEXT: u8 = 8;
     pub(super) const FROM: u8 = 16;
     pub(super) const TO: u8 = 32;
-    /// Those of the first version.
+    /// All flags of the first version.
     pub(super) const FIRST: u8 = 63;
     pub(super) const CLOSED: u8 = 64;
     pub(super) const DESTINATION: u8 = 128;
@@ -153,7 +154,7 @@ mod differs {
 }
 
 fn put_rate(writer: &mut Writer, before: &Price, rate: &Price) {
-    // By its parts: 0.010 and 0.0100 are equal, and not the same.
+    // Compare the representation: 0.010 and 0.0100 are equal but not identical.
     let alike = |a: Decimal, b: Decimal| a.serialize() == b.serialize();
     let bit = |bit: u8, alike: bool| if alike { 0 } else { bit };
     let bits = bit(differs::RATE, alike(before.rate, rate.rate))
@@ -186,7 +187,7 @@ fn put_rate(writer: &mut Writer, before: &Price, rate: &Price) {
     }
 }
 
-/// `known` are the fields that its version has.
+/// Decodes one rate. `known` has the flags that the block's version supports.
 fn take_rate(reader: &mut Reader<'_>, before: &Price, known: u8) -> Result<Price, BadBlock> {
     let mut rate = Price { prefix: reader.digits(before.prefix)?, ..*before };
     let bits = reader.byte()?;

@@ -1,7 +1,7 @@
-//! Names of destinations as price lists have them: `Ghana mobile`.
+//! Interned destination names from rate decks, such as `Ghana mobile`.
 //!
-//! A list of a million prices has some thousand of them, and a hundred lists have the same ones. So each text is kept once for the whole
-//! process and never given up, and a price holds its number: it stays small, and a copy costs nothing.
+//! A deck of a million rates has a few thousand names, and a hundred decks share the same ones. So each name is stored
+//! once per process and never freed. A rate holds only its index, which keeps it small and cheap to copy.
 
 use crate::digits::serde_by_text;
 use rustc_hash::{FxBuildHasher, FxHashMap};
@@ -11,11 +11,11 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::{PoisonError, RwLock};
 
-/// The name of a destination; empty if a price list has none.
+/// An interned destination name; empty if the rate deck has none.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Breakout(u32);
 
-/// The texts by their numbers, which count from 1, and the way back.
+/// The names by index, starting at 1, and the reverse map.
 struct Known {
     texts: Vec<&'static str>,
     numbers: FxHashMap<&'static str, u32>,
@@ -30,10 +30,10 @@ impl Breakout {
     /// No name.
     pub const NONE: Self = Self(0);
 
-    /// Bytes of a name at most; a longer one is cut.
+    /// The maximum length of a name in bytes. Longer ones are truncated.
     pub const MAX_BYTES: usize = 64;
 
-    /// Of its name.
+    /// Interns a name.
     #[must_use]
     pub fn named(text: &str) -> Self {
         if text.contains(char::is_control) {
@@ -77,18 +77,18 @@ impl Breakout {
         KNOWN.read().unwrap_or_else(PoisonError::into_inner).texts.get(place as usize).copied().unwrap_or_default()
     }
 
-    /// Whether there is none.
+    /// Whether there is no name.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         self.0 == 0
     }
 
-    /// Its number in this process, and 0 for none: for what packs prices in memory, and for nothing else.
+    /// The index within this process, or 0 for no name. Only for packing rates in memory.
     pub(crate) const fn number(self) -> u32 {
         self.0
     }
 
-    /// Of what [`Breakout::number`] gave.
+    /// The inverse of [`Breakout::number`].
     pub(crate) const fn of_number(number: u32) -> Self {
         Self(number)
     }

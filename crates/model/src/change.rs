@@ -1,4 +1,4 @@
-//! A change of the tables: what is put and what is deleted, its inverse, and its lines for a human.
+//! A change to the tables: the rows to put and delete, its inverse, and its human-readable diff.
 
 mod diff;
 mod lines;
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 pub struct Change {
     /// New rows, and rows that replace those of the same key.
     pub put: Vec<Row>,
-    /// Keys of rows that go, before any is put. A plan or deck takes its routes or rates along.
+    /// Keys of rows to delete, before any are put. Deleting a plan or deck also deletes its routes or rates.
     pub delete: Vec<RowKey>,
 }
 
@@ -37,10 +37,10 @@ impl Change {
 }
 
 impl Tables {
-    /// The change that a document asks for, validated against these tables.
+    /// The change that a document specifies, validated against these tables.
     ///
     /// # Errors
-    /// The tables after it would not be valid; each with file and line where the document wrote the row.
+    /// Returns each reason why the resulting tables would be invalid, with the row's file and line in the document.
     pub fn plan_change(&self, document: &Document, scope: Scope) -> Result<Change, Vec<Error>> {
         let mut after = self.clone();
         self.unlisted(document, scope).iter().for_each(|key| after.delete(key));
@@ -53,7 +53,7 @@ impl Tables {
         Err(faults.into_iter().map(|fault| fault.into_error(Some(document))).collect())
     }
 
-    /// What goes because the document does not list it.
+    /// The rows to delete because the document does not list them.
     fn unlisted(&self, document: &Document, scope: Scope) -> Vec<RowKey> {
         let declares = |kind| scope == Scope::Declare && document.names(kind);
         let mut keys: Vec<RowKey> = Vec::new();

@@ -1,7 +1,7 @@
-//! How people dial in each country: what stands before a foreign number and before one of the country, and how long numbers are.
+//! National dialling rules: each country's international prefix, trunk prefix and number lengths.
 //!
-//! A table and no library of the field: those guess what was probably meant, and a guess here is a call to another country that
-//! somebody pays for. What is needed of their data is a line a country.
+//! This is a table rather than a phone number library. Those libraries guess what was meant, and a wrong guess here is
+//! a billable call to another country. One line per country of their data is enough.
 
 mod table;
 
@@ -12,23 +12,23 @@ use std::str::FromStr;
 use std::sync::LazyLock;
 use table::PLANS;
 
-/// A country by its two letters (ISO 3166-1).
+/// A country, identified by its ISO 3166-1 two-letter code.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Country(u8);
 
-/// Its numbering plan.
+/// A country's numbering plan.
 #[derive(Clone, Copy, Debug)]
 struct Plan {
     letters: &'static str,
-    /// Of E.164.
+    /// The E.164 country code.
     code: &'static str,
-    /// What is dialled before a foreign number, the usual one first, parted by blanks.
+    /// The international prefixes, separated by spaces, with the usual one first.
     exits: &'static str,
-    /// What is dialled before a number of the country; empty where nothing is.
+    /// The national trunk prefix; empty if there is none.
     trunk: &'static str,
     /// Bit n: national numbers may have n digits.
     lengths: u16,
-    /// Bit n: a number of ten digits that begins with the country code may go on with the digit n.
+    /// Bit n: in a ten-digit number that starts with the country code, the next digit may be n.
     ten: u16,
 }
 
@@ -43,18 +43,18 @@ const fn plan(
     Plan { letters, code, exits, trunk, lengths, ten }
 }
 
-/// Some text names no country.
+/// The text is not a country code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a country must be a two-letter ISO 3166 code in capitals, for example GB")]
 pub struct BadCountry;
 
 impl Country {
     fn plan(self) -> &'static Plan {
-        // Made by `from_str` alone, from a place in the table.
+        // The index is valid, because only `from_str` creates it, from a position in the table.
         &PLANS[usize::from(self.0)]
     }
 
-    /// Its two letters.
+    /// The two-letter code.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         self.plan().letters
@@ -66,24 +66,24 @@ impl Country {
         self.plan().code
     }
 
-    /// What people dial there before a foreign number, the usual prefix first.
+    /// The international prefixes, with the usual one first.
     pub fn exits(self) -> impl Iterator<Item = &'static str> {
         self.plan().exits.split(' ')
     }
 
-    /// What people dial there before a number of the country; empty where nothing is.
+    /// The national trunk prefix; empty if there is none.
     #[must_use]
     pub fn trunk_prefix(self) -> &'static str {
         self.plan().trunk
     }
 
-    /// Whether people leave the trunk prefix out or there is none, so that a number of the country may begin with any digit.
+    /// Whether the trunk prefix is optional or absent, so that a national number may start with any digit.
     #[must_use]
     pub fn dials_openly(self) -> bool {
         self.trunk_prefix().is_empty() || self.code() == AMERICA
     }
 
-    /// Whether a national number, without its trunk prefix, may have so many digits.
+    /// Whether a national number, without its trunk prefix, may have this many digits.
     #[must_use]
     pub fn has_length(self, digits: usize) -> bool {
         digits < 16 && self.plan().lengths >> digits & 1 == 1
@@ -116,7 +116,7 @@ serde_by_text!(Country, "a country of two letters");
 /// The most digits of a country code.
 const LONGEST_CODE: usize = 3;
 
-/// The country codes of the world, in the order of their digits. None begins another.
+/// All country codes, sorted by digits. None is a prefix of another.
 #[must_use]
 pub fn codes() -> &'static [Prefix] {
     static CODES: LazyLock<Vec<Prefix>> = LazyLock::new(|| {
@@ -128,13 +128,14 @@ pub fn codes() -> &'static [Prefix] {
     &CODES
 }
 
-/// The country code that an international number begins with; nothing for those of no country, such as satellites'.
+/// The country code of an international number; `None` for non-geographic codes, such as satellite networks.
 #[must_use]
 pub fn code_of(digits: Prefix) -> Option<Prefix> {
     (1..=LONGEST_CODE).map(|length| digits.first(length)).find(|code| codes().binary_search(code).is_ok())
 }
 
-/// Whether a number has as many digits as those of its country may have. Of numbers of no country, such as satellites', nothing is known.
+/// Whether a number's length is valid in its country. Non-geographic numbers, such as those of satellite networks,
+/// always pass.
 #[must_use]
 pub fn has_usual_length(number: E164) -> bool {
     let digits = number.digits().to_string();
@@ -142,7 +143,8 @@ pub fn has_usual_length(number: E164) -> bool {
     plans.peek().is_none() || plans.any(|plan| plan.lengths >> (digits.len() - plan.code.len()) & 1 == 1)
 }
 
-/// Whether `+442079460103-9` may be meant as a block: the whole is no number of its country, and what stands before the last hyphen is one.
+/// Whether text like `+442079460103-9` may mean a number block: the whole has an invalid length, but the part before
+/// the last hyphen is valid.
 #[must_use]
 pub fn may_be_block(text: &str, number: E164) -> bool {
     let Some((_, last)) = text.rsplit_once(['-', '–']).filter(|_| !has_usual_length(number)) else { return false };
@@ -154,8 +156,8 @@ pub fn may_be_block(text: &str, number: E164) -> bool {
 /// The country code of North America.
 const AMERICA: &str = "1";
 
-/// Whether digits without any mark can only be a number as people in North America dial it: ten of them, such as 202 555 0199,
-/// that make no number of the country whose code they begin with, here Egypt.
+/// Whether unprefixed digits can only be a North American national number: ten digits, such as 202 555 0199, that are
+/// not a valid number in the country whose code they start with (here Egypt).
 #[must_use]
 pub fn is_american_alone(digits: &str) -> bool {
     let bytes = digits.as_bytes();

@@ -1,4 +1,5 @@
-//! One number for a row, by which nodes see whether they hold the same: equal rows have the same, whoever counts it. No secret rests on it.
+//! A row's digest, which nodes compare to check that they hold the same data. Equal rows have equal digests on every
+//! node. It is not a cryptographic hash.
 
 use crate::row::Row;
 use crate::rows::{Account, Exchange, PlanHead, Ported, Rate};
@@ -6,12 +7,13 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 impl Row {
-    /// The number. It changes with the columns, so that only nodes of one protocol can compare theirs.
+    /// The row's digest. It depends on the set of columns, so it is comparable only between nodes of one protocol
+    /// version.
     #[must_use]
     pub fn digest(&self) -> u64 {
         let mut mix = Mix(self.key().kind() as u64);
         match self {
-            // There are millions of these two.
+            // Hash these two directly, because there are millions of them.
             Self::Rate(rate) => mix.rate(rate),
             Self::Ported(Ported { number, lrn }) => {
                 mix.word(number.digits().word());
@@ -24,12 +26,12 @@ impl Row {
         mix.0
     }
 
-    /// As it is stored. A row that cannot be written is refused before it comes anywhere.
+    /// The row in its stored form. A row that cannot be serialised is rejected before it gets here.
     fn written(&self) -> Vec<u8> {
         serde_json::to_vec(&*self.plain()).unwrap_or_default()
     }
 
-    /// Amounts are equal however many zeros end them; here they have none.
+    /// The row with trailing zeros removed from its amounts, so that equal amounts hash equally.
     fn plain(&self) -> Cow<'_, Self> {
         Cow::Owned(match self {
             Self::Account(account) => Self::Account(Arc::new(Account {
@@ -51,7 +53,7 @@ impl Row {
     }
 }
 
-/// Takes in one word after the other, each of which changes every bit (SplitMix64).
+/// A streaming hash in which each word affects every bit (SplitMix64).
 struct Mix(u64);
 
 impl Mix {
@@ -78,7 +80,7 @@ impl Mix {
         for moment in [from, to] {
             self.word(moment.map_or(u64::MAX, |wall| wall.0));
         }
-        // What a row does not say changes nothing.
+        // Unset newer fields must not change the digest.
         if *closed || !destination.is_empty() {
             self.word(u64::from(*closed));
             self.bytes(destination.as_str().as_bytes());

@@ -1,7 +1,7 @@
-//! Digits packed into one word: a prefix of a dialled number, and a whole E.164 number.
+//! Digits packed into one word: a prefix of a dialled number, or a whole E.164 number.
 //!
-//! Fifteen symbols fit (the longest E.164 number, E.164 §6.2.1): sixty bits from the left, and the length in the last four.
-//! So comparing two words compares the digits as a dictionary would, a shorter one first.
+//! Fifteen symbols fit, the length of the longest E.164 number (E.164 §6.2.1). They occupy the top sixty bits, and the
+//! length the lowest four. Comparing two words therefore orders the digits lexicographically, with a prefix first.
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -14,10 +14,10 @@ pub const MAX_DIGITS: usize = 15;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Prefix(u64);
 
-/// Why some text is no prefix or no number.
+/// Why text is not a valid prefix or number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadDigits {
-    /// A sign that is no digit.
+    /// A character that is not a digit.
     #[error("it contains `{0}`, which is not a digit")]
     Sign(char),
     /// Over fifteen digits.
@@ -35,7 +35,7 @@ impl Prefix {
     /// The prefix of every number.
     pub const EMPTY: Self = Self(0);
 
-    /// The first symbols of what was dialled, at most fifteen, a leading `+` left out; stops at the first sign that is no digit.
+    /// The first symbols of a dialled string, at most fifteen, without a leading `+`. Stops at the first non-digit.
     #[must_use]
     pub fn leading(dialled: &str) -> Self {
         let mut prefix = Self::EMPTY;
@@ -72,7 +72,7 @@ impl Prefix {
         if len >= self.len() { self } else { Self((self.0 & mask(len)) | len as u64) }
     }
 
-    /// How many symbols it and `other` begin with alike.
+    /// The length of the common prefix with `other`.
     #[must_use]
     pub const fn common(self, other: Self) -> usize {
         let (shorter, alike) = (if self.len() < other.len() { self } else { other }, self.0 ^ other.0);
@@ -80,13 +80,13 @@ impl Prefix {
         if alike < shorter.len() { alike } else { shorter.len() }
     }
 
-    /// The packed word, ordered as the digits are.
+    /// The packed word, which sorts like the digits.
     #[must_use]
     pub const fn word(self) -> u64 {
         self.0
     }
 
-    /// Of a packed word; nothing if it was not packed here.
+    /// Validates and wraps a packed word; `None` if it is invalid.
     #[must_use]
     pub fn of_word(word: u64) -> Option<Self> {
         let prefix = Self(word);
@@ -95,7 +95,7 @@ impl Prefix {
         (beyond == 0 && known).then_some(prefix)
     }
 
-    /// Of a word that [`Prefix::word`] gave.
+    /// Wraps a word from [`Prefix::word`], without validation.
     #[must_use]
     pub const fn of_packed(word: u64) -> Self {
         Self(word)
@@ -128,7 +128,7 @@ const fn symbol(byte: u8) -> Option<u64> {
 impl FromStr for Prefix {
     type Err = BadDigits;
 
-    /// Takes `44`, `*21` or nothing at all; a leading `+` is left out.
+    /// Parses `44`, `*21` or the empty string. A leading `+` is ignored.
     fn from_str(text: &str) -> Result<Self, BadDigits> {
         let text = text.strip_prefix('+').unwrap_or(text);
         let mut prefix = Self::EMPTY;
@@ -170,7 +170,7 @@ impl E164 {
         self.0
     }
 
-    /// Of a packed word; nothing if it is no number.
+    /// Validates and wraps a packed word; `None` if it is not an E.164 number.
     #[must_use]
     pub fn of_word(word: u64) -> Option<Self> {
         let digits = Prefix::of_word(word)?;
@@ -178,7 +178,7 @@ impl E164 {
         (plain && digits.len() >= 3 && digits.symbols().next().is_none_or(|byte| byte != b'0')).then_some(Self(digits))
     }
 
-    /// Of what was dialled, if it is an international number with or without its `+`.
+    /// Parses a dialled international number, with or without its `+`.
     #[must_use]
     pub fn dialled(text: &str) -> Option<Self> {
         Self::of_digits(text.strip_prefix('+').unwrap_or(text)).ok()

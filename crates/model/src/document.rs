@@ -38,35 +38,35 @@ pub use meant::{meant, nearest};
 pub use preview::{Preview, Wrong};
 pub use slips::{Slip, slips};
 
-/// What a document says about rows that it does not list.
+/// How a document affects rows that it does not list.
 ///
-/// In either case a plan that it lists gets exactly the routes that stand there, and a deck the rates; only a deck written
-/// without any `rate` keeps those it has, for they are usually imported.
+/// In either scope, a listed plan gets exactly the document's routes, and a listed deck exactly its rates. Only a deck
+/// without any `rate` keeps its existing rates, because those are usually imported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Scope {
-    /// A table that the document names becomes exactly what the document says; tables that it does not name stay.
-    /// `number = []` names a table and empties it.
+    /// Each table that the document names is replaced by the document's rows; other tables are unchanged. `number = []`
+    /// names a table and empties it.
     Declare,
     /// The rows listed are put, everything else stays.
     Merge,
 }
 
-/// What one or several files say.
+/// The parsed contents of one or more files.
 #[derive(Clone, Debug, Default)]
 pub struct Document {
     rows: Rows,
     kinds: BTreeSet<Kind>,
     decks_kept: BTreeSet<Name>,
-    /// The deck and the plan that were read last: the next piece of a large text may go on within one.
+    /// The last deck and plan read, because the next chunk of a large file may continue one of them.
     last: (Above, Above),
 }
 
-/// What stands above a rate or a route.
+/// The deck or plan that a rate or route belongs to.
 #[derive(Clone, Debug, Default)]
 enum Above {
     #[default]
     Nothing,
-    /// One whose name could not be read, and was told of.
+    /// One whose name was invalid, which has already been reported.
     Nameless,
     Named(Name),
 }
@@ -78,10 +78,10 @@ impl Above {
 }
 
 impl Document {
-    /// Reads files, each a path for messages and its text. Rows may be spread over the files in any order.
+    /// Parses files, each given as a path for messages and its text. Rows may be spread over the files in any order.
     ///
     /// # Errors
-    /// Everything that is wrong, each with its file and line.
+    /// Returns all errors, each with its file and line.
     pub fn parse(files: &[(PathBuf, String)]) -> Result<Self, Vec<Error>> {
         let mut document = Self::default();
         let mut errors = Vec::new();
@@ -102,7 +102,8 @@ impl Document {
         if errors.is_empty() { Ok(document) } else { Err(errors) }
     }
 
-    /// The first rows of a large file, and that nothing else of it was read; nothing of a small one, or if they are wrong by themselves.
+    /// Parses the first rows of a large file, with an error stating that the rest was not read. `None` for a small
+    /// file, or if those rows are invalid themselves.
     pub(crate) fn begin(path: &Path, text: &str) -> Option<(Self, Error)> {
         let (file, mut pieces) = (Arc::<Path>::from(path), Pieces::of(text));
         let piece = pieces.next()?;
@@ -143,7 +144,7 @@ impl Document {
         self.rows.has(key)
     }
 
-    /// Whether the table is named, be it with no row.
+    /// Whether the document names the table, even without rows.
     #[must_use]
     pub fn names(&self, kind: Kind) -> bool {
         self.kinds.contains(&kind)
@@ -154,7 +155,7 @@ impl Document {
         self.decks_kept.contains(deck)
     }
 
-    /// Where a key of a row is written; the row itself if the key is not.
+    /// The location of a row's field, or of the row itself if the field is not written.
     pub(crate) fn place(&self, key: &RowKey, field: &str) -> Option<Place> {
         self.rows.place(key, field)
     }
@@ -181,7 +182,7 @@ impl Document {
         }
     }
 
-    /// Further rates of the last deck, or routes of the last plan.
+    /// Reads further rates of the last deck, or routes of the last plan.
     fn read_on(&mut self, source: &Source, name: &'static str, tables: &DeTable<'_>) {
         let Some(mut fields) = tables.get(name).and_then(|value| Fields::of_value(source, name, value)) else { return };
         let above = if name == "deck" { &self.last.0 } else { &self.last.1 };
@@ -258,7 +259,7 @@ impl Document {
                     self.add(source, routes::rate(&mut rate, name.as_ref()), rate);
                 }
             }
-            // They stand within their plan or deck; `read_tables` lets none come here.
+            // These are nested in their plan or deck, so `read_tables` never passes them here.
             Kind::Route | Kind::Rate => {}
         }
     }
@@ -272,7 +273,7 @@ impl Document {
     }
 }
 
-/// Tables that stand within others, with their headings.
+/// The nested TOML tables, with their headers.
 const WITHIN: [(&str, &str); 5] = [
     ("rate", "[[deck.rate]]"),
     ("route", "[[plan.route]]"),

@@ -1,17 +1,17 @@
-//! Columns that are kept and exported, and by which nothing is decided yet: whoever writes one is told.
+//! Columns that are stored and exported but have no effect yet. An operator who sets one gets a note.
 
 use crate::document::Document;
 use crate::row::Row;
 
-/// A column, or words in one.
+/// A column without effect, or some of its values.
 struct Dormant {
     column: &'static str,
     is_used: fn(&Row) -> bool,
-    /// What happens in spite of it.
+    /// What happens although it is set.
     meanwhile: &'static str,
 }
 
-/// Whoever gives one a meaning takes it out here, and out of `docs/reference/tables.md`.
+/// When implementing a column, remove it here and from `docs/reference/tables.md`.
 const DORMANT: &[Dormant] = &[Dormant {
     column: "emergency_address",
     is_used: |row| matches!(row, Row::Number(number) if number.emergency_address.is_some()),
@@ -19,7 +19,7 @@ const DORMANT: &[Dormant] = &[Dormant {
 }];
 
 impl Document {
-    /// What it writes that is not in force yet: a sentence a column, with the first place.
+    /// One note per column that the document sets but that has no effect yet, with its first location.
     #[must_use]
     pub fn not_in_force(&self) -> Vec<String> {
         DORMANT.iter().filter_map(|column| self.use_of(column)).collect()

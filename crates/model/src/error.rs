@@ -1,4 +1,4 @@
-//! What can be wrong with a document or a change, said with the place and the way to mend it.
+//! Errors in a document or change, with their location and suggested fix.
 
 use crate::row::RowKey;
 use serde::{Deserialize, Serialize};
@@ -21,41 +21,41 @@ impl fmt::Display for Place {
     }
 }
 
-/// Why a document or a change is refused.
+/// Why a document or a change is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum Error {
-    /// Something written in a file.
+    /// An error in a file.
     #[error("{place}: {what}; {mend}")]
     Written {
         /// Where.
         place: Place,
         /// What is wrong.
         what: String,
-        /// How to mend it.
+        /// How to fix it.
         mend: String,
     },
-    /// Something written in one cell of a file of columns.
+    /// An error in one cell of a CSV file or sheet.
     #[error("{place}, column {column} `{header}`: {what}; {mend}")]
     Cell {
         /// Where: the line on which the record begins.
         place: Place,
-        /// Counted from 1.
+        /// The column number, counted from 1.
         column: u32,
-        /// Its header.
+        /// The column's header.
         header: String,
         /// What is wrong.
         what: String,
-        /// How to mend it.
+        /// How to fix it.
         mend: String,
     },
-    /// A row that does not fit the others, and is written in no file at hand.
+    /// A row that conflicts with others and is in none of the given files.
     #[error("{key}: {what}; {mend}")]
     Row {
         /// Which row.
         key: RowKey,
         /// What is wrong.
         what: String,
-        /// How to mend it.
+        /// How to fix it.
         mend: String,
     },
 }

@@ -1,4 +1,4 @@
-//! The tables as TOML, in a stable order. What is as if it were not written is left out.
+//! Exports the tables as TOML, in a stable order. Default values are omitted.
 
 use crate::row::{Kind, Row};
 use crate::rows::{
@@ -10,8 +10,8 @@ use secret::{Algorithm, Ha1};
 use std::fmt::{Display, Write};
 
 impl Tables {
-    /// As a document that reads back to the same tables; keys and rows in a stable order. The passwords of those who come
-    /// to us stand as HA1 only; those that carriers gave us stand as they are.
+    /// A document that parses back to the same tables, with keys and rows in a stable order. Passwords of peers that
+    /// authenticate to us appear only as HA1. Our passwords at carriers appear in plain text.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut text = String::new();
@@ -44,7 +44,7 @@ fn write_row(text: &mut String, row: &Row) {
     }
 }
 
-/// The keys under one header; the first one of a row has no name.
+/// The keys under one header. A row's first section has no name.
 pub(crate) struct Section {
     pub(crate) name: &'static str,
     pub(crate) keys: Vec<Entry>,
@@ -54,7 +54,7 @@ pub(crate) struct Section {
 pub(crate) struct Entry {
     pub(crate) key: &'static str,
     pub(crate) value: String,
-    /// For humans: without secrets.
+    /// The value for display, with secrets masked.
     pub(crate) masked: String,
 }
 
@@ -87,14 +87,14 @@ impl Section {
         }
     }
 
-    /// A text that is left out when it is empty.
+    /// Adds a string unless it is empty.
     fn filled(&mut self, key: &'static str, value: &str) {
         if !value.is_empty() {
             self.text(key, value);
         }
     }
 
-    /// A number or flag that is left out when it is as if not written.
+    /// Adds a number or flag unless it has its default value.
     fn unless<T: Display + PartialEq>(&mut self, key: &'static str, value: T, default: T) {
         if value != default {
             self.put(key, value.to_string());
@@ -118,7 +118,7 @@ impl Section {
     }
 }
 
-/// A row as it is written.
+/// The TOML sections of a row.
 pub(crate) fn sections(row: &Row) -> Vec<Section> {
     let mut section = Section::new("");
     let mut inner = None;
@@ -359,7 +359,7 @@ fn brace(keys: &Section, value: fn(&Entry) -> &String) -> String {
     format!("{{ {} }}", pairs.join(", "))
 }
 
-/// A basic string of TOML.
+/// Quotes text as a TOML basic string.
 fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');

@@ -22,11 +22,11 @@ const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 pub struct Hours {
     text: Arc<str>,
     zone: TimeZone,
-    /// Minutes of the local week from Monday 00:00, in order, none over the end of the week.
+    /// Sorted ranges of minutes since Monday 00:00 local time. None crosses the end of the week.
     open: Arc<[Range<u16>]>,
 }
 
-/// Why some text is no opening hours.
+/// Why text is not valid opening hours.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadHours {
     /// Not days, times and a zone.
@@ -103,8 +103,8 @@ impl FromStr for Hours {
     }
 }
 
-/// The names are those that the program carries, so that all nodes take the same tables. The rules are the system's, if it has the zone:
-/// countries change them with days of notice.
+/// Looks up a time zone. Names are checked against the bundled database, so that all nodes accept the same tables. The
+/// system's rules are preferred if it has the zone, because countries change them at a few days' notice.
 pub(crate) fn zone_of(name: &str) -> Option<TimeZone> {
     let carried = TimeZoneDatabase::bundled().get(name).ok()?;
     Some(TimeZone::get(name).unwrap_or(carried))

@@ -40,8 +40,8 @@ pub use users::{UserList, UserOptions, Users};
 
 use clock::Wall;
 
-/// Reads a moment with its offset from UTC (RFC 3339), or a day as `2026-01-31`, which begins at midnight UTC. Nothing if
-/// it is neither, and so for every day whose month could be its day of the month.
+/// Parses an RFC 3339 time with its UTC offset, or a date such as `2026-01-31` as midnight UTC. `None` for anything
+/// else, including every format in which day and month could be confused.
 #[must_use]
 pub fn date(text: &str) -> Option<Wall> {
     let day = text.len() == 10

@@ -1,9 +1,9 @@
-//! The tables of the switch: their rows, how an operator writes them, and how one state of them differs from another.
+//! The configuration tables: their rows, input formats and diffs.
 //!
-//! Rows come as TOML ([`document`]) or in lists of thousands ([`import`]), are checked together, and leave as a [`Change`]. What is
-//! decided by them stands in `routing`.
+//! Rows are read from TOML ([`document`]) or bulk lists ([`import`]), validated together, and turned into a [`Change`].
+//! Decisions based on them are made in `routing`.
 //!
-//! Pure: no file is read, no clock, no randomness. A document comes in as text, time as [`clock::Wall`].
+//! Pure: no file access, clock or randomness. Documents are passed in as text, and time as [`clock::Wall`].
 
 mod additions;
 pub mod block;
@@ -43,5 +43,5 @@ pub use rows::{
 };
 pub use tables::Tables;
 
-/// The realm of every digest challenge that we send, and so of every HA1 that we keep.
+/// The realm of every digest challenge we send, and therefore of every stored HA1.
 pub const REALM: &str = "tandem";

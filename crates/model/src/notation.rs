@@ -1,39 +1,39 @@
-//! How one partner writes numbers: its own columns, else those of its account, else the usual ones. Only the data; `trunk`
-//! reads and writes numbers by it.
+//! A peer's number format: its own settings, then its account's, then the defaults. This is only the data; `trunk` uses
+//! it to parse and format numbers.
 
 use crate::country::Country;
 use crate::digits::Prefix;
 use crate::rows::{Dials, Format, Identity, Numbering, RequestUri, Short};
 
-/// Fewest digits of a number with its area code: shorter ones are services.
+/// Minimum digits of a number including its area code. Shorter ones are service numbers.
 pub const SHORTEST_LOCAL: usize = 8;
 
-/// See the module. Without a country nothing but international numbers is understood.
+/// The effective number format of a peer. Without a country, only international numbers are accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Notation {
-    /// Where it stands.
+    /// The peer's country.
     pub country: Option<Country>,
-    /// What stands before its local numbers; empty if nobody said.
+    /// Prepended to the peer's local numbers; empty if not configured.
     pub area_code: Prefix,
-    /// How called numbers are written to it.
+    /// The format of called numbers sent to the peer.
     pub called: Format,
-    /// How callers' numbers are written to it.
+    /// The format of calling numbers sent to the peer.
     pub caller: Format,
-    /// How short numbers are written to it.
+    /// The format of short numbers sent to the peer.
     pub short: Short,
-    /// How emergency numbers are written to it.
+    /// The format of emergency numbers sent to the peer.
     pub emergency: Short,
-    /// What the Request-URI is where it has registered.
+    /// The Request-URI to use if the peer has registered.
     pub request_uri: RequestUri,
-    /// It is not told callers' names.
+    /// Caller names are not sent to the peer.
     pub is_nameless: bool,
-    /// A bit for each way of dialling, and for each header; none are the usual ones.
+    /// Bit sets of dialling formats and of identity headers. Zero means the defaults.
     dials: u8,
     identity: u8,
 }
 
 impl Notation {
-    /// Of a partner's own row and that of its account.
+    /// Merges a peer's own settings with its account's.
     #[must_use]
     pub fn of(own: Option<&Numbering>, account: Option<&Numbering>) -> Self {
         let rows = || own.into_iter().chain(account);
@@ -51,8 +51,8 @@ impl Notation {
         }
     }
 
-    /// Whether a way of dialling is understood. Where none are written, those of the country are, local numbers only with an area
-    /// code; without a country any digits may be an international number.
+    /// Whether a dialling format is accepted. If none are configured, the country's formats are, with local numbers
+    /// only if an area code is set. Without a country, any digits may be an international number.
     #[must_use]
     pub fn understands(&self, way: Dials) -> bool {
         if self.dials != 0 {
@@ -66,20 +66,20 @@ impl Notation {
         }
     }
 
-    /// Whether it says itself that digits alone are international numbers.
+    /// Whether the peer is explicitly configured to dial international numbers as bare digits.
     #[must_use]
     pub const fn means_e164(&self) -> bool {
         self.dials >> Dials::E164 as u8 & 1 == 1
     }
 
-    /// The ways of dialling that are understood, as an operator writes them.
+    /// The accepted dialling formats, as their configuration values.
     pub fn ways(self) -> impl Iterator<Item = Dials> {
         [Dials::National, Dials::International, Dials::Local, Dials::Nsn, Dials::E164]
             .into_iter()
             .filter(move |way| self.understands(*way))
     }
 
-    /// Whether it is told of callers in this header.
+    /// Whether the caller's identity is sent to the peer in this header.
     #[must_use]
     pub const fn reads(&self, header: Identity) -> bool {
         if self.identity == 0 {

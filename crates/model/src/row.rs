@@ -1,4 +1,4 @@
-//! A row: the unit of storage and of change, and its key.
+//! Table rows, the unit of storage and change, and their keys.
 
 use crate::digits::{E164, Prefix};
 use crate::rows::{
@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 
 words! {
-    /// The tables, by the word that an operator writes.
+    /// The tables, by their configuration keyword.
     Kind {
         /// `[[account]]`.
         Account = "account",
@@ -42,30 +42,30 @@ words! {
 pub enum Row {
     /// A customer or vendor.
     Account(Arc<Account>),
-    /// The head of a deck.
+    /// A rate deck's header.
     Deck(Arc<Deck>),
-    /// A price in a deck.
+    /// A rate in a deck.
     Rate(Arc<Rate>),
-    /// The head of a plan.
+    /// A routing plan's header.
     Plan(Arc<PlanHead>),
     /// A route in a plan.
     Route(Route),
-    /// A partner's connection.
+    /// A SIP trunk.
     Trunk(Arc<Trunk>),
-    /// A number that we serve.
+    /// A DID.
     Number(Arc<Number>),
-    /// A line.
+    /// A SIP user.
     User(Arc<User>),
-    /// A number that moved.
+    /// A ported number.
     Ported(Ported),
-    /// Rules on numbers.
+    /// A blocklist.
     Screen(Arc<Screen>),
-    /// What a currency is worth in another.
+    /// An exchange rate.
     Exchange(Exchange),
 }
 
 impl Row {
-    /// What it is found by.
+    /// The row's primary key.
     #[must_use]
     pub fn key(&self) -> RowKey {
         match self {
@@ -88,20 +88,20 @@ impl Row {
     }
 }
 
-/// What a row is found by.
+/// The primary key of a row.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Serialize, Deserialize)]
 pub enum RowKey {
     /// By name.
     Account(Name),
     /// By name.
     Deck(Name),
-    /// By deck, destination and begin of validity.
+    /// By deck, prefix and effective date.
     Rate {
         /// The deck.
         deck: Name,
         /// The destination.
         prefix: Prefix,
-        /// Begin of validity.
+        /// The effective date.
         from: Option<Wall>,
     },
     /// By name.
@@ -117,7 +117,7 @@ pub enum RowKey {
     },
     /// By name.
     Trunk(Name),
-    /// By itself.
+    /// By number.
     Number(E164),
     /// By name.
     User(Name),
@@ -125,19 +125,19 @@ pub enum RowKey {
     Ported(E164),
     /// By name.
     Screen(Name),
-    /// By both currencies and its begin.
+    /// By currency pair and effective date.
     Exchange {
-        /// One unit of this.
+        /// The base currency.
         from: Currency,
-        /// What it is counted in.
+        /// The quote currency.
         to: Currency,
-        /// Begin of validity.
+        /// The effective date.
         since: Option<Wall>,
     },
 }
 
 impl RowKey {
-    /// The table that the row stands in.
+    /// The table that the row belongs to.
     #[must_use]
     pub const fn kind(&self) -> Kind {
         match self {
@@ -155,7 +155,7 @@ impl RowKey {
         }
     }
 
-    /// Bytes whose order is by table, then by name, then by digits: a key of storage. [`RowKey::of_bytes`] reads them.
+    /// Encodes a storage key that sorts by table, name, then digits. [`RowKey::of_bytes`] decodes it.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(24);
@@ -183,7 +183,7 @@ impl RowKey {
         bytes
     }
 
-    /// Reads what [`RowKey::to_bytes`] wrote; nothing if it is something else.
+    /// Decodes the output of [`RowKey::to_bytes`]; returns `None` for anything else.
     #[must_use]
     pub fn of_bytes(bytes: &[u8]) -> Option<Self> {
         let (&first, rest) = bytes.split_first()?;
@@ -232,7 +232,7 @@ const KINDS: [Kind; 11] = [
     Kind::Exchange,
 ];
 
-/// The first byte of a key. It is written to disk, so a letter never changes its meaning.
+/// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
 const fn tag(kind: Kind) -> u8 {
     match kind {
         Kind::Account => b'A',
@@ -249,12 +249,12 @@ const fn tag(kind: Kind) -> u8 {
     }
 }
 
-/// In the order of time, nothing before all of it.
+/// Encodes a time so that it sorts chronologically, with `None` first.
 fn moment(at: Option<Wall>) -> [u8; 8] {
     at.map_or(0, |wall| wall.0.saturating_add(1)).to_be_bytes()
 }
 
-/// Names hold no NUL, so one ends them.
+/// Names contain no NUL, so NUL terminates them.
 fn push_owner(bytes: &mut Vec<u8>, owner: &str, prefix: Prefix) {
     bytes.extend_from_slice(owner.as_bytes());
     bytes.push(0);
@@ -272,7 +272,7 @@ fn word(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_be_bytes)
 }
 
-/// As messages name it: `trunk acme-pbx`, `route retail 44`, `number +44…`.
+/// Formats the key for messages: `trunk acme-pbx`, `route retail 44`, `number +44…`.
 impl fmt::Display for RowKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.kind())?;

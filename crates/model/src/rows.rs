@@ -1,7 +1,7 @@
-//! The rows of the tables as the switch knows them, one file a table.
+//! The row types, one file per table.
 //!
-//! The names of the fields are the keys that an operator writes. Nothing here reads or writes TOML (see `document` and
-//! `export`); serde is plain, so that any format, a self-describing one or not, holds a row.
+//! Field names are the configuration keys. TOML is handled in `document` and `export`, not here. Only plain serde
+//! features are used, so rows work with any format, self-describing or not.
 
 mod account;
 mod deck;
@@ -31,5 +31,5 @@ pub(crate) use word::{check_words, is_name, words};
 
 use std::sync::Arc;
 
-/// The name of a row: short text that many rows share.
+/// The name of a row: a short string shared by many rows.
 pub type Name = Arc<str>;

@@ -1,8 +1,7 @@
-//! A sorted array in pieces that clones share: where a table of millions of small rows stands.
+//! A chunked, copy-on-write sorted array, for tables with millions of small rows.
 //!
-//! A clone copies one pointer a piece, a change only the pieces that it touches, and a comparison passes over the pieces
-//! that both sides share. Ascending puts fill every piece to the brim; puts in any other order leave them three quarters
-//! full or more.
+//! A clone copies one pointer per chunk, a change copies only the affected chunks, and a comparison skips shared
+//! chunks. Ascending inserts fill every chunk completely; any other order leaves them at least three quarters full.
 
 mod walk;
 
@@ -10,29 +9,29 @@ pub(crate) use walk::walk;
 
 use std::sync::Arc;
 
-/// What stands in it.
+/// An element of the array.
 pub(crate) trait Entry: Copy {
-    /// What it is sorted and found by.
+    /// The sort and lookup key.
     type Key: Ord + Copy;
 
-    /// The most entries of a piece. A larger one makes small changes and look-ups dearer, a smaller one clones.
+    /// Maximum entries per chunk. Larger chunks slow down small changes and lookups; smaller ones slow down clones.
     const FULL: usize;
 
-    /// Its key; no two entries have the same one.
+    /// The entry's unique key.
     fn key(&self) -> Self::Key;
 }
 
-/// Entries in the order of their keys.
+/// Entries sorted by key.
 #[derive(Clone, Debug)]
 pub(crate) struct Runs<E: Entry> {
-    /// The key of the first entry of each piece, side by side for the search.
+    /// The first key of each chunk, stored contiguously for searching.
     firsts: Vec<E::Key>,
-    /// Never an empty one.
+    /// The chunks; none is empty.
     pieces: Vec<Arc<Vec<E>>>,
     len: usize,
 }
 
-/// The place of an entry, valid until the next change.
+/// The position of an entry, valid until the next change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Place {
     piece: usize,
@@ -58,7 +57,7 @@ impl<E: Entry> Runs<E> {
         self.pieces.iter().flat_map(|piece| piece.iter())
     }
 
-    /// The entries whose keys are not below `key`.
+    /// Iterates over entries with keys >= `key`.
     pub(crate) fn iter_from(&self, key: E::Key) -> impl Iterator<Item = &E> {
         let piece = self.piece_of(key);
         let below = self.pieces.get(piece).map_or(0, |entries| entries.partition_point(|entry| entry.key() < key));
@@ -70,15 +69,15 @@ impl<E: Entry> Runs<E> {
         piece.binary_search_by_key(&key, E::key).ok().map(|at| &piece[at])
     }
 
-    /// The place of the greatest key that is not above `key`.
+    /// The position of the greatest key <= `key`.
     pub(crate) fn last_up_to(&self, key: E::Key) -> Option<Place> {
         let piece = self.piece_of(key);
         let at = self.pieces.get(piece)?.partition_point(|entry| entry.key() <= key);
         Some(Place { piece, at: at.checked_sub(1)? })
     }
 
-    /// As [`Runs::last_up_to`], for a key below that of the entry after `place`. It is sought in steps that double from
-    /// there, for what is near is in the cache.
+    /// Like [`Runs::last_up_to`], for a key less than that of the entry after `place`. Uses exponential search from
+    /// there, because nearby entries are in the CPU cache.
     pub(crate) fn last_up_to_before(&self, place: Place, key: E::Key) -> Option<Place> {
         if self.firsts[place.piece] > key {
             return self.last_up_to(key);
@@ -99,7 +98,7 @@ impl<E: Entry> Runs<E> {
         &self.pieces[place.piece][place.at]
     }
 
-    /// The place before, if there is one.
+    /// The previous position, if any.
     pub(crate) fn before(&self, place: Place) -> Option<Place> {
         if let Some(at) = place.at.checked_sub(1) {
             return Some(Place { at, ..place });
@@ -108,7 +107,7 @@ impl<E: Entry> Runs<E> {
         Some(Place { piece, at: self.pieces[piece].len() - 1 })
     }
 
-    /// Puts an entry; one of the same key is replaced.
+    /// Inserts an entry, replacing any with the same key.
     pub(crate) fn put(&mut self, entry: E) {
         let key = entry.key();
         let (piece, pieces) = (self.piece_of(key), self.pieces.len());
@@ -134,14 +133,14 @@ impl<E: Entry> Runs<E> {
         }
     }
 
-    /// Removes the entry of a key; whether there was one.
+    /// Removes the entry for `key` and returns whether it existed.
     pub(crate) fn remove(&mut self, key: E::Key) -> bool {
         let piece = self.piece_of(key);
         let found = self.pieces.get(piece).and_then(|entries| entries.binary_search_by_key(&key, E::key).ok());
         let Some(at) = found else { return false };
         let entries = Arc::make_mut(&mut self.pieces[piece]);
         entries.remove(at);
-        // What many removals leave empty is given back before it is a third.
+        // Free unused capacity once it reaches a third.
         if entries.capacity() > 8.max(entries.len() * 3 / 2) {
             entries.shrink_to(entries.len() * 9 / 8);
         }
@@ -161,9 +160,9 @@ impl<E: Entry> Runs<E> {
         true
     }
 
-    /// The piece in which a key stands or would stand.
+    /// The index of the chunk that contains or would contain `key`.
     fn piece_of(&self, key: E::Key) -> usize {
-        // A load in order always comes last.
+        // Fast path: an ordered load always appends.
         if self.firsts.last().is_some_and(|last| *last <= key) {
             return self.firsts.len() - 1;
         }
@@ -178,7 +177,7 @@ impl<E: Entry> Runs<E> {
         self.len += 1;
     }
 
-    /// Cuts a full piece in two and puts an entry where it belongs.
+    /// Splits a full chunk in two and inserts an entry.
     fn split(&mut self, piece: usize, at: usize, entry: E) {
         let lower = Arc::make_mut(&mut self.pieces[piece]);
         let mut upper = lower.split_off(E::FULL / 2);
@@ -192,7 +191,7 @@ impl<E: Entry> Runs<E> {
         self.pieces.insert(piece + 1, Arc::new(upper));
     }
 
-    /// Joins a piece that has become small with a neighbour that has room, so that years of changes leave no crumbs.
+    /// Merges a small chunk with a neighbour that has room, to avoid long-term fragmentation.
     fn join(&mut self, piece: usize) {
         let room = |other: usize| {
             let other = self.pieces.get(other)?;
@@ -217,7 +216,7 @@ impl<E: Entry> Extend<E> for Runs<E> {
     }
 }
 
-/// Where a key stands in a piece or would stand.
+/// Binary-searches a chunk for `key`.
 fn place_in<E: Entry>(entries: &[E], key: E::Key) -> Result<usize, usize> {
     match entries.last() {
         Some(last) if last.key() < key => Err(entries.len()),
@@ -225,7 +224,7 @@ fn place_in<E: Entry>(entries: &[E], key: E::Key) -> Result<usize, usize> {
     }
 }
 
-/// Grows by a quarter: the doubling of a `Vec` would leave half of it empty.
+/// Inserts, growing capacity by a quarter; `Vec`'s doubling would leave half unused.
 fn insert<E: Entry>(entries: &mut Vec<E>, at: usize, entry: E) {
     if entries.len() == entries.capacity() {
         entries.reserve_exact((entries.len() / 4).max(4).min(E::FULL - entries.len()));

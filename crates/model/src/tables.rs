@@ -1,6 +1,6 @@
-//! The whole state of the tables at one revision, as rows by key.
+//! The complete tables at one revision, as rows by key.
 //!
-//! A clone shares everything; a change copies only the maps that it touches.
+//! A clone shares all data; a change copies only the affected maps.
 
 mod bodies;
 mod deck;
@@ -22,7 +22,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-/// Both currencies of an exchange rate, and its begin.
+/// An exchange rate's currency pair and effective date.
 pub(crate) type ExchangeKey = (Currency, Currency, Option<Wall>);
 
 /// All rows.
@@ -64,36 +64,36 @@ impl Tables {
         &self.trunks
     }
 
-    /// The numbers that we serve.
+    /// The DIDs.
     #[must_use]
     pub fn numbers(&self) -> &BTreeMap<E164, Arc<Number>> {
         &self.numbers
     }
 
-    /// The lines by name.
+    /// The SIP users by name.
     #[must_use]
     pub fn users(&self) -> &BTreeMap<Name, Arc<User>> {
         &self.users
     }
 
-    /// The routing numbers of ported numbers.
+    /// The LRNs of ported numbers.
     #[must_use]
     pub fn ported(&self) -> &PortedRows {
         &self.ported
     }
 
-    /// The screens by name.
+    /// The blocklists by name.
     #[must_use]
     pub fn screens(&self) -> &BTreeMap<Name, Arc<Screen>> {
         &self.screens
     }
 
-    /// The exchange rates, by both currencies and their begin.
+    /// The exchange rates, ordered by currency pair and effective date.
     pub fn exchanges(&self) -> impl Iterator<Item = &Exchange> {
         self.exchanges.values()
     }
 
-    /// Every two currencies that have a rate, once however many begin one after the other: a call may ask for them.
+    /// Each currency pair that has a rate, once. Skips over a pair's successive rates, because this may run per call.
     pub fn exchanged(&self) -> impl Iterator<Item = (Currency, Currency)> + '_ {
         let rows = self.exchange_rows();
         let after = move |last: Bound<ExchangeKey>| {
@@ -107,13 +107,13 @@ impl Tables {
         &self.exchanges
     }
 
-    /// What one unit of `from` is worth in `to` at a moment, where a row says it: that which began last.
+    /// The latest configured exchange rate from `from` to `to` in effect at `at`.
     #[must_use]
     pub fn exchange(&self, from: Currency, to: Currency, at: Wall) -> Option<Decimal> {
         self.exchanges.range((from, to, None)..=(from, to, Some(at))).next_back().map(|(_, row)| row.rate)
     }
 
-    /// The row of this key.
+    /// The row with this key.
     #[must_use]
     pub fn get(&self, key: &RowKey) -> Option<Row> {
         match key {
@@ -137,7 +137,7 @@ impl Tables {
         }
     }
 
-    /// Every row; heads stand before their rates and routes.
+    /// All rows; deck and plan headers precede their rates and routes.
     pub fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         let accounts = self.accounts.values().cloned().map(Row::Account);
         let trunks = self.trunks.values().cloned().map(Row::Trunk);
@@ -153,16 +153,16 @@ impl Tables {
             .chain(self.exchanges.values().copied().map(Row::Exchange))
     }
 
-    /// Whether there is no row.
+    /// Whether there are no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.rows().next().is_none()
     }
 
-    /// Applies a change whole or not at all.
+    /// Applies a change atomically.
     ///
     /// # Errors
-    /// The tables would not be valid; they then stay as they were.
+    /// Returns the validation errors if the result would be invalid; the tables are then unchanged.
     pub fn apply(&mut self, change: &Change) -> Result<(), Vec<Error>> {
         let mut after = self.clone();
         after.apply_unchecked(change);
@@ -171,14 +171,14 @@ impl Tables {
         Ok(())
     }
 
-    /// Applies a change that is known to lead to valid tables, as one that was validated before it was stored.
+    /// Applies a change known to be valid, such as one validated before it was stored.
     ///
-    /// A route or rate without its head is dropped.
+    /// A route or rate without its plan or deck is dropped.
     pub fn apply_unchecked(&mut self, change: &Change) {
         for key in &change.delete {
             self.delete(key);
         }
-        // Heads first, so that a change may list its rows in any order.
+        // Headers first, so that a change may list its rows in any order.
         let (heads, rest): (Vec<_>, Vec<_>) =
             change.put.iter().partition(|row| matches!(row, Row::Plan(_) | Row::Deck(_)));
         for row in heads.into_iter().chain(rest) {
@@ -186,7 +186,7 @@ impl Tables {
         }
     }
 
-    /// Puts one row: how a store fills the tables. A plan or deck must come before its routes or rates.
+    /// Inserts one row; used when loading from storage. A plan or deck must precede its routes or rates.
     pub fn put(&mut self, row: Row) {
         match row {
             Row::Account(row) => drop(Arc::make_mut(&mut self.accounts).insert(row.name.clone(), row)),
@@ -225,7 +225,8 @@ impl Tables {
         }
     }
 
-    /// Puts many rates of a deck without a row for each; without the deck nothing happens. Those in order are quickest.
+    /// Bulk-inserts rates without building a `Row` for each. Does nothing if the deck is missing. Sorted input is
+    /// fastest.
     pub fn put_rates(&mut self, deck: &str, prices: impl IntoIterator<Item = Price>) {
         if let Some(deck) = self.decks.get_mut(deck) {
             let deck = Arc::make_mut(deck);
@@ -233,7 +234,7 @@ impl Tables {
         }
     }
 
-    /// Puts many ported numbers without a row for each. Those in order are quickest.
+    /// Bulk-inserts ported numbers without building a `Row` for each. Sorted input is fastest.
     pub fn put_ported(&mut self, ported: impl IntoIterator<Item = Ported>) {
         let rows = Arc::make_mut(&mut self.ported);
         ported.into_iter().for_each(|row| rows.put(row));
@@ -244,14 +245,14 @@ impl Tables {
         self.ported = Arc::default();
     }
 
-    /// Deletes every rate of a deck, and keeps its head.
+    /// Deletes every rate of a deck, but keeps its header.
     pub fn clear_rates(&mut self, deck: &str) {
         if let Some(deck) = self.decks.get_mut(deck) {
             *deck = Arc::new(DeckRows::new(deck.head.clone()));
         }
     }
 
-    /// Deletes one row; a plan or deck takes its routes or rates along.
+    /// Deletes one row. Deleting a plan or deck also deletes its routes or rates.
     pub fn delete(&mut self, key: &RowKey) {
         match key {
             RowKey::Account(name) => drop(Arc::make_mut(&mut self.accounts).remove(name)),

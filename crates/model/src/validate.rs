@@ -1,4 +1,4 @@
-//! The rules that rows keep among each other: what is named exists, nothing is ambiguous.
+//! Cross-row validation: references must resolve, and nothing may be ambiguous.
 
 mod ahead;
 mod doubts;
@@ -14,23 +14,23 @@ use crate::row::{Kind, RowKey};
 use crate::rows::{Account, Name, Screen, User};
 use crate::tables::Tables;
 
-/// Names that a wrong one is compared with.
+/// Maximum number of names searched for a spelling suggestion.
 const LIKE: usize = 10_000;
 
-/// How many faults are said.
+/// Maximum number of errors reported.
 pub(crate) const MAX_FAULTS: usize = 100;
 
 impl Tables {
-    /// Checks that every row fits the others: every name that is referred to exists, nothing is ambiguous.
+    /// Checks that the rows are consistent: every reference resolves, and nothing is ambiguous.
     ///
     /// # Errors
-    /// Everything that does not fit.
+    /// Returns the inconsistencies found.
     pub fn validate(&self) -> Result<(), Vec<Error>> {
         let faults = self.faults();
         if faults.is_empty() { Ok(()) } else { Err(faults.into_iter().map(|fault| fault.into_error(None)).collect()) }
     }
 
-    /// What does not fit, at most a hundred.
+    /// Collects up to a hundred inconsistencies.
     pub(crate) fn faults(&self) -> Vec<Fault> {
         let mut rules = Rules { tables: self, faults: Vec::new() };
         self.accounts().values().for_each(|row| rules.account(row));
@@ -45,20 +45,20 @@ impl Tables {
     }
 }
 
-/// A row that does not fit the others.
+/// A row that is inconsistent with the others.
 pub(crate) struct Fault {
     pub(crate) key: RowKey,
     pub(crate) field: &'static str,
     pub(crate) what: String,
     pub(crate) mend: String,
-    /// Another key that says the contrary.
+    /// The conflicting row and field, if any.
     pub(crate) other: Option<(RowKey, &'static str)>,
-    /// What it names and is not there.
+    /// The referenced name that does not exist, if any.
     pub(crate) absent: Option<Name>,
 }
 
 impl Fault {
-    /// With the place, if a document wrote the row.
+    /// Converts to an error, with the source location if the row came from `document`.
     pub(crate) fn into_error(self, document: Option<&Document>) -> Error {
         let Self { key, field, what, mend, other, absent: _ } = self;
         let beside = other.map(|(key, field)| match document.and_then(|document| document.place(&key, field)) {
@@ -74,7 +74,7 @@ impl Fault {
 }
 
 impl Error {
-    /// A row that cannot be taken by itself, at its line if the document wrote it.
+    /// Creates an error for a row that is invalid on its own, with its line if it came from `document`.
     #[must_use]
     pub fn of_row(key: RowKey, what: String, mend: String, document: Option<&Document>) -> Self {
         Fault { key, field: "", what, mend, other: None, absent: None }.into_error(document)
@@ -93,7 +93,7 @@ impl Rules<'_> {
         }
     }
 
-    /// Two keys that contradict each other; the first one is where it is mended.
+    /// Reports two conflicting fields; `here` is the one to fix.
     fn clash(&mut self, here: (RowKey, &'static str), there: (RowKey, &'static str), what: String, mend: &str) {
         if self.faults.len() < MAX_FAULTS {
             let (key, field) = here;
@@ -101,7 +101,7 @@ impl Rules<'_> {
         }
     }
 
-    /// What is named must exist.
+    /// Checks that a referenced row exists.
     fn refer(&mut self, key: &RowKey, field: &'static str, kind: Kind, name: Option<&Name>) {
         let Some(name) = name else { return };
         let tables = self.tables;
@@ -114,7 +114,7 @@ impl Rules<'_> {
             Kind::Screen => tables.screens().contains_key(name),
             Kind::Number | Kind::Ported | Kind::Exchange => true,
         };
-        // To look for what was meant takes long, and a list may have a million wrong names.
+        // Finding a suggestion is slow, and a list may have a million wrong names.
         if !there && self.faults.len() < MAX_FAULTS {
             let mend = match self.like(kind, name) {
                 Some(near) => format!("did you mean `{near}`? Else write [[{kind}]] with `name = \"{name}\"`"),
@@ -125,7 +125,7 @@ impl Rules<'_> {
         }
     }
 
-    /// A name that was probably meant.
+    /// Suggests a similar existing name.
     fn like(&self, kind: Kind, name: &str) -> Option<&str> {
         let tables = self.tables;
         let names: Box<dyn Iterator<Item = &Name>> = match kind {
@@ -142,7 +142,7 @@ impl Rules<'_> {
         nearest(name, &near)
     }
 
-    /// A trunk that calls are sent to must exist and be able to take them.
+    /// Checks that a destination trunk exists and can receive calls.
     fn callable(&mut self, key: &RowKey, field: &'static str, name: &Name) {
         match self.tables.trunks().get(name) {
             None => self.refer(key, field, Kind::Trunk, Some(name)),

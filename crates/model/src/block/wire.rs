@@ -1,4 +1,4 @@
-//! The signs of a block: bytes, varints, digits and money. Nothing here panics, whatever it reads.
+//! The primitives of a block: bytes, varints, digits and amounts. No input can cause a panic.
 
 use super::BadBlock;
 use crate::digits::Prefix;
@@ -35,7 +35,8 @@ impl Writer {
         self.byte(number as u8);
     }
 
-    /// How many symbols are those of the digits before and how many there are, then the others, two a byte.
+    /// Writes the length shared with the previous digits and the total length, then the remaining symbols, two per
+    /// byte.
     pub(super) fn digits(&mut self, before: Prefix, digits: Prefix) {
         let (kept, length) = (before.common(digits), digits.len());
         self.byte((kept << 4 | length) as u8);
@@ -46,14 +47,14 @@ impl Writer {
         }
     }
 
-    /// The scale, with 32 for what is below zero, then the coefficient.
+    /// Writes the scale, plus 32 if the amount is negative, then the coefficient.
     pub(super) fn money(&mut self, money: Decimal) {
         let sign = if money.is_sign_negative() { 32 } else { 0 };
         self.byte(money.scale() as u8 | sign);
         self.varint(money.mantissa().unsigned_abs());
     }
 
-    /// Behind its length.
+    /// Writes length-prefixed text.
     pub(super) fn text(&mut self, text: &str) {
         self.varint(text.len() as u128);
         self.bytes.extend_from_slice(text.as_bytes());
@@ -71,7 +72,7 @@ const SHORT: BadBlock = BadBlock::Damaged("it is truncated");
 const WIDE: BadBlock = BadBlock::Damaged("a number in it is too large");
 
 impl<'b> Reader<'b> {
-    /// With the number of rows.
+    /// Reads the header and returns the reader with the row count.
     pub(super) fn begin(bytes: &'b [u8], kind: u8, version: u8, most: usize) -> Read<(Self, usize)> {
         let mut reader = Self { bytes };
         match (reader.byte()?, reader.byte()?) {
@@ -160,7 +161,8 @@ impl<'b> Reader<'b> {
         u32::try_from(self.varint()?).map_err(|_| WIDE)
     }
 
-    /// Nothing is zero, so the last moment of all has no room: no calendar has it.
+    /// Reads an optional time, stored as its value plus one with zero for `None`. The maximum value is not
+    /// representable, but is not a valid date either.
     pub(super) fn moment(&mut self) -> Read<Option<Wall>> {
         Ok(self.varint()?.checked_sub(1).map(Wall))
     }

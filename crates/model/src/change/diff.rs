@@ -13,16 +13,16 @@ use std::sync::Arc;
 /// One row in which two states of the tables differ.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Step {
-    /// It was not there.
+    /// A new row.
     Added(Row),
-    /// It was another one with the same key.
+    /// A row that replaces another with the same key.
     Changed(Row),
-    /// It is gone, and so many more with it: the routes of a plan, the rates of a deck.
+    /// A deleted row, with the number of routes or rates deleted along with it.
     Gone(RowKey, u64),
 }
 
 impl Step {
-    /// The row as it is afterwards; nothing if it is gone.
+    /// The resulting row; `None` if it was deleted.
     #[must_use]
     pub const fn row(&self) -> Option<&Row> {
         match self {
@@ -32,12 +32,12 @@ impl Step {
     }
 }
 
-/// Takes the steps one by one.
+/// A callback that receives the steps one by one.
 type Take<'t> = &'t mut dyn FnMut(Step);
 
 impl Tables {
-    /// The change that leads from these tables to `after`. What both share by pointer is not looked at, so a plan of a
-    /// million routes that nobody touched costs nothing, nor do the untouched pieces of a deck of a million rates.
+    /// The change from these tables to `after`. Data shared by pointer is skipped, so an untouched plan of a million
+    /// routes costs nothing, and neither do the untouched chunks of a deck of a million rates.
     #[must_use]
     pub fn diff(&self, after: &Self) -> Change {
         let mut change = Change::default();
@@ -48,8 +48,8 @@ impl Tables {
         change
     }
 
-    /// As [`Tables::diff`], row by row as they are found, so that a change of millions is nowhere as a whole. The head of a plan
-    /// or deck comes before its routes or rates; otherwise no step depends on another.
+    /// Like [`Tables::diff`], but streams the rows, so that a change of millions is never held in memory. The head of a
+    /// plan or deck comes before its routes or rates; otherwise the steps are independent.
     pub fn steps(&self, after: &Self, mut take: impl FnMut(Step)) {
         let take: Take<'_> = &mut take;
         walk(self.accounts(), after.accounts(), |was, new| step(take, was, new, Row::Account, RowKey::Account));
@@ -74,7 +74,7 @@ impl Tables {
     }
 }
 
-/// A new value, or the key of one that is gone.
+/// A new value, or the key of a deleted one.
 type New<'m, K, V> = Result<(&'m K, &'m V), &'m K>;
 
 fn step<K: Clone, V>(
@@ -94,7 +94,7 @@ const fn put(was_there: bool, row: Row) -> Step {
     if was_there { Step::Changed(row) } else { Step::Added(row) }
 }
 
-/// Walks two maps side by side and tells what differs: the old value if there was one, and the new one or its key.
+/// Walks two maps in parallel and reports each difference: the old value if any, and the new value or the deleted key.
 fn walk<'m, K: Ord, V: PartialEq>(
     before: &'m BTreeMap<K, V>,
     after: &'m BTreeMap<K, V>,
@@ -164,7 +164,7 @@ fn diff_plans(before: &Tables, after: &Tables, take: Take<'_>) {
     });
 }
 
-/// As [`walk`], for bodies that are equal without a look when they are one and the same.
+/// Like [`walk`], but skips values that are shared by pointer.
 fn walk_bodies<'m, V: PartialEq>(
     before: &'m BTreeMap<Name, Arc<V>>,
     after: &'m BTreeMap<Name, Arc<V>>,

@@ -1,22 +1,22 @@
-//! A change as lines for a human, secrets masked.
+//! Formats a change as human-readable lines, with secrets masked.
 
 use super::Change;
 use crate::export::{Entry, Section, sections};
 use crate::row::{Row, RowKey};
 use crate::tables::Tables;
 
-/// Bytes of one value that are shown.
+/// The most bytes shown of one value.
 const SHOWN: usize = 4000;
 
 impl Change {
-    /// One line a row: `+ trunk acme-pbx`, `~ trunk alpha: channels 30 -> 40`, `- number +44…`. Secrets are masked.
-    /// `before` are the tables that it is applied to.
+    /// One line per row: `+ trunk acme-pbx`, `~ trunk alpha: channels 30 -> 40`, `- number +44…`. Secrets are masked.
+    /// `before` are the tables that the change applies to.
     #[must_use]
     pub fn lines(&self, before: &Tables) -> Vec<String> {
         self.each_line(before).collect()
     }
 
-    /// The first of [`Change::lines`], so many and of so many bytes together; one more counts the rest.
+    /// The first of [`Change::lines`], up to `most` lines and `bytes` in total. An extra line counts the rest.
     #[must_use]
     pub fn first_lines(&self, before: &Tables, most: usize, bytes: usize) -> Vec<String> {
         let mut room = bytes;
@@ -78,7 +78,7 @@ fn differences(was: &[Section], now: &[Section]) -> Vec<String> {
             let (was, now) = (was.and_then(|section| section.get(key)), now.and_then(|section| section.get(key)));
             if was.map(|entry| &entry.value) != now.map(|entry| &entry.value) {
                 let path = if name.is_empty() { key.to_owned() } else { format!("{name}.{key}") };
-                // Of long values only the ends may differ, which are not shown.
+                // Compare before shortening: long values may differ only in the part that is not shown.
                 let is_secret = was.map(|entry| &entry.masked) == now.map(|entry| &entry.masked);
                 let show = |entry: Option<&Entry>| entry.map_or("(none)".into(), |entry| shortened(&entry.masked));
                 let (was, now) = (show(was), show(now));
@@ -93,7 +93,7 @@ fn differences(was: &[Section], now: &[Section]) -> Vec<String> {
     lines
 }
 
-/// A value as far as a human reads it: a screen may list a million numbers.
+/// Truncates a value for display, because a blocklist may have a million numbers.
 fn shortened(value: &str) -> String {
     if value.len() <= SHOWN {
         return value.to_owned();

@@ -1,11 +1,11 @@
-//! The keys of one row: each is asked for by name, and what nobody asked for is refused.
+//! Reads the keys of one row by name, and rejects any key that was not requested.
 
 use super::source::Source;
 use super::value::{Read, Value, kind_of};
 use std::ops::Range;
 use toml::de::DeTable;
 
-/// A table of TOML being read into a row.
+/// A TOML table being read into a row.
 pub(super) struct Fields<'t, 'i> {
     source: &'t Source,
     owner: &'static str,
@@ -16,7 +16,7 @@ pub(super) struct Fields<'t, 'i> {
 }
 
 impl<'t, 'i> Fields<'t, 'i> {
-    /// Of a value that should be a table; says so if it is none.
+    /// Wraps a value that should be a table, and reports an error if it is not.
     pub(super) fn of_value(source: &'t Source, owner: &'static str, value: &'t Value<'i>) -> Option<Self> {
         let Some(table) = value.get_ref().as_table() else {
             let what = format!("`{owner}` is {}, not a table", kind_of(value.get_ref()));
@@ -28,7 +28,7 @@ impl<'t, 'i> Fields<'t, 'i> {
             source.report(value.span(), what, mend);
             return None;
         };
-        // The span of a `[header]` may be that of the header alone or of nothing: its first key stands below it.
+        // The span of a `[header]` may cover only the header, or be empty. Its first key is on a later line.
         let span = value.span();
         Some(Self { source, owner, table, span, asked: Vec::new(), marks: Vec::new() })
     }
@@ -38,7 +38,7 @@ impl<'t, 'i> Fields<'t, 'i> {
         self.span.clone()
     }
 
-    /// A key that may be absent.
+    /// Reads an optional key.
     pub(super) fn get<T>(&mut self, key: &'static str, read: impl FnOnce(&'t Value<'i>) -> Read<T>) -> Option<T> {
         self.asked.push(key);
         let value = self.table.get(key)?;
@@ -49,7 +49,7 @@ impl<'t, 'i> Fields<'t, 'i> {
         self.read(key, value, read)
     }
 
-    /// A value of this table, or an item of its list, under the name of its key.
+    /// Reads a value or list item of this table, reporting errors under its key.
     pub(super) fn read<T>(
         &self,
         key: &str,
@@ -69,7 +69,7 @@ impl<'t, 'i> Fields<'t, 'i> {
         }
     }
 
-    /// A key that must be there.
+    /// Reads a required key.
     pub(super) fn need<T>(&mut self, key: &'static str, read: impl FnOnce(&'t Value<'i>) -> Read<T>) -> Option<T> {
         if self.table.get(key).is_none() {
             self.asked.push(key);
@@ -84,24 +84,24 @@ impl<'t, 'i> Fields<'t, 'i> {
         self.table.get(key).is_some()
     }
 
-    /// Whether a key is written as a list of nothing.
+    /// Whether a key is an empty list.
     pub(super) fn is_empty_list(&self, key: &str) -> bool {
         self.table.get(key).and_then(|value| value.get_ref().as_array()).is_some_and(|list| list.is_empty())
     }
 
-    /// A table within this one.
+    /// A nested table.
     pub(super) fn table(&mut self, key: &'static str) -> Option<Self> {
         self.asked.push(key);
         Self::of_value(self.source, key, self.table.get(key)?)
     }
 
-    /// A list of tables within this one; nothing if the key is not written.
+    /// A nested list of tables; `None` if the key is absent.
     pub(super) fn tables(&mut self, key: &'static str) -> Option<Vec<Self>> {
         let items = self.items(key)?;
         Some(items.into_iter().filter_map(|item| Self::of_value(self.source, key, item)).collect())
     }
 
-    /// As [`Fields::tables`], where an item may be something else too.
+    /// Like [`Fields::tables`], for items that need not be tables.
     pub(super) fn items(&mut self, key: &'static str) -> Option<Vec<&'t Value<'i>>> {
         self.asked.push(key);
         let value = self.table.get(key)?;
@@ -117,24 +117,24 @@ impl<'t, 'i> Fields<'t, 'i> {
         Some(items.iter().collect())
     }
 
-    /// A value of a list that may be text or a table: the table.
+    /// Reads a list item as a table, in a list that allows both strings and tables.
     pub(super) fn item(&self, owner: &'static str, value: &'t Value<'i>) -> Option<Self> {
         Self::of_value(self.source, owner, value)
     }
 
-    /// Says that keys do not go together, at `key` or else at the table.
+    /// Reports conflicting keys, at `key` or else at the table.
     pub(super) fn wrong(&self, key: &str, what: &str, mend: &str) {
         let span = self.table.get(key).map_or(self.span(), |value| value.span());
         self.source.report(span, format!("`{}`: {what}", self.owner), mend.into());
     }
 
-    /// Takes over the lines of the keys of a table within.
+    /// Finishes a nested table and adopts the line numbers of its keys.
     pub(super) fn absorb(&mut self, inner: Self) {
         let marks = inner.finish();
         self.marks.extend(marks);
     }
 
-    /// Refuses the keys that nobody asked for; gives the lines of the others.
+    /// Rejects unrequested keys and returns the line numbers of the others.
     pub(super) fn finish(self) -> super::Marks {
         for (key, _) in self.table.iter().filter(|(key, _)| !self.asked.contains(&&**key.get_ref())) {
             self.source.unknown(key, &format!("`{}`", self.owner), &self.asked);

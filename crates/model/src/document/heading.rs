@@ -1,16 +1,16 @@
-//! Headings of a large text, by which it is cut: what begins a row, and what goes on with one.
+//! Classifies the TOML headers at which a large file is split: those that start a row, and those that continue one.
 
 use super::DOCUMENT_KEYS;
 use super::meant::nearest;
 use super::slips::of_line;
 
-/// What is wrong, and how to mend it.
+/// An error message and its suggested fix.
 pub(super) type Fault = (String, String);
 
-/// What a line begins.
+/// The kind of header on a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Heading {
-    /// `[[number]]`: what stands below belongs to nothing above. No name: there is no such table, which is told where it is read.
+    /// `[[number]]`: starts an independent row. `None` for an unknown table, which is reported when the row is parsed.
     Row(Option<&'static str>),
     /// `[[deck.rate]]` or `[[plan.route]]`, of which there may be a million below one deck.
     Within(&'static str),
@@ -21,7 +21,7 @@ pub(super) enum Heading {
 
 impl Heading {
     /// # Errors
-    /// It begins as a heading, and is none that could stand in tables.
+    /// Fails if the line starts like a header but is not valid in a tables file.
     pub(super) fn of(line: &str) -> Result<Self, Fault> {
         let written = line.trim_start();
         if !written.starts_with('[') {
@@ -41,7 +41,7 @@ impl Heading {
         match (known, bare(within)) {
             (known, "") => Ok(Self::Row(known)),
             (Some(table), within) if list.is_some() && !own.is_empty() && !within.contains('.') => {
-                // Told at once: there may be a million of them, and no row to cut at.
+                // Report this at once: there may be a million such lines, and no row boundary to split at.
                 let mend = || match nearest(within, &[own]) {
                     Some(near) => format!("did you mean `{near}`?"),
                     None => format!("write `[[{table}.{own}]]`"),
@@ -58,12 +58,12 @@ impl Heading {
     }
 }
 
-/// A part of a heading, without the blanks and quotes that may stand around it.
+/// Strips whitespace and quotes from a part of a header.
 pub(super) fn bare(part: &str) -> &str {
     part.trim().trim_matches(['"', '\''])
 }
 
-/// Some of the tables.
+/// A set of table kinds.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Kinds(u16);
 

@@ -1,4 +1,5 @@
-//! Opening hours as people write them: `Monday-Friday 8 - 18 Europe/Berlin` is stored in the one form that every node reads.
+//! Normalises informally written opening hours, such as `Monday-Friday 8 - 18 Europe/Berlin`, to the one format that
+//! every node can parse.
 
 use super::value::{Read, Value, parsed, text};
 use crate::hours::Hours;
@@ -14,7 +15,7 @@ pub(super) fn hours(value: &Value<'_>) -> Read<Hours> {
 
 fn plain(part: &str) -> String {
     let part = part.replace(['–', '—'], "-");
-    // Blanks around a hyphen part nothing.
+    // Remove spaces around hyphens.
     let part = part.split('-').map(str::trim).collect::<Vec<_>>().join("-");
     let of = |(at, word): (usize, &str)| match at {
         0 => each(word, day),
@@ -24,7 +25,7 @@ fn plain(part: &str) -> String {
     part.split_whitespace().enumerate().map(of).collect::<Vec<_>>().join(" ")
 }
 
-/// Changes what stands between commas and hyphens.
+/// Applies `change` to each part between commas and hyphens.
 fn each(word: &str, change: fn(&str) -> String) -> String {
     word.split_inclusive([',', '-'])
         .map(|part| {

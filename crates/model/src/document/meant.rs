@@ -1,6 +1,6 @@
-//! The word that was probably meant: one that is nearly the same, or what other switches call it.
+//! Suggestions for unknown keys: a similar spelling, or the equivalent of another switch's term.
 
-/// Keys, each with the words that people bring along for it.
+/// Our keys, each with the names that users know from other software.
 const ALIKE: [(&str, &[&str]); 22] = [
     ("udp", &["listen", "bind", "address", "host", "ip", "port"]),
     ("listen", &["bind", "address", "host", "ip", "port"]),
@@ -26,7 +26,7 @@ const ALIKE: [(&str, &[&str]); 22] = [
     ("caller", &["callerid", "caller_id", "clid"]),
 ];
 
-/// Keys that stand one table further below.
+/// Keys that belong in a nested table.
 const BELOW: [(&str, &str, &[&str]); 2] = [
     (
         "`trunk`",
@@ -56,7 +56,7 @@ pub fn meant<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
     alike.or_else(|| nearest(word, known))
 }
 
-/// How a key is mended that a table does not have.
+/// The suggested fix for a key that a table does not have.
 pub(super) fn instead(owner: &str, key: &str, known: &[&str]) -> String {
     let below = BELOW.iter().find(|(table, _, keys)| *table == owner && keys.contains(&key));
     match (below, meant(key, known)) {
@@ -66,7 +66,7 @@ pub(super) fn instead(owner: &str, key: &str, known: &[&str]) -> String {
     }
 }
 
-/// The known word with at most two letters off, small and capital ones alike.
+/// The known word within an edit distance of two, ignoring case.
 #[must_use]
 pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
     if word.len() > 64 {

@@ -1,11 +1,11 @@
-//! Reads `numbering` of accounts, trunks and lines.
+//! Reads `numbering` of accounts, trunks and SIP users.
 
 use super::fields::Fields;
 use super::value::{Problem, Read, Value, flag, host, parsed, prefix, set, word};
 use crate::digits::Prefix;
 use crate::rows::{Dials, Format, Identity, Numbering, RequestUri, Short};
 
-/// The table within a row, if it says anything.
+/// Reads a row's `numbering` table; `None` if it sets nothing.
 pub(super) fn numbering(fields: &mut Fields<'_, '_>) -> Option<Box<Numbering>> {
     let mut inner = fields.table("numbering")?;
     let format = |value: &Value<'_>| word(value, Format::of_word, Format::WORDS);
@@ -30,7 +30,7 @@ pub(super) fn numbering(fields: &mut Fields<'_, '_>) -> Option<Box<Numbering>> {
     (row != Numbering::default()).then(|| row.into())
 }
 
-/// What is no emergency number stands for no service.
+/// Parses the format of short numbers. Only emergency numbers can be service URNs.
 fn short(text: &str) -> Option<Short> {
     Short::of_word(text).filter(|short| *short != Short::Urn)
 }

@@ -1,4 +1,4 @@
-//! Reads accounts, lines, numbers, ported numbers and screens.
+//! Reads accounts, SIP users, DIDs, ported numbers and blocklists.
 
 use super::fields::Fields;
 use super::numbering::numbering;
@@ -38,7 +38,7 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
     if warn_url.is_some() && warn_below.is_none() && !fields.has("warn_below") {
         fields.wrong("warn_url", "`warn_url` needs a threshold", "write `warn_below = \"20.00\"` too");
     }
-    // Every key is asked for before the first mistake ends the row: the others would pass for unknown ones.
+    // Read every key before returning on the first error, or the rest would be reported as unknown.
     let row = Account {
         billing,
         balance,
@@ -70,7 +70,7 @@ fn timezone(value: &Value<'_>) -> Read<Name> {
     Err(Problem { span: value.span(), what: format!("{text:?} is not a known time zone"), mend })
 }
 
-/// An address of HTTP with a host.
+/// An HTTP or HTTPS URL with a host.
 fn url(value: &Value<'_>) -> Read<Name> {
     const LONGEST: usize = 1024;
     let text = text(value)?;
@@ -105,7 +105,7 @@ pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
     Some(Row::User(row.into()))
 }
 
-/// A line has one short number, never a range.
+/// A SIP user's extension, which must be a single number and not a range.
 fn extension(value: &Value<'_>) -> Read<Extension> {
     let extension: Extension = parsed(value)?;
     if extension.as_str().contains('x') {
@@ -115,7 +115,7 @@ fn extension(value: &Value<'_>) -> Read<Extension> {
     Ok(extension)
 }
 
-/// A password as given, or its hashes; what is given as a password leaves here as hashes only.
+/// Reads a password or its hashes. A password is returned only as hashes.
 pub(super) fn secret(fields: &mut Fields<'_, '_>, username: Option<&str>) -> Option<Ha1> {
     let password = fields.get("password", words);
     let md5 = fields.get("ha1", |value| hash(value, 32));
@@ -135,7 +135,7 @@ pub(super) fn secret(fields: &mut Fields<'_, '_>, username: Option<&str>) -> Opt
     }
 }
 
-/// The algorithm that it is asked for; a secret that was given as a hash needs the one that fits.
+/// Reads the digest algorithm. A secret given as hashes must include the matching one.
 pub(super) fn digest(fields: &mut Fields<'_, '_>, ha1: Option<&Ha1>) -> Algorithm {
     let digest = fields.get("digest", |value| word(value, Algorithm::of_token, Algorithm::TOKENS)).unwrap_or_default();
     if ha1.is_some_and(|ha1| ha1.under(digest).is_none()) {
@@ -193,7 +193,7 @@ pub(super) fn screen(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let emergency = fields.tables("emergency").unwrap_or_default();
     let emergency = emergency.into_iter().filter_map(|mut entry| {
         let read = read_emergency(&mut entry);
-        // The lines within one of several entries would pass for those of all.
+        // Discard the entry's line numbers, which would be mistaken for those of all entries.
         entry.finish();
         read
     });

@@ -1,39 +1,40 @@
-//! Large texts, cut where a row begins: the reader of TOML needs twenty times the size of what it reads at once.
+//! Splits large files into chunks at row boundaries, because the TOML parser needs twenty times the size of its input
+//! in memory.
 //!
-//! Each line is looked at before that. A price list, a log or whatever else was named by mistake is refused at the first line that no table
-//! could hold, however large it is.
+//! Each line is checked first. A rate deck, a log or any other file named by mistake is rejected at the first line that
+//! cannot belong to a table, however large it is.
 
 use super::DOCUMENT_KEYS;
 use super::heading::{Fault, Heading, Kinds, bare};
 use super::secrets::masked;
 use super::slips::{of_line, shown};
 
-/// Texts of up to so many bytes are read as a whole.
+/// Files of up to this many bytes are parsed whole.
 pub(super) const WHOLE: usize = 1 << 20;
 
-/// Bytes of a piece.
+/// The target size of a chunk, in bytes.
 const PIECE: usize = 256 << 10;
 
-/// Values and lines of one row; a list of a million numbers has four million.
+/// The most values and lines in one row. A list of a million numbers has four million.
 const MOST_PARTS: usize = 10_000_000;
 
-/// Keys below one heading.
+/// The most keys under one header.
 const MOST_KEYS: usize = 1_000;
 
-/// How much of a line is looked at for its key.
+/// How many bytes of a line are searched for its key.
 const KEY: usize = 256;
 
-/// Some rows of a text.
+/// A chunk of consecutive rows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Piece<'t> {
     pub(super) text: &'t str,
-    /// On which it begins, counted from 1.
+    /// Its first line number, counted from 1.
     pub(super) line: u32,
-    /// It begins in the middle of a row: `deck` with a rate of the deck that stands above, `plan` with a route.
+    /// Set if the chunk continues an earlier row: `deck` if it starts with a rate, `plan` if with a route.
     pub(super) within: Option<&'static str>,
 }
 
-/// Why the rest of a text is not read.
+/// Why the rest of a file is not read.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Broken {
     pub(super) line: u32,
@@ -41,15 +42,15 @@ pub(super) struct Broken {
     pub(super) mend: String,
 }
 
-/// The pieces of a text in order, up to the first line that cannot be.
+/// Iterates over the chunks of a file, up to the first invalid line.
 #[derive(Debug)]
 pub(super) struct Pieces<'t> {
     rest: &'t str,
     line: u32,
     is_whole: bool,
-    /// A piece ends with the first row behind so many bytes.
+    /// A chunk ends at the first row boundary after this many bytes.
     size: usize,
-    /// Tables that are written as `user = […]`: no row of them can follow.
+    /// Tables written inline as `user = […]`, which can have no further rows.
     closed: Kinds,
 }
 
@@ -58,32 +59,32 @@ impl<'t> Pieces<'t> {
         Self { rest: text, line: 1, is_whole: text.len() <= WHOLE, size: PIECE, closed: Kinds::NONE }
     }
 
-    /// What stands from this line on in a large text.
+    /// Iterates over the rest of a large file, which starts at this line.
     pub(super) const fn from(rest: &'t str, line: u32) -> Self {
         Self { rest, line, is_whole: false, size: PIECE, closed: Kinds::NONE }
     }
 
-    /// The same, one row at a time.
+    /// Like [`Self::from`], with one row per chunk.
     pub(super) const fn rows(rest: &'t str, line: u32) -> Self {
         Self { size: 1, ..Self::from(rest, line) }
     }
 
-    /// The line of what is still to come; nothing at the end.
+    /// The first line of the remaining text; `None` at the end.
     pub(super) fn left(&self) -> Option<u32> {
         (!self.rest.trim_ascii().is_empty()).then_some(self.line)
     }
 
-    /// The line of the next piece, or one above it.
+    /// The line of the next chunk, or an earlier one.
     pub(super) const fn line(&self) -> u32 {
         self.line
     }
 
-    /// What is still to come.
+    /// The remaining text.
     pub(super) const fn rest(&self) -> &'t str {
         self.rest
     }
 
-    /// Bytes that are still to come.
+    /// The remaining length in bytes.
     pub(super) const fn len(&self) -> usize {
         self.rest.len()
     }
@@ -91,9 +92,9 @@ impl<'t> Pieces<'t> {
     fn cut(&mut self) -> Result<Piece<'t>, Broken> {
         let (rest, first_line) = (self.rest, self.line);
         let mut scan = Scan::new(first_line == 1);
-        // The piece begins with its first line that says something, and ends with the last.
+        // A chunk excludes leading and trailing blank lines and comments.
         let (mut begin, mut end, mut read, mut within) = (None, 0, 0, None);
-        // Whose rows stand in the piece.
+        // The tables that have rows in this chunk.
         let mut here = Kinds::NONE;
         for line in rest.split_inclusive('\n') {
             let broken = |(what, mend): Fault| Broken { line: self.line, what, mend };
@@ -101,7 +102,7 @@ impl<'t> Pieces<'t> {
             let is_full = begin.is_some_and(|(at, _)| read - at >= self.size);
             match heading {
                 Heading::Row(_) if is_full || within.is_some() => break,
-                // A rate goes on with the last deck, which may be in a piece above.
+                // A rate continues the last deck, which may be in an earlier chunk.
                 Heading::Within(name) if is_full || begin.is_some() && within != Some(name) && !here.has(name) => {
                     break;
                 }
@@ -163,17 +164,17 @@ impl<'t> Iterator for Pieces<'t> {
 enum Quote {
     /// `"` or `'`, which end on their line.
     Short(u8),
-    /// Three of them.
+    /// Triple quotes.
     Long(u8),
 }
 
-/// Where in a value the next line stands, and how much was counted since a heading or a row.
+/// The scanner's position within a value, and its counts since the last header or row.
 struct Scan {
     quote: Option<Quote>,
     depth: usize,
     parts: usize,
     keys: usize,
-    /// No heading has come yet.
+    /// No header has been seen yet.
     is_top: bool,
 }
 
@@ -182,12 +183,12 @@ impl Scan {
         Self { quote: None, depth: 0, parts: 0, keys: 0, is_top }
     }
 
-    /// Whether a line that comes now begins a heading or a key.
+    /// Whether the next line starts a header or a key, rather than continuing a value.
     const fn is_between(&self) -> bool {
         self.quote.is_none() && self.depth == 0
     }
 
-    /// Takes a line; the table that it is all of, if it is `user = […]`.
+    /// Scans a line. Returns the table's name if the line defines a whole table inline, as in `user = […]`.
     fn take(&mut self, line: &str, heading: Heading) -> Result<Option<&'static str>, Fault> {
         let table = if self.is_between() { self.begin(line, heading)? } else { None };
         if matches!(heading, Heading::Row(_) | Heading::Within(_)) {
@@ -205,7 +206,7 @@ impl Scan {
         Ok(table)
     }
 
-    /// A line that is a heading, or `key = value`.
+    /// Scans the start of a header or `key = value` line.
     fn begin(&mut self, line: &str, heading: Heading) -> Result<Option<&'static str>, Fault> {
         if !matches!(heading, Heading::None) {
             (self.keys, self.is_top) = (0, false);
@@ -232,7 +233,7 @@ impl Scan {
         Ok(table)
     }
 
-    /// Follows quotes and brackets to the end of the line. An error: nothing of TOML has such a sign there.
+    /// Tracks quotes and brackets to the end of the line. Fails on a character that TOML does not allow there.
     fn pass(&mut self, line: &[u8]) -> Result<(), ()> {
         let mut at = 0;
         while let Some(&byte) = line.get(at) {
@@ -251,7 +252,7 @@ impl Scan {
                 (Some(Quote::Short(b'"') | Quote::Long(b'"')), b'\\') => at += 1,
                 (Some(Quote::Short(quote)), byte) if byte == quote => self.quote = None,
                 (Some(Quote::Short(_)), b'\n') => return Err(()),
-                // Two more may stand before those that close.
+                // Up to two more quotes may precede the closing ones.
                 (Some(Quote::Long(quote)), _) if is_long(quote) => {
                     let quotes = line[at..].iter().take(5).take_while(|byte| **byte == quote).count();
                     (self.quote, at) = (None, at + quotes - 1);
@@ -264,19 +265,19 @@ impl Scan {
     }
 }
 
-/// Whether a text can be a key: words with points between them, or anything in quotes.
+/// Whether text can be a key: dot-separated words, or anything with quotes.
 fn is_key(text: &str) -> bool {
     let is_word = |word: &str| !word.is_empty() && !word.contains(char::is_whitespace);
     text.contains(['"', '\'']) || text.split('.').map(str::trim).all(is_word)
 }
 
-/// What may stand in a list or table outside of quotes: keys, numbers, dates, true and false.
+/// Whether a byte may appear unquoted in a list or inline table: in keys, numbers, dates and booleans.
 const fn is_of_value(byte: u8) -> bool {
     byte.is_ascii_alphanumeric() || byte.is_ascii_whitespace() || matches!(byte, b'.' | b'-' | b'+' | b'_' | b':')
 }
 
 fn of_line_alone(line: &str) -> Fault {
-    // Nobody reads more of it.
+    // The start of the line is enough for the message.
     of_line(&line[..line.floor_char_boundary(4 * KEY)])
 }
 

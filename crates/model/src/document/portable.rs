@@ -1,5 +1,5 @@
-//! A document on its way to another node: the same rows with the same places, so that whoever leads says what is wrong
-//! with it in the words of its author.
+//! Serialises a document for another node with its rows and source locations, so that the leader can report errors
+//! against the author's files.
 
 use super::Document;
 use crate::error::Place;
@@ -40,7 +40,7 @@ impl<'de> Deserialize<'de> for Document {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let Portable { rows, marks, kinds, decks_kept } = Portable::deserialize(deserializer)?;
         let mut document = Self {
-            // A table that this version does not know has no rows here either.
+            // Skip tables that this version does not know; they have no rows here either.
             kinds: kinds.iter().filter_map(|word| Kind::of_word(word)).collect(),
             decks_kept: decks_kept.into_iter().collect(),
             ..Self::default()
@@ -50,7 +50,7 @@ impl<'de> Deserialize<'de> for Document {
             let lines = marks.remove(&row.key()).unwrap_or_default();
             document.rows.add(row, place, lines.into_iter().map(|(name, line)| (Cow::Owned(name), line)).collect());
         }
-        // Whoever wrote it has told what stands there twice.
+        // The sender has already reported any duplicates.
         document.rows.settle();
         Ok(document)
     }

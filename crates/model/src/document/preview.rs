@@ -1,4 +1,4 @@
-//! A large document, looked at while it comes: whatever is wrong with its rows is known long before all of them are here.
+//! Validates a large document while it streams in, so that invalid rows are found long before all have arrived.
 
 use super::pieces::{Broken, Piece, Pieces, WHOLE};
 use super::shapes::Shapes;
@@ -8,32 +8,33 @@ use crate::error::Error;
 use std::path::Path;
 use std::sync::Arc;
 
-/// So much has to come before it is looked at again.
+/// How many bytes must arrive between validation passes.
 const STEP: usize = 512 << 10;
 
-/// See the module. Nothing of the rows is kept.
+/// A streaming validator for one file. It keeps no rows.
 #[derive(Debug)]
 pub struct Preview {
     file: Arc<Path>,
-    /// What has come and was not looked at: a row may go on. The line on which it begins.
+    /// Text received but not yet validated, because its row may continue. `line` is its first line.
     rest: String,
     line: u32,
-    /// The length of the rest at which it is looked at.
+    /// The length of `rest` that triggers the next pass.
     next: usize,
     shapes: Shapes,
-    /// What is wrong so far, and the first rows that are.
+    /// The errors so far. `rows` holds the first invalid rows.
     found: Found,
     rows: Option<(String, u32)>,
 }
 
-/// Why a document is refused before it is read.
+/// Why a document is rejected before it is fully parsed.
 #[derive(Debug)]
 pub struct Wrong {
     /// What is wrong.
     pub errors: Vec<Error>,
-    /// The first rows that it is in, as a document: a later release may understand them. Nothing where the text is no tables at all.
+    /// The first invalid rows as a document of their own, because a later release may accept them. `None` if the text
+    /// is not a tables file at all.
     pub rows: Option<String>,
-    /// How many lines later those rows stand in the file.
+    /// The offset from those rows' line numbers to their lines in the file.
     pub above: u32,
 }
 
@@ -45,10 +46,10 @@ impl Preview {
         Self { file: file.into(), rest: String::new(), line: 1, next: WHOLE + STEP, shapes, found, rows: None }
     }
 
-    /// Looks at the text of a file that is here. Small ones are left to whoever reads them.
+    /// Validates a complete file. Small files are left to the parser.
     ///
     /// # Errors
-    /// All that is wrong with its rows.
+    /// Returns all errors in its rows.
     pub fn whole(file: &Path, text: &str) -> Result<(), Wrong> {
         let mut preview = Self::of(file);
         if text.len() > WHOLE {
@@ -57,10 +58,10 @@ impl Preview {
         preview.end()
     }
 
-    /// Takes the next piece of the text.
+    /// Feeds the next chunk of text.
     ///
     /// # Errors
-    /// So much is wrong that the rest need not come, or it is no document of tables.
+    /// Fails if there are so many errors that the rest is not needed, or the text is not a tables document.
     pub fn feed(&mut self, piece: &str) -> Result<(), Wrong> {
         self.rest.push_str(piece);
         if self.rest.len() < self.next {
@@ -70,19 +71,19 @@ impl Preview {
         let whole_lines = rest.rfind('\n').map_or(0, |end| end + 1);
         let left = self.pass(&rest[..whole_lines], false)?;
         rest.drain(..whole_lines - left);
-        // A row that goes on is not read over and over.
+        // Avoid rescanning an unfinished row too often.
         self.next = rest.len() + left.max(STEP);
         self.rest = rest;
         Ok(())
     }
 
-    /// The text has ended.
+    /// Validates the remaining text at the end of the file.
     ///
     /// # Errors
-    /// All that is wrong with its rows.
+    /// Returns all errors in its rows.
     pub fn finish(mut self) -> Result<(), Wrong> {
         let rest = std::mem::take(&mut self.rest);
-        // Of a small one nothing was looked at.
+        // A small file is not validated here.
         if self.line > 1 || rest.len() > WHOLE {
             self.pass(&rest, true)?;
         }
@@ -93,7 +94,8 @@ impl Preview {
         if self.found.is_empty() { Ok(()) } else { Err(self.wrong(None)) }
     }
 
-    /// Passes over all rows; answers how many bytes are left. Unless `is_all` the last row may go on.
+    /// Validates all complete rows and returns the number of bytes left. Unless `is_all`, the last row may be
+    /// unfinished.
     fn pass(&mut self, mut rest: &str, is_all: bool) -> Result<usize, Wrong> {
         while !rest.is_empty() {
             let (known, lines) = self.shapes.known(rest);
@@ -109,7 +111,7 @@ impl Preview {
                     continue;
                 }
             }
-            // What is wrong with one is often wrong with others, and a part of it may stand behind the next row.
+            // Parse a whole chunk: one error often repeats in other rows, and part of a row may follow the next row.
             let mut some = Pieces::from(rest, self.line);
             let Some(piece) = some.next() else { break };
             if piece.is_ok() && some.len() == 0 && !is_all {
@@ -129,13 +131,13 @@ impl Preview {
         Ok(0)
     }
 
-    /// `left`: the line from which on nothing was read.
+    /// Builds the result. `left` is the first line that was not read.
     fn wrong(&mut self, left: Option<u32>) -> Wrong {
         let (rows, above) = self.rows.take().unzip();
         Wrong { errors: std::mem::take(&mut self.found).into_errors(&self.file, left), rows, above: above.unwrap_or(0) }
     }
 
-    /// What is wrong with rows, whatever stands above them.
+    /// The errors in a chunk's rows, independent of the preceding text.
     fn read(&self, piece: Result<Piece<'_>, Broken>) -> Found {
         let (mut document, mut found) = (Document::default(), Found::default());
         document.last = (Above::Named("above".into()), Above::Named("above".into()));
@@ -143,14 +145,15 @@ impl Preview {
         found
     }
 
-    /// Goes on behind what was taken of a text; what is left of it.
+    /// Advances past the consumed text and returns the rest.
     const fn after<'t>(&mut self, taken: &Pieces<'t>) -> &'t str {
         self.line = taken.line();
         taken.rest()
     }
 }
 
-/// Rows as a document of their own, and how many lines above them are left out. Rates and routes need a deck or a plan above them.
+/// Turns a chunk into a document of its own, and returns it with its line offset. Rates and routes get a placeholder
+/// deck or plan.
 fn alone(piece: Piece<'_>) -> (String, u32) {
     let (head, lines) = match piece.within {
         Some("deck") => ("[[deck]]\nname = \"above\"\ncurrency = \"EUR\"\n", 3),

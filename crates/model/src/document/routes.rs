@@ -1,4 +1,4 @@
-//! Reads plans and decks with their routes and rates, and what currencies are worth.
+//! Reads routing plans, rate decks with their routes and rates, and exchange rates.
 
 use super::fields::Fields;
 use super::hours::hours;
@@ -22,15 +22,15 @@ pub(super) fn plan(fields: &mut Fields<'_, '_>) -> Option<PlanHead> {
     Some(PlanHead { name: name?, order, margin, margin_percent })
 }
 
-/// What a route has to earn.
+/// The minimum margin of a route.
 enum Margin {
-    /// A minute.
+    /// An amount per minute.
     Amount(Decimal),
-    /// Of what the call is sold for.
+    /// A percentage of the sell price.
     Percent(Decimal),
 }
 
-/// Money, or a share such as `"5%"`.
+/// Reads an amount, or a percentage such as `"5%"`.
 fn margin(value: &Value<'_>) -> Read<Margin> {
     let Some(percent) = value.get_ref().as_str().and_then(|text| text.trim_end().strip_suffix('%')) else {
         return money(value).map(Margin::Amount);
@@ -62,7 +62,7 @@ pub(super) fn route(fields: &mut Fields<'_, '_>, plan: Option<&Name>) -> Option<
     Some(Row::Route(Route { plan: plan?.clone(), prefix: prefix?, trunks: trunks.into(), hours }))
 }
 
-/// Several have a row each.
+/// Reads a single prefix. Several prefixes need one row each.
 fn one_prefix(value: &Value<'_>, row: &str) -> Read<Prefix> {
     if value.get_ref().is_array() {
         return Err(bad(value, "it is a list, and a row has one prefix", &format!("write a `[[{row}]]` for each")));
@@ -74,7 +74,7 @@ fn bad(value: &Value<'_>, what: &str, mend: &str) -> Problem {
     Problem { span: value.span(), what: what.into(), mend: mend.into() }
 }
 
-/// A trunk by its name, or as a table with more to say.
+/// Reads a trunk given by name, or as a table with options.
 fn route_trunk<'t, 'i>(fields: &mut Fields<'t, 'i>, value: &'t Value<'i>) -> Option<RouteTrunk> {
     if value.get_ref().is_str() {
         let trunk = fields.read("trunks", value, name)?;
@@ -98,7 +98,7 @@ pub(super) fn deck(fields: &mut Fields<'_, '_>) -> Option<Deck> {
 pub(super) fn rate(fields: &mut Fields<'_, '_>, deck: Option<&Name>) -> Option<Row> {
     let prefix = fields.need("prefix", |value| one_prefix(value, "deck.rate"));
     let closed = fields.get("closed", flag).unwrap_or_default();
-    // A closed code may keep the price that it will have again.
+    // A blocked prefix may keep its rate for when it is unblocked.
     let rate = if closed { fields.get("rate", price).or(Some(Decimal::ZERO)) } else { fields.need("rate", price) };
     let connect_fee = fields.get("connect_fee", price).unwrap_or(Decimal::ZERO);
     let initial = fields.get("initial", |value| whole(value, 0..=86_400)).unwrap_or(1);

@@ -1,11 +1,11 @@
-//! Secrets in a file that cannot be read: a mistake is told with what was written, and goes to terminals and logs.
+//! Masks secrets in an unparsable file, because errors quote the source and end up in terminals and logs.
 
 use std::borrow::Cow;
 
-/// What the names of keys with secrets hold, misspelt ones too.
+/// Substrings of key names that hold secrets, including misspellings.
 const SECRET: [&str; 6] = ["token", "pass", "pasw", "pwd", "secret", "ha1"];
 
-/// The text with a star for each byte of a secret; quotes, brackets and blanks stay, and so does the place of everything.
+/// Replaces each byte of a secret with an asterisk. Quotes, brackets, whitespace and all offsets are preserved.
 pub(super) fn masked(text: &str) -> Cow<'_, str> {
     let has = |word: &str| text.as_bytes().windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()));
     if !SECRET.iter().any(|word| has(word)) {
@@ -13,7 +13,7 @@ pub(super) fn masked(text: &str) -> Cow<'_, str> {
     }
     let (mut out, mut depth) = (String::with_capacity(text.len()), 0_usize);
     for line in text.split_inclusive('\n') {
-        // Whoever writes a heading has done with the list above.
+        // A header ends any unclosed list above it.
         let goes_on = depth > 0 && !line.starts_with('[');
         let begin = if goes_on { Some(0) } else { value_of_secret(line) };
         let Some(begin) = begin else {
@@ -36,7 +36,7 @@ pub(super) fn masked(text: &str) -> Cow<'_, str> {
     Cow::Owned(out)
 }
 
-/// Where on a line stands what follows the name of a secret.
+/// The offset in a line of the text after a secret's key.
 fn value_of_secret(line: &str) -> Option<usize> {
     let is_of_word = |sign: char| sign.is_alphanumeric() || matches!(sign, '_' | '-');
     let mut at = 0;

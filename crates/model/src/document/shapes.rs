@@ -1,17 +1,19 @@
-//! Rows of a large document that are known to be right without being read: they differ from one that was read in what no rule looks at.
+//! Speeds up validating a large document by skipping rows that differ from a validated row only in parts that no rule
+//! checks.
 //!
-//! A list of a million numbers has a few shapes. Long runs of digits, and letters and digits of names, make no other one; all else does: a key,
-//! a sign, a word, a day of a month. What is wrong all the same, such as a number out of its range, is left to whoever reads the rows.
+//! A list of a million numbers has only a few shapes. Long digit runs and the letters and digits of names do not affect
+//! the shape; everything else does, such as a key, a symbol, a keyword or a day of the month. Remaining errors, such as
+//! an out-of-range number, are left to the full parse.
 
 use rustc_hash::FxHashSet;
 
-/// Shapes that are kept; a text with more is read row by row.
+/// The most shapes kept. A file with more is parsed row by row.
 const MOST: usize = 1 << 17;
 
-/// Digits that may be a day, an hour, a country: as they are.
+/// Digit runs up to this length are part of the shape, because they may be a day, an hour or a country code.
 const FEW: usize = 2;
 
-/// See the module.
+/// The hashes of row shapes known to be valid.
 #[derive(Debug, Default)]
 pub(super) struct Shapes {
     right: FxHashSet<u64>,
@@ -25,7 +27,8 @@ struct Row {
 }
 
 impl Shapes {
-    /// How many bytes and lines at the begin of a text are rows of known shapes. The last row is none: it may go on.
+    /// The number of leading bytes and lines that are rows of known shapes. The last row is excluded because it may be
+    /// unfinished.
     pub(super) fn known(&self, text: &str) -> (usize, u32) {
         let (mut bytes, mut lines) = (0, 0);
         while let Some(row) = Row::first(&text.as_bytes()[bytes..]).filter(|row| self.right.contains(&row.shape)) {
@@ -35,9 +38,9 @@ impl Shapes {
         (bytes, lines)
     }
 
-    /// Notes the first row of a text, which has so many bytes and was found right.
+    /// Records the shape of the text's first row, which has `bytes` bytes and was found valid.
     pub(super) fn learn(&mut self, text: &str, bytes: usize) {
-        // A text within the row may have such signs as well.
+        // The lengths differ if a string within the row contains `[[`.
         if let Some(row) = Row::first(text.as_bytes()).filter(|row| row.bytes == bytes)
             && self.right.len() < MOST
         {
@@ -47,7 +50,7 @@ impl Shapes {
 }
 
 impl Row {
-    /// Nothing if the text ends before another begins.
+    /// The text's first row; `None` if the text ends before another row starts.
     fn first(text: &[u8]) -> Option<Self> {
         let (mut shape, mut bytes, mut lines) = (0, 0, 0);
         loop {
@@ -63,7 +66,7 @@ impl Row {
     }
 }
 
-/// Whether another row begins: `[[screen.emergency]]` goes on with its screen.
+/// Whether a new row starts here. `[[screen.emergency]]` continues its blocklist.
 fn begins_row(text: &[u8]) -> bool {
     let Some(rest) = text.strip_prefix(b"[[") else { return false };
     let name = rest.split(|byte| *byte == b']').next().unwrap_or_default();
@@ -92,7 +95,7 @@ fn with_line(shape: u64, line: &[u8]) -> u64 {
         }
         let run = line[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
         for (place, digit) in line[at..at + run].iter().enumerate() {
-            // A number never begins with 0, a price may.
+            // Keep a leading 0: a price may have one, but a number never does.
             let is_bare = run <= FEW || place == 0 && *digit == b'0';
             shape = with(shape, if is_bare { *digit } else { b'9' });
         }

@@ -1,35 +1,35 @@
-//! What is wrong with a file that is no TOML, in the words of whoever wrote it.
+//! Explains TOML syntax errors in the user's terms.
 //!
-//! The reader of TOML names rules of its grammar, and stumbles where the file makes no sense any more, which may be lines behind the slip.
-//! So the line itself is looked at: the same few slips make nearly all of them.
+//! The TOML parser names grammar rules, and fails where the file stops making sense, which may be lines after the
+//! mistake. So this module inspects the line itself; a few common mistakes cause nearly all errors.
 
 use super::secrets::masked;
 use toml::de::Error;
 
-/// So many are looked for; a file of the wrong kind has one on every line.
+/// The most errors examined. A file of the wrong kind has one on every line.
 const MOST: usize = 100;
 
-/// The most signs of a file that are shown.
+/// The most characters quoted from a file.
 const SHOWN: usize = 40;
 
 /// Units that people write behind numbers of time and size.
 const UNITS: [&str; 12] = ["ms", "s", "sec", "seconds", "m", "min", "h", "d", "days", "kb", "mb", "gb"];
 
-/// Quotes that word processors and web pages make of plain ones.
+/// The typographic quotes that word processors and web pages substitute for plain ones.
 const TYPOGRAPHIC: &str = "“”„‟«»‘’‚‹›″";
 
-/// A slip, and how it is mended.
+/// A syntax error and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Slip {
-    /// The byte of the text where it stands.
+    /// The byte offset in the text.
     pub at: usize,
     /// What is wrong.
     pub what: String,
-    /// How to mend it.
+    /// How to fix it.
     pub mend: String,
 }
 
-/// The slips behind what the reader of TOML complains of, one a line: it goes on after the first, and stumbles again.
+/// Diagnoses the TOML parser's errors, at most one per line, because the parser recovers and fails again.
 #[must_use]
 pub fn slips(text: &str, errors: &[Error]) -> Vec<Slip> {
     if errors.is_empty() {
@@ -47,7 +47,7 @@ pub fn slips(text: &str, errors: &[Error]) -> Vec<Slip> {
     found
 }
 
-/// One line of the text, without its end.
+/// One line of the text, without its line ending.
 #[derive(Clone, Copy)]
 struct Line<'t> {
     begin: usize,
@@ -61,18 +61,18 @@ impl<'t> Line<'t> {
         Self { begin, text: &text[begin..end] }
     }
 
-    /// Those above it, the nearest first.
+    /// The preceding lines, nearest first.
     fn above(self, text: &'t str) -> impl Iterator<Item = Self> {
         let up = move |line: &Self| line.begin.checked_sub(1).map(|end| Line::around(text, end));
         std::iter::successors(up(&self), up)
     }
 
-    /// Counted from 1.
+    /// The line number, counted from 1.
     fn number(self, text: &str) -> usize {
         text[..self.begin].matches('\n').count() + 1
     }
 
-    /// Its signs outside of quotes and remarks, each with its place.
+    /// The characters outside quotes and comments, with their offsets.
     fn bare(self) -> impl Iterator<Item = (usize, char)> {
         let (mut quote, mut is_remark) = (None, false);
         self.text.char_indices().filter(move |(_, sign)| {
@@ -143,13 +143,13 @@ fn slip(text: &str, error: &Error) -> Slip {
     Slip { at, what, mend }
 }
 
-/// Blanks and marks that look like none: hard spaces, those of no width, and what an editor leaves at the begin of a file.
+/// Whether a character is invisible: a non-breaking or zero-width space, or a byte order mark.
 fn is_unseen(sign: char) -> bool {
     let is_blank = sign.is_whitespace() && !matches!(sign, ' ' | '\t' | '\r');
     is_blank || matches!(sign, '\u{200b}'..='\u{200f}' | '\u{2060}' | '\u{feff}' | '\u{ad}')
 }
 
-/// A key or a heading that stands there already.
+/// Diagnoses a duplicate key or header.
 fn twice(text: &str, line: Line<'_>, at: usize) -> Slip {
     let told = |what: String, mend: String| Slip { at, what, mend };
     let heading = |line: Line<'_>| line.text.trim().starts_with('[').then(|| line.text.trim().to_owned());
@@ -172,7 +172,7 @@ fn twice(text: &str, line: Line<'_>, at: usize) -> Slip {
     told(format!("`{}` appears twice{place}", shown(key)), "keep one of them".into())
 }
 
-/// A list that was begun and never ended: what follows makes no sense then.
+/// Diagnoses an unclosed list, which makes the following lines unparsable.
 fn open_list(text: &str, line: Line<'_>, said: &str) -> Option<Slip> {
     let list = |line: Line<'_>| line.parts().is_some_and(|(_, value)| value.starts_with('['));
     let is_word =
@@ -180,7 +180,7 @@ fn open_list(text: &str, line: Line<'_>, said: &str) -> Option<Slip> {
     let begin = if list(line) && (line.has_open_quote() || said.contains("unclosed array") && line.opens() > 0) {
         line
     } else {
-        // Whoever writes a key or a heading has done with the list above.
+        // A new key or header means that the list above should have ended.
         let is_new = line.text.trim().starts_with('[') || line.parts().is_some_and(|(key, _)| is_word(key));
         let begin = line.above(text).take(MOST).find(|above| list(*above))?;
         let between: usize = line.above(text).take_while(|above| above.begin > begin.begin).map(Line::closes).sum();
@@ -199,20 +199,20 @@ fn open_list(text: &str, line: Line<'_>, said: &str) -> Option<Slip> {
     Some(Slip { at, what, mend: "write `]` after its last value".into() })
 }
 
-/// What is wrong with a line that can be nothing of a document, and how to mend it.
+/// The error and suggested fix for a line that cannot be part of a document.
 pub(super) fn of_line(text: &str) -> (String, String) {
     let masked = masked(text);
     let written = masked.trim();
     foreign_form(written).unwrap_or_else(|| without_value(written))
 }
 
-/// JSON, XML and their like.
+/// Detects JSON, XML and similar formats.
 fn foreign_form(written: &str) -> Option<(String, String)> {
     let what = || format!("{} is not valid TOML", shown(written));
     written.starts_with(['{', '<']).then(|| (what(), "write `[section]`, and below it `key = value`".into()))
 }
 
-/// What is wrong with a line by itself, and how to mend it. `place` is where the reader stumbled.
+/// The error and suggested fix for a line on its own. `place` is where the parser failed.
 fn within(line: Line<'_>, place: usize, said: &str) -> (String, String) {
     let written = line.text.trim();
     if let Some(foreign) = foreign_form(written) {
@@ -245,7 +245,7 @@ fn within(line: Line<'_>, place: usize, said: &str) -> (String, String) {
     if said.contains("unexpected key or value") {
         return behind(rest);
     }
-    // The reader takes `1 // x` for one text without quotes.
+    // The parser treats `1 // x` as one unquoted string.
     let is_value = |text: &str| text.parse::<f64>().is_ok() || matches!(text, "true" | "false");
     if let Some((first, rest)) = value.split_once(char::is_whitespace)
         && is_value(first)
@@ -256,7 +256,7 @@ fn within(line: Line<'_>, place: usize, said: &str) -> (String, String) {
     unquoted(key, value, token(line.text, place))
 }
 
-/// What stands behind a value on its line.
+/// Diagnoses trailing text after a value.
 fn behind(rest: &str) -> (String, String) {
     let is_remark = ["//", ";", "--", "/*"].iter().any(|sign| rest.starts_with(sign));
     let mend =
@@ -268,7 +268,7 @@ fn without_value(written: &str) -> (String, String) {
     if written.starts_with("```") {
         return ("``` is a Markdown code fence".into(), "delete this line".into());
     }
-    // `10:00` in a log is no key.
+    // `10:00` in a log is not a YAML key.
     let ends = |value: &str| value.is_empty() || value.starts_with(char::is_whitespace);
     match written.split_once(':') {
         Some((key, value)) if !key.contains(char::is_whitespace) && ends(value) => {
@@ -283,16 +283,16 @@ fn without_value(written: &str) -> (String, String) {
     }
 }
 
-/// The word around a place: what stands between blanks, commas and brackets.
+/// The word around an offset, delimited by whitespace, commas and brackets.
 fn token(line: &str, place: usize) -> &str {
     let parts = |sign: char| sign.is_whitespace() || "[]{},=#".contains(sign);
-    // A blank may have several bytes.
+    // A whitespace character may have several bytes.
     let before = line[..place].rsplit(parts).next().unwrap_or_default();
     let rest = &line[place - before.len()..];
     &rest[..rest.find(parts).unwrap_or(rest.len())]
 }
 
-/// A value that is neither text in quotes nor a number, true or false.
+/// Diagnoses a value that is not a quoted string, a number or a boolean.
 fn unquoted(key: &str, value: &str, word: &str) -> (String, String) {
     let (key, word) = (shown(key), if word.is_empty() { value } else { word });
     if value.is_empty() || value.starts_with('#') {
@@ -322,7 +322,7 @@ fn unquoted(key: &str, value: &str, word: &str) -> (String, String) {
     (format!("{} has no quotes", shown(word)), format!("write `{within}\"{}\"`", shown(word)))
 }
 
-/// The begin of what was written, as far as it can be shown.
+/// The start of the text, truncated and sanitised for display.
 pub(super) fn shown(text: &str) -> String {
     let plain = |sign: char| if sign.is_control() { '\u{fffd}' } else { sign };
     let mut begin: String = text.chars().take(SHOWN).map(plain).collect();

@@ -1,4 +1,4 @@
-//! A file being read: its lines, and what was found wrong in it.
+//! A file being parsed: its line index and its errors.
 
 use super::meant::instead;
 use super::slips::{Slip, slips};
@@ -10,14 +10,14 @@ use std::sync::Arc;
 use toml::Spanned;
 use toml::de::DeString;
 
-/// How many mistakes of a file are said; a file of the wrong kind has one on every line.
+/// The most errors reported per file. A file of the wrong kind has one on every line.
 const MAX_ERRORS: usize = 100;
 
-/// What is wrong with a file.
+/// The errors found in a file.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     errors: Vec<Error>,
-    /// Mistakes that are not among them.
+    /// The number of errors omitted.
     more: usize,
 }
 
@@ -31,7 +31,7 @@ impl Found {
         self.errors.len() >= MAX_ERRORS
     }
 
-    /// Adds what was found further below.
+    /// Appends errors found later in the file.
     pub(super) fn add(&mut self, Self { errors, more }: Self) {
         errors.into_iter().for_each(|error| self.push(error));
         self.more += more;
@@ -41,7 +41,7 @@ impl Found {
         if self.is_full() { self.more += 1 } else { self.errors.push(error) }
     }
 
-    /// All of them; the last one says how many more there are. `left`: the line from which on nothing was read.
+    /// All errors, followed by one that counts those omitted. `left` is the first line that was not read.
     pub(super) fn into_errors(self, file: &Arc<Path>, left: Option<u32>) -> Vec<Error> {
         let Self { mut errors, more } = self;
         let what = match left {
@@ -63,18 +63,18 @@ impl Found {
     }
 }
 
-/// One file, or a piece of it.
+/// One file, or a chunk of it.
 pub(super) struct Source {
     file: Arc<Path>,
-    /// Where each line begins.
+    /// The offset of each line's start.
     lines: Vec<usize>,
-    /// Lines of the file above the first of them.
+    /// The number of lines in the file before this chunk.
     above: u32,
     found: RefCell<Found>,
 }
 
 impl Source {
-    /// `line` is that of the file on which the text begins.
+    /// Indexes a chunk that starts at line `line` of the file.
     pub(super) fn new(file: &Arc<Path>, text: &str, line: u32) -> Self {
         let begins = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at + 1);
         let lines = std::iter::once(0).chain(begins).collect();
@@ -95,18 +95,18 @@ impl Source {
         self.found.borrow_mut().push(Error::Written { place: self.place(span.start), what, mend });
     }
 
-    /// What the TOML reader refuses.
+    /// Reports the TOML parser's errors.
     pub(super) fn syntax(&self, text: &str, errors: &[toml::de::Error]) {
         slips(text, errors).into_iter().for_each(|Slip { at, what, mend }| self.report(at..at, what, mend));
     }
 
-    /// A key that `owner` does not have.
+    /// Reports a key that `owner` does not have.
     pub(super) fn unknown(&self, key: &Spanned<DeString<'_>>, owner: &str, known: &[&str]) {
         let name: &str = key.get_ref();
         self.report(key.span(), format!("{owner} has no key `{name}`"), instead(owner, name, known));
     }
 
-    /// Adds what was wrong here to what was wrong above.
+    /// Appends this chunk's errors to those of the file.
     pub(super) fn tell(self, all: &mut Found) {
         all.add(self.found.into_inner());
     }

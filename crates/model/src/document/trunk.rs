@@ -72,7 +72,7 @@ fn session_expires(value: &Value<'_>) -> Read<u32> {
     if let Ok(0) = whole(value, 0..=u32::MAX) { Ok(0) } else { whole(value, 90..=86_400) }
 }
 
-/// Each once, by whichever of its names it stands there.
+/// Reads a codec list, removing duplicates under any alias.
 fn codecs(value: &Value<'_>) -> Read<Vec<String>> {
     let mut codecs = list(value, codec)?;
     let mut seen = FxHashSet::default();
@@ -80,8 +80,8 @@ fn codecs(value: &Value<'_>) -> Read<Vec<String>> {
     Ok(codecs)
 }
 
-/// The name that SDP has for a codec (RFC 8866 §6.6), from any of its usual ones. One that nobody knows is taken as it is written: some
-/// phone may have it.
+/// Reads a codec by any common alias and returns its SDP name (RFC 8866 §6.6). An unknown name is accepted as written,
+/// because some phone may support it.
 fn codec(value: &Value<'_>) -> Read<String> {
     let text = text(value)?;
     let is_of_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
@@ -120,7 +120,7 @@ fn ingress(fields: &mut Fields<'_, '_>) -> Option<Ingress> {
     Some(row)
 }
 
-/// A whole host name: one with a star would let in whoever has any name below it.
+/// Reads a full host name. A wildcard would admit anyone with a name under that domain.
 fn certificate(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));
@@ -181,11 +181,11 @@ fn egress(fields: &mut Fields<'_, '_>) -> Option<Egress> {
             .unwrap_or_else(|| Egress::REROUTE.to_vec()),
         register: inner_register(fields),
     };
-    // One that could not be read is told of; that there is none would not be true.
+    // An invalid gateway is already reported. Return nothing, to avoid a false error that there are no gateways.
     are_all_read.then_some(row)
 }
 
-/// One by its address alone, or as a table with more to say.
+/// Reads a gateway given by address, or as a table with options.
 fn gateway<'t, 'i>(egress: &Fields<'t, 'i>, value: &'t Value<'i>) -> Option<Gateway> {
     if value.get_ref().is_str() {
         return Some(Gateway {

@@ -1,4 +1,4 @@
-//! Single values: their type, their range, and what to say when they are wrong.
+//! Reads single TOML values: type and range checks, and their error messages.
 
 use crate::country::may_be_block;
 use crate::digits::{BadDigits, Prefix};
@@ -13,25 +13,25 @@ use std::str::FromStr;
 use toml::Spanned;
 use toml::de::DeValue;
 
-/// A value with its place.
+/// A value with its source span.
 pub(super) type Value<'i> = Spanned<DeValue<'i>>;
 
 /// What is wrong with a value.
 pub(super) struct Problem {
-    /// Of the value itself, where it stands within a longer one.
+    /// The span of the value itself, which may be an item within a longer one.
     pub(super) span: Range<usize>,
     pub(super) what: String,
     pub(super) mend: String,
 }
 
-/// What reading a value gives.
+/// The result of reading a value.
 pub(super) type Read<T> = Result<T, Problem>;
 
 fn problem<T>(value: &Value<'_>, what: impl Display, mend: impl Display) -> Read<T> {
     Err(Problem { span: value.span(), what: what.to_string(), mend: mend.to_string() })
 }
 
-/// A type of TOML with its article.
+/// The name of a TOML type, with its article.
 pub(super) const fn kind_of(value: &DeValue<'_>) -> &'static str {
     match value {
         DeValue::String(_) => "a string",
@@ -71,7 +71,7 @@ pub(super) fn name(value: &Value<'_>) -> Read<Name> {
     if is_name(text) {
         return Ok(text.into());
     }
-    // What a domain or a blank has to do there is for people.
+    // Suggest a name without the domain and spaces, which are only for human readers.
     let bare = text.split('@').next().unwrap_or_default();
     let inner = |sign: char| sign.is_ascii_alphanumeric() || "._-+".contains(sign);
     let plain = bare.split(|sign| !inner(sign)).filter(|part| !part.is_empty()).collect::<Vec<_>>().join("-");
@@ -83,7 +83,7 @@ pub(super) fn name(value: &Value<'_>) -> Read<Name> {
     )
 }
 
-/// A user name of digest authentication: what may stand in quotes without an escape, and no `:` (RFC 7616 §3.4).
+/// A digest user name: characters that need no escaping in quotes, and no `:` (RFC 7616 §3.4).
 pub(super) fn username(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     let plain = |byte: u8| byte.is_ascii_graphic() && !matches!(byte, b':' | b'"' | b'\\');
@@ -97,7 +97,7 @@ pub(super) fn username(value: &Value<'_>) -> Read<Name> {
 pub(super) fn host(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     if let Some((host, _)) = split_host_port(text) {
-        // No name consists of numbers alone.
+        // An all-numeric host must be an IP address.
         let is_address = host.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
         if is_address && host.parse::<Ipv4Addr>().is_err() {
             let what = format!("{host:?} is not an IP address");
@@ -114,7 +114,7 @@ pub(super) fn host(value: &Value<'_>) -> Read<Name> {
     problem(value, format!("{text:?} is not a valid host"), mend)
 }
 
-/// A string that a type reads itself.
+/// A string parsed with `FromStr`.
 pub(super) fn parsed<T>(value: &Value<'_>) -> Read<T>
 where
     T: FromStr,
@@ -122,7 +122,7 @@ where
 {
     let text = text(value)?;
     text.parse().or_else(|error: T::Err| {
-        // An error reads `what; mend`, or is the mend alone.
+        // The error text is either `problem; fix` or only the fix.
         let error = error.to_string();
         let (what, mend) = error.split_once("; ").unwrap_or(("", &error));
         let what = if what.is_empty() { format!("{text:?} cannot be read") } else { what.to_owned() };
@@ -130,12 +130,12 @@ where
     })
 }
 
-/// Three letters, small ones too.
+/// A three-letter currency code, in any case.
 pub(super) fn currency(value: &Value<'_>) -> Read<Currency> {
     text(value)?.to_ascii_uppercase().parse().or_else(|_| parsed(value))
 }
 
-/// `trunk:acme-pbx`, also with a blank behind the colon.
+/// A destination such as `trunk:acme-pbx`. A space after the colon is allowed.
 pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
     let text = text(value)?;
     let bare: String = text.split_whitespace().collect();
@@ -155,7 +155,7 @@ pub(super) fn e164(value: &Value<'_>) -> Read<crate::digits::E164> {
         return problem(value, "it is a list, and a row has one number", "write a row for each");
     }
     let text = text(value)?;
-    // As people part the digits; a bracket may hold a 0 that is no part of the number.
+    // Strip the usual separators, but not brackets, which may hold a 0 that is not part of the number.
     let bare = text.replace([' ', '-', '.', '\u{a0}'], "");
     if let Ok(number) = bare.parse() {
         if may_be_block(text, number) {
@@ -188,7 +188,7 @@ pub(super) fn tech_prefix(value: &Value<'_>) -> Read<String> {
     prefix(value).map(|prefix| prefix.to_string())
 }
 
-/// One word of an enumeration, in letters of any size.
+/// One keyword of an enumeration, in any case.
 pub(super) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: &[&str]) -> Read<T> {
     let Some(text) = value.get_ref().as_str() else {
         let mend = format!("write one in quotes: {}", known.join(", "));
@@ -232,7 +232,7 @@ pub(super) fn flag(value: &Value<'_>) -> Read<bool> {
     }
 }
 
-/// Money: exact, so a string or a whole number and never a float.
+/// An exact amount: a string or an integer, never a float.
 pub(super) fn money(value: &Value<'_>) -> Read<Decimal> {
     let mend = "write it as a decimal in quotes, for example \"0.0100\"";
     let written = match value.get_ref() {
@@ -255,7 +255,7 @@ pub(super) fn money(value: &Value<'_>) -> Read<Decimal> {
     }
 }
 
-/// What is probably meant by `10,50 EUR`. A comma before three digits may part thousands.
+/// The probable meaning of an amount such as `10,50 EUR`. `None` if the comma may be a thousands separator.
 fn bare_money(text: &str) -> Option<String> {
     let text = text.trim_matches(|sign: char| !sign.is_ascii_digit());
     let (whole, fraction) = text.split_once(',').unwrap_or((text, ""));
@@ -263,7 +263,7 @@ fn bare_money(text: &str) -> Option<String> {
     (fraction.len() != 3 && Decimal::from_str_exact(&bare).is_ok()).then_some(bare)
 }
 
-/// Money that is not below nothing.
+/// A non-negative amount.
 pub(super) fn price(value: &Value<'_>) -> Read<Decimal> {
     match money(value)? {
         money if money.is_sign_negative() && !money.is_zero() => {
@@ -273,7 +273,7 @@ pub(super) fn price(value: &Value<'_>) -> Read<Decimal> {
     }
 }
 
-/// A moment with its offset from UTC (RFC 3339) or a day, which begins at midnight UTC; quoted or as TOML's own date.
+/// An RFC 3339 time with its UTC offset, or a date as midnight UTC. Either a string or a native TOML date.
 pub(super) fn moment(value: &Value<'_>) -> Read<clock::Wall> {
     let written = match value.get_ref() {
         DeValue::String(text) => text.to_string(),
@@ -306,12 +306,12 @@ pub(super) fn items<'v, 'i>(value: &'v Value<'i>) -> Read<Vec<&'v Value<'i>>> {
     }
 }
 
-/// A list, each item read alike; the first bad one is said.
+/// A list whose items are all read the same way. Only the first invalid item is reported.
 pub(super) fn list<T>(value: &Value<'_>, read: impl Fn(&Value<'_>) -> Read<T>) -> Read<Vec<T>> {
     items(value)?.into_iter().map(read).collect()
 }
 
-/// A list without doubles.
+/// A list without duplicates.
 pub(super) fn set<T: Eq + Hash + Display>(value: &Value<'_>, read: impl Fn(&Value<'_>) -> Read<T>) -> Read<Vec<T>> {
     let items = list(value, read)?;
     let mut seen = FxHashSet::default();

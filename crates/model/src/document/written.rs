@@ -1,4 +1,4 @@
-//! The rows of a document with their places. There may be millions, so what all of them have alike is kept once.
+//! A document's rows with their source locations. There may be millions, so data that they share is interned.
 
 use crate::error::{Error, Place};
 use crate::row::{Row, RowKey};
@@ -8,26 +8,26 @@ use std::borrow::Cow;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Names that are looked for among those before.
+/// The most names interned.
 const NAMES: usize = 1_000;
 
-/// Rows written twice that are told.
+/// The most duplicate rows reported.
 const TWICE: usize = 100;
 
-/// Keys of one row, each with a line.
+/// The keys of one row, each with its line.
 pub(super) type Marks = Vec<(Cow<'static, str>, u32)>;
 
-/// Where a row is written.
+/// A row and its source location.
 #[derive(Clone, Debug)]
 struct Written {
     row: Row,
     file: Arc<Path>,
     line: u32,
-    /// Keys that are not on its line, and how many lines below it.
+    /// The keys that are not on the row's first line, with their line offsets.
     marks: Arc<Marks>,
 }
 
-/// See the module. Found by their keys once they are settled.
+/// A document's rows. They can be looked up by key after [`Rows::settle`].
 #[derive(Clone, Debug, Default)]
 pub(super) struct Rows {
     list: Vec<Written>,
@@ -36,7 +36,7 @@ pub(super) struct Rows {
 }
 
 impl Rows {
-    /// Adds a row; `marks` are lines of its file.
+    /// Adds a row. `marks` has absolute line numbers.
     pub(super) fn add(&mut self, mut row: Row, Place { file, line }: Place, mut marks: Marks) {
         marks.iter_mut().for_each(|(_, at)| *at = at.wrapping_sub(line));
         let marks = self.marks.get(&marks).cloned().unwrap_or_else(|| {
@@ -64,7 +64,7 @@ impl Rows {
         }
     }
 
-    /// Brings them into the order of their keys. Of those with one key the first stays; the others are told.
+    /// Sorts the rows by key. Of duplicates the first is kept and the others are reported.
     pub(super) fn settle(&mut self) -> Vec<Error> {
         self.list.sort_by_key(|written| written.row.key());
         let (mut errors, mut last) = (Vec::new(), None::<(RowKey, Place)>);
@@ -91,12 +91,12 @@ impl Rows {
         self.get(key).is_some()
     }
 
-    /// The line of a key of a row; that of the row where the key has none of its own.
+    /// The line of a row's field, or of the row if the field has no line of its own.
     pub(super) fn place(&self, key: &RowKey, field: &str) -> Option<Place> {
         self.get(key).map(|written| written.place(field))
     }
 
-    /// Every row with its place and the lines of its keys.
+    /// Every row with its location and the lines of its keys.
     pub(super) fn places(&self) -> impl Iterator<Item = (&Row, Place, Marks)> {
         self.list.iter().map(|written| {
             let marks = written.marks.iter().map(|(name, below)| (name.clone(), written.line.wrapping_add(*below)));

@@ -6,7 +6,7 @@ use super::record::Record;
 use super::values::{Problem, Read, problem};
 use std::fmt::Display;
 
-/// What people and spreadsheets write where there is nothing.
+/// Placeholders that people and spreadsheets use for an empty value.
 const NOTHING: [&str; 5] = ["-", "–", "n/a", "none", "null"];
 
 /// Whether a cell says that it has no value. A spreadsheet error such as `#N/A` does not.
@@ -19,17 +19,17 @@ pub(super) fn is_struck(text: &str) -> bool {
     text.starts_with(sheets::STRUCK) && text.ends_with(sheets::STRUCK)
 }
 
-/// A row of a file whose mistakes have been told: it gives nothing.
+/// The error for a row whose problems have already been reported.
 pub(super) struct Told;
 
-/// The cells of a record by the columns of a form.
+/// The cells of a record, indexed by the import format's columns.
 pub(super) struct Cells<'r> {
     pub(super) layout: &'r Layout,
     pub(super) record: &'r Record,
 }
 
 impl Cells<'_> {
-    /// What is written in a cell; nothing also if the file has no such column.
+    /// A cell's text; empty if the file has no such column.
     pub(super) fn text(&self, column: usize) -> &str {
         self.layout.place(column).and_then(|place| self.record.field(place)).unwrap_or_default()
     }
@@ -39,7 +39,7 @@ impl Cells<'_> {
         self.record.line
     }
 
-    /// A cell; nothing if the file has no such column or nothing is written there, or that there is nothing.
+    /// Parses an optional cell. `None` if the column is missing, or the cell is empty or holds a placeholder.
     pub(super) fn get<T>(
         &self,
         column: usize,
@@ -49,7 +49,7 @@ impl Cells<'_> {
         self.read(column, mistakes, read, &NOTHING)
     }
 
-    /// As [`Cells::get`]; `nothing` are words that say so, where the cell cannot be read otherwise.
+    /// Like [`Cells::get`]. `nothing` lists the placeholders, which apply only if parsing fails.
     fn read<T>(
         &self,
         column: usize,
@@ -79,7 +79,7 @@ impl Cells<'_> {
         }
     }
 
-    /// A cell that must be written.
+    /// Parses a required cell.
     pub(super) fn need<T>(
         &self,
         column: usize,
@@ -93,13 +93,13 @@ impl Cells<'_> {
         Err(Told)
     }
 
-    /// Tells that the key of a row has stood on a line above.
+    /// Reports a row whose key already appeared on an earlier line.
     pub(super) fn twice(&self, column: usize, mistakes: &mut Mistakes, key: impl Display, first: u32) {
         let what = format!("{key} is a duplicate of line {first}");
         self.wrong(column, mistakes, what, "remove one of the lines");
     }
 
-    /// Tells a mistake that shows only beside other cells.
+    /// Reports an error that involves other cells too.
     pub(super) fn wrong(&self, column: usize, mistakes: &mut Mistakes, what: impl Display, mend: &str) {
         match self.layout.place(column) {
             Some(place) => {

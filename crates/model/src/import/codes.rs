@@ -1,17 +1,18 @@
-//! Codes of destinations as senders dress them: with signs, with the way to dial abroad, several in a cell.
+//! Parses destination prefixes as carriers write them: with punctuation, with an international prefix, or several per
+//! cell.
 
 use super::values::{Read, problem, whole};
 use crate::country::code_of;
 use crate::digits::{BadDigits, Prefix};
 use smallvec::{SmallVec, smallvec};
 
-/// Codes that one cell may stand for.
+/// The most prefixes that one cell may expand to.
 const MOST: u64 = 10_000;
 
-/// The codes of a cell, mostly one.
+/// The prefixes of a cell, usually one.
 pub(super) type Codes = SmallVec<[Prefix; 1]>;
 
-/// Reads the codes of a cell. `country` stands before each: some sheets have it in a column of its own.
+/// Parses the prefixes in a cell. `country` is prepended to each, because some sheets have it in a separate column.
 pub(super) fn codes(text: &str, country: &str) -> Read<Codes> {
     if country.is_empty()
         && !text.starts_with('0')
@@ -26,7 +27,7 @@ pub(super) fn codes(text: &str, country: &str) -> Read<Codes> {
         return problem(format!("{text:?} is in scientific notation and has lost digits"), mend);
     }
     if let Some(whole) = grouped(text).filter(|_| country.is_empty()) {
-        // No country has one of the other digits alone: a spreadsheet has parted the thousands.
+        // Only 1 and 7 are one-digit country codes, so the comma is a spreadsheet's thousands separator.
         if !text.starts_with(['1', '7']) && text.find(',') == Some(1) {
             return Ok(smallvec![code(&whole, "")?]);
         }
@@ -46,7 +47,7 @@ pub(super) fn codes(text: &str, country: &str) -> Read<Codes> {
     Ok(codes)
 }
 
-/// `4,477` without its comma, if it may be one that parts thousands.
+/// Text such as `4,477` without its comma, if that may be a thousands separator.
 fn grouped(text: &str) -> Option<String> {
     let mut groups = text.split(',');
     let is_plain = |group: &str| group.bytes().all(|byte| byte.is_ascii_digit());
@@ -56,7 +57,7 @@ fn grouped(text: &str) -> Option<String> {
     is_grouped.then(|| text.replace(',', ""))
 }
 
-/// `8.82166E+11`, as a spreadsheet shows a long number.
+/// Whether text is in scientific notation such as `8.82166E+11`, as spreadsheets show long numbers.
 pub(super) fn is_shortened(text: &str) -> bool {
     text.split_once(['E', 'e']).is_some_and(|(number, power)| {
         let is_number =
@@ -65,7 +66,7 @@ pub(super) fn is_shortened(text: &str) -> bool {
     })
 }
 
-/// A code, a range of codes, or several with spaces between them.
+/// Parses a prefix, a range of prefixes, or several separated by spaces.
 fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
     // A range may have spaces around its dash.
     let joined = part.split(['-', '–', '—']).map(str::trim).collect::<Vec<_>>().join("-");
@@ -79,7 +80,7 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
         [whole, "0"] if part.ends_with(".0") => &[*whole][..],
         runs => runs,
     };
-    // `48 50` is one code written with a space; `34605 34615` are two.
+    // `48 50` is one prefix written with a space; `34605 34615` are two.
     let begin = runs.first().map_or("", |run| run.get(..2).unwrap_or(run));
     if runs.len() > 1 && runs.iter().all(|run| run.len() >= 4 && run.starts_with(begin)) {
         return runs.iter().try_for_each(|run| part_of(run, country, codes));
@@ -143,18 +144,18 @@ fn range(first: Prefix, last: Prefix, codes: &mut Codes) -> Read<()> {
     Ok(())
 }
 
-/// One code in digits; nothing but the way to dial abroad may stand before it.
+/// Parses one prefix. Only an international prefix may precede its digits.
 fn code(text: &str, country: &str) -> Read<Prefix> {
-    // "And all below" is what a code means anyway.
+    // A trailing wildcard is redundant, because a prefix matches all longer numbers.
     let text = match text.trim_end_matches(['*', '#']) {
         "" => text,
         digits if digits.bytes().all(|byte| byte.is_ascii_digit()) => digits,
         _ => text,
     };
-    // No area of North America begins with 1: its country stands there already.
+    // No North American area code starts with 1, so the country code is already present.
     let country = if country == "1" && text.starts_with('1') { "" } else { country };
     let text = if country.is_empty() { abroad(text) } else { text };
-    // It would be the price of every number.
+    // An empty prefix would set the rate for every number.
     if country.is_empty() && text.is_empty() {
         return problem("the prefix has no digits", "write digits that start with a country code, for example 44");
     }
@@ -170,9 +171,9 @@ fn code(text: &str, country: &str) -> Read<Prefix> {
     })
 }
 
-/// Without what is dialled before a country: 00 in most, 011 in North America, 010 in Japan, 0011 in Australia.
+/// Strips the international prefix: 00 in most countries, 011 in North America, 010 in Japan, 0011 in Australia.
 fn abroad(text: &str) -> &str {
-    // A number of North America has no 1 behind its own.
+    // Try 0011 first: no North American number has another 1 after its country code.
     ["0011", "00", "011", "010"]
         .iter()
         .find_map(|way| text.strip_prefix(way))

@@ -16,19 +16,19 @@ pub(super) struct Column {
     pub(super) name: &'static str,
     /// Other headers that mean the same, as [`plain`] writes them.
     pub(super) spellings: &'static [&'static str],
-    /// Whether a file must have it.
+    /// Whether the column is required.
     pub(super) needed: bool,
     /// Whether several columns may hold it.
     repeats: bool,
 }
 
 impl Column {
-    /// One that a file must have.
+    /// A required column.
     pub(super) const fn needed(name: &'static str, spellings: &'static [&'static str]) -> Self {
         Self { name, spellings, needed: true, repeats: false }
     }
 
-    /// One that a file may have.
+    /// An optional column.
     pub(super) const fn optional(name: &'static str, spellings: &'static [&'static str]) -> Self {
         Self { name, spellings, needed: false, repeats: false }
     }
@@ -148,7 +148,7 @@ pub(super) struct Layout {
     renamed: Vec<(usize, usize)>,
     /// Places that the operator mapped.
     explicit: Vec<usize>,
-    /// As the file writes them.
+    /// The headers as written in the file.
     pub(super) headers: Vec<String>,
     /// Places without a header, which must be empty.
     pub(super) unnamed: Vec<usize>,

@@ -1,5 +1,5 @@
-//! Dates as people write them. Whether `03/02/2027` begins with its day or its month is settled by the other dates of the
-//! file: one like `18/02/2027` tells.
+//! Parses dates in common formats. Whether `03/02/2027` starts with the day or the month is inferred from the file's
+//! other dates, such as `18/02/2027`.
 
 use super::values::{Read, problem};
 use clock::Wall;
@@ -11,7 +11,7 @@ const LAST_MINUTE: u32 = 86_340;
 
 pub(super) const DAY_MS: u64 = 86_400_000;
 
-/// What comes first in a date of two numbers and a year.
+/// The order of day and month in a numeric date.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DateOrder {
     /// `31/01/2027`.
@@ -21,7 +21,7 @@ pub enum DateOrder {
 }
 
 impl DateOrder {
-    /// Of the word that an operator wrote.
+    /// Parses the operator's keyword.
     #[must_use]
     pub fn of_word(word: &str) -> Option<Self> {
         match word {
@@ -56,10 +56,10 @@ enum Day {
     },
 }
 
-/// The dates of a file.
+/// The date parser of one file.
 #[derive(Debug, Default)]
 pub(super) struct Dates {
-    /// Of each column: most rows have the same one.
+    /// The last value of each column, cached because most rows have the same one.
     last: [Option<(String, Stamp)>; 2],
     order: Option<DateOrder>,
     /// Without it a date begins at midnight UTC, and a time of day is an error.
@@ -108,7 +108,7 @@ impl Dates {
     }
 
     fn day(&mut self, text: &str) -> Read<Day> {
-        // The `T` of a moment parts as a blank does; that of `Oct` does not.
+        // Treat the `T` of a timestamp as a separator, but not that of `OCT`.
         let parts_time = |(at, sign): (usize, char)| at == 10 && sign == 'T';
         let bare: String = text.char_indices().map(|sign| if parts_time(sign) { ' ' } else { sign.1 }).collect();
         let parts: Vec<&str> =
@@ -119,7 +119,7 @@ impl Dates {
             Some(at) => Ok(Day::Whole(at)),
             None => no_date(),
         };
-        // A time of midnight says nothing; any other would need its offset from UTC.
+        // A time of midnight can be ignored. Any other time would need a UTC offset.
         if parts.len() > 3 && numbers[3..].iter().any(|number| *number != Some(0)) {
             return no_date();
         }
@@ -146,7 +146,7 @@ impl Dates {
                 let told = match (first, second) {
                     (13.., 1..=12) => Some(DateOrder::DayFirst),
                     (1..=12, 13..) => Some(DateOrder::MonthFirst),
-                    // Nobody writes the month first with points.
+                    // Dates with dots always have the day first.
                     _ if text.contains('.') => Some(DateOrder::DayFirst),
                     _ => None,
                 };
@@ -238,7 +238,7 @@ impl Stamp {
 }
 
 impl Day {
-    /// Its begin, if days and months stand in this order; nothing if there is no such day.
+    /// The start of the date in this order; `None` if the date does not exist.
     fn settled(self, order: DateOrder) -> Option<Wall> {
         match (self, order) {
             (Self::Whole(at) | Self::Moment(at), _) => Some(at),
@@ -261,7 +261,7 @@ const fn full(year: u32) -> u32 {
     if year < 100 { 2000 + year } else { year }
 }
 
-/// The number of a month by its name in English, German, French or Spanish, of which the first three letters tell.
+/// The number of a month from its English, German, French or Spanish name, matched by its first letters.
 pub(super) fn month(name: &str) -> Option<u32> {
     const NAMES: [&[&str]; 12] = [
         &["jan", "ene"],

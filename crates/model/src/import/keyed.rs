@@ -1,4 +1,4 @@
-//! Rows of a file that each have a name or a number of their own, beside the table that holds such rows: served numbers and lines.
+//! Import logic shared by DIDs and SIP users: rows with a unique number or name, compared with their table.
 
 use super::list::Summary;
 use crate::change::Change;
@@ -12,19 +12,19 @@ use std::fmt::{Debug, Display};
 use std::path::Path;
 use std::sync::Arc;
 
-/// A row of such a table.
+/// A row with a unique key.
 pub(super) trait Keyed: PartialEq + Sized {
-    /// What no other row of the table has.
+    /// The row's unique key.
     type Key: Ord + Clone + Display + Debug;
 
-    /// All of the tables.
+    /// All rows of this type in the tables.
     fn there(tables: &Tables) -> &BTreeMap<Self::Key, Arc<Self>>;
 
     fn row(row: Arc<Self>) -> Row;
 
     fn row_key(key: Self::Key) -> RowKey;
 
-    /// The key, if it is that of such a row.
+    /// Extracts the key, if it belongs to this row type.
     fn key_of(key: &RowKey) -> Option<&Self::Key>;
 }
 
@@ -68,10 +68,10 @@ impl Keyed for User {
     }
 }
 
-/// The rows of a file, each once.
+/// The rows of a file, by key.
 #[derive(Debug)]
 pub(super) struct ByKey<T: Keyed> {
-    /// Whether the table is to become exactly these.
+    /// Whether these rows replace the whole table.
     pub(super) replace: bool,
     pub(super) rows: BTreeMap<T::Key, Arc<T>>,
 }
@@ -85,7 +85,7 @@ impl<T: Keyed> ByKey<T> {
         self.rows.values().cloned().map(T::row)
     }
 
-    /// Rows of the table that go because the list does not have them.
+    /// The table's rows that are deleted because the list does not have them.
     fn gone<'t>(&'t self, tables: &'t Tables) -> impl Iterator<Item = &'t T::Key> {
         T::there(tables).keys().filter(|key| self.replace && !self.rows.contains_key(*key))
     }
@@ -105,7 +105,8 @@ impl<T: Keyed> ByKey<T> {
         self.rows().for_each(|row| tables.put(row));
     }
 
-    /// The change of the tables, if they are valid then; else each mistake by `file` and the line of its row, where that is known.
+    /// The change to the tables, if the result is valid. Otherwise the errors, each with `file` and its row's line if
+    /// known.
     pub(super) fn change(
         &self,
         tables: &Tables,

@@ -1,4 +1,4 @@
-//! What a file has become: rows that can be weighed against the tables, put into them, and sent.
+//! The result of parsing a file: rows that can be compared with the tables, applied to them, and sent.
 
 use crate::change::Change;
 use crate::digits::Prefix;
@@ -25,37 +25,37 @@ pub trait List {
     /// A few rows as they were understood, for the operator to compare with the file.
     fn samples(&self) -> Vec<Sample>;
 
-    /// Takes from the tables what the file has no columns for, so that it stays.
+    /// Fills in columns that the file lacks from the tables, so that they stay unchanged.
     fn complete(&mut self, _tables: &Tables) {}
 
-    /// The deck whose prices it changes, if it does.
+    /// The deck whose rates the list changes, if any.
     fn prices_of(&self) -> Option<&Name> {
         None
     }
 
-    /// Whether the list is meant for these tables; what `change` finds out too, but at once.
+    /// Quickly checks that the list applies to these tables. `change` would detect the same.
     ///
     /// # Errors
-    /// It is not.
+    /// Fails if it does not.
     fn check(&self, _tables: &Tables) -> Result<(), Vec<Error>> {
         Ok(())
     }
 
-    /// Whether every row fits those of the tables, where some rule binds them to others.
+    /// Checks each row's references to other rows in the tables.
     ///
     /// # Errors
-    /// Those that do not, each with its line.
+    /// Returns the invalid rows, each with its line.
     fn fits(&self, _tables: &Tables) -> Result<(), Vec<Error>> {
         Ok(())
     }
 
-    /// Puts the rows into tables, in place of what was there if the list replaces it. Whether they fit is not looked at.
+    /// Puts the rows into the tables without validation, replacing the existing ones if the list says so.
     fn put_into(&self, tables: &mut Tables);
 
-    /// The change that the list makes of these tables.
+    /// The change that the list makes to these tables.
     ///
     /// # Errors
-    /// The tables after it would not be valid.
+    /// Fails if the resulting tables would be invalid.
     fn change(&self, tables: &Tables) -> Result<Change, Vec<Error>> {
         let mut after = tables.clone();
         self.put_into(&mut after);
@@ -94,7 +94,7 @@ pub(super) fn optional(value: Option<impl fmt::Display>) -> String {
     value.map_or_else(String::new, |value| value.to_string())
 }
 
-/// Cuts rows into pieces of `size`, the last one shorter.
+/// Splits rows into batches of `size`. The last may be shorter.
 pub(super) fn batches<T>(mut rows: impl Iterator<Item = T>, size: usize) -> impl Iterator<Item = Vec<T>> {
     std::iter::from_fn(move || {
         let batch: Vec<T> = rows.by_ref().take(size.max(1)).collect();
@@ -111,20 +111,20 @@ pub struct Summary {
     pub first: Option<Prefix>,
     /// The last one.
     pub last: Option<Prefix>,
-    /// The earliest and the latest begin of validity of rates that have one.
+    /// The earliest and latest effective date among the rates that have one.
     pub begins: Option<(Wall, Wall)>,
     /// Rows whose key is not in the tables.
     pub added: usize,
-    /// Rows that differ from that of their key.
+    /// Rows that differ from the existing row with their key.
     pub changed: usize,
-    /// Rows of the tables that go because the list replaces them.
+    /// Existing rows that are deleted because the list replaces them.
     pub removed: usize,
-    /// Rows that are in the tables as they are here.
+    /// Rows that are already in the tables unchanged.
     pub same: usize,
 }
 
 impl Summary {
-    /// Counts a key: whether its row was there, whether it is there now, and whether both are alike.
+    /// Counts a key by whether its row existed before, exists now, and is unchanged.
     pub(super) const fn count(&mut self, was: bool, is: bool, alike: bool) {
         match (was, is) {
             (true, true) if !alike => self.changed += 1,
@@ -147,7 +147,7 @@ impl Summary {
     }
 }
 
-/// As an operator reads it before saying yes.
+/// The summary that an operator reads before confirming.
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.rows, if self.rows == 1 { "row" } else { "rows" })?;
@@ -166,7 +166,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The line of each key that a file has had so far.
+/// The line of each key seen so far in a file.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     lines: Runs<Line>,
@@ -188,7 +188,7 @@ impl Entry for Line {
 }
 
 impl Seen {
-    /// Notes the line of a key; the line that it had before, if it had one.
+    /// Records a key's line. Returns its earlier line if it is a duplicate.
     pub(super) fn again(&mut self, digits: Prefix, from: Option<Wall>, line: u32) -> Option<u32> {
         let key = (digits.word(), from.map_or(0, |from| from.0.saturating_add(1)));
         let before = self.lines.get(key).map(|seen| seen.line);

@@ -1,13 +1,13 @@
-//! What is wrong with a file, up to a hundred places.
+//! Collects up to a hundred errors in a file.
 
 use crate::error::{Error, Place};
 use std::path::Path;
 use std::sync::Arc;
 
-/// How many are told; a file of the wrong kind has one on every line.
+/// The most errors reported. A file of the wrong kind has one on every line.
 const MAX: usize = 100;
 
-/// How much is shown of what a cell holds.
+/// The maximum length of a message that quotes a cell.
 const MAX_TEXT: usize = 300;
 
 /// Characters of any other message.
@@ -29,12 +29,12 @@ pub(super) fn begin(text: &str) -> String {
     excerpt(text, 40)
 }
 
-/// The mistakes of one file.
+/// The errors of one file.
 #[derive(Debug)]
 pub(super) struct Mistakes {
     file: Arc<Path>,
     errors: Vec<Error>,
-    /// Whether nothing that follows can be read.
+    /// Whether the rest of the file cannot be read.
     fatal: bool,
 }
 
@@ -48,19 +48,19 @@ impl Mistakes {
         Place { file: self.file.clone(), line }
     }
 
-    /// The lines that follow are those of a sheet.
+    /// Attributes the following errors to a sheet.
     pub(super) fn stand_in(&mut self, file: Arc<Path>) {
         self.file = file;
     }
 
-    /// In one cell; `place` is counted from 0, as records count.
+    /// Reports an error in one cell. `place` is the field index, counted from 0.
     pub(super) fn cell(&mut self, line: u32, place: usize, header: &str, what: String, mend: String) {
         let column = u32::try_from(place + 1).unwrap_or(u32::MAX);
         let (header, what, mend) = (excerpt(header, 64), excerpt(&what, MAX_TEXT), excerpt(&mend, MAX_MESSAGE));
         self.push(Error::Cell { place: self.place(line), column, header, what, mend });
     }
 
-    /// In a whole line.
+    /// Reports an error in a whole line.
     pub(super) fn line(&mut self, line: u32, what: String, mend: String) {
         self.at(self.place(line), what, mend);
     }
@@ -70,13 +70,13 @@ impl Mistakes {
         self.push(Error::Written { place, what: excerpt(&what, MAX_MESSAGE), mend: excerpt(&mend, MAX_MESSAGE) });
     }
 
-    /// After which nothing more is read.
+    /// Reports an error that stops reading.
     pub(super) fn fatal(&mut self, line: u32, what: &str, mend: &str) {
         self.line(line, what.into(), mend.into());
         self.stop();
     }
 
-    /// Nothing more is read.
+    /// Stops reading.
     pub(super) const fn stop(&mut self) {
         self.fatal = true;
     }
@@ -95,7 +95,7 @@ impl Mistakes {
         self.errors.is_empty()
     }
 
-    /// All of them; the last one says where reading ended, if there were too many.
+    /// All errors. If there were too many, a last one states where reading stopped.
     pub(super) fn into_errors(self) -> Vec<Error> {
         let mut errors = self.errors;
         if errors.len() >= MAX

@@ -1,20 +1,20 @@
-//! Prices as people write them: with signs of a currency, in cents, with a comma or a point.
+//! Parses prices in common formats: with currency symbols, in cents, and with a decimal comma or point.
 
 use super::columns::words;
 use super::currency;
 use super::values::{Read, problem};
 use rust_decimal::Decimal;
 
-/// What a cell for a price holds.
+/// The content of a price cell.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) enum Money {
     /// An amount, and the unit that is written next to it.
     Amount(Decimal, Unit),
-    /// A dash or `N/A`: there is none.
+    /// No price: a dash or `N/A`.
     None,
 }
 
-/// What parts the whole units of a price from the rest.
+/// The decimal separator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DecimalSign {
     /// `1,250` is one and a quarter.
@@ -24,7 +24,7 @@ pub enum DecimalSign {
 }
 
 impl DecimalSign {
-    /// Of the word that an operator wrote.
+    /// Parses the operator's keyword.
     #[must_use]
     pub fn of_word(word: &str) -> Option<Self> {
         match word {
@@ -38,7 +38,7 @@ impl DecimalSign {
 /// The unit that a header or a cell gives its amounts.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Unit {
-    /// They are hundredths.
+    /// The prices are in hundredths.
     pub(super) is_cents: bool,
     pub(super) currency: Option<&'static str>,
 }
@@ -51,7 +51,7 @@ const PENCE: [&str; 2] = ["p", "pence"];
 const NONE: [&str; 8] = ["-", "–", "—", "n/a", "na", "n.a.", "x", "none"];
 
 impl Unit {
-    /// `Rate (¢/min)`, `Price (EUR)`.
+    /// Parses a header such as `Rate (¢/min)` or `Price (EUR)`.
     pub(super) fn of_header(text: &str) -> Self {
         let is_pence = words(text).any(|word| PENCE.contains(&&*word));
         let is_cents = text.contains('¢') || words(&text.replace("C$", "")).any(|word| CENTS.contains(&&*word));
@@ -85,7 +85,7 @@ fn without_unit(text: &str) -> Option<(&str, Unit)> {
     Some((figure, Unit::default().and(before)?.and(&rest[figure.len()..])?))
 }
 
-/// Reads a price from nothing upwards. A comma whose meaning is not certain is refused, unless somebody has said the decimal sign.
+/// Parses a non-negative price. An ambiguous comma is rejected unless the decimal separator was specified.
 pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
     if let Some(amount) = plain(text).filter(|_| !may_part_thousands(text, sign)) {
         return Ok(Money::Amount(amount, Unit::default()));
@@ -107,7 +107,7 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
             Some(DecimalSign::Comma) => problem(format!("{text:?} is not a price with a decimal comma"), mend),
             Some(DecimalSign::Point) => problem(format!("{text:?} is not a price with a decimal point"), mend),
             None => {
-                // To say the sign helps only where it can be one.
+                // Suggest `--decimal` only if it would resolve the ambiguity.
                 let can_be_said = decimal_point(rest, Some(DecimalSign::Point)).is_some();
                 let what = format!("{text:?} is ambiguous: the comma may separate thousands");
                 problem(what, if can_be_said { "choose with --decimal comma or --decimal point" } else { mend })
@@ -124,7 +124,7 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
     }
 }
 
-/// Whether a point stands where one between thousands would, though the decimal sign is said to be a comma.
+/// Whether a point may be a thousands separator, given that the decimal separator is a comma.
 fn may_part_thousands(text: &str, sign: Option<DecimalSign>) -> bool {
     sign == Some(DecimalSign::Comma)
         && text.contains('.')
@@ -138,7 +138,7 @@ fn plain(text: &str) -> Option<Decimal> {
     if is_plain { Decimal::from_str_exact(text).ok() } else { None }
 }
 
-/// The text with a decimal point and nothing that parts thousands; nothing if that is not certain.
+/// Normalises text to a decimal point without thousands separators; `None` if it is ambiguous.
 fn decimal_point(text: &str, sign: Option<DecimalSign>) -> Option<String> {
     let is_blank = |sign: char| matches!(sign, ' ' | '\u{a0}' | '\u{202f}' | '\'' | '’');
     let text = text.trim_matches(is_blank);
@@ -161,7 +161,7 @@ fn decimal_point(text: &str, sign: Option<DecimalSign>) -> Option<String> {
     (is_decimal && !whole.contains(',')).then(|| [whole, ".", fraction].concat())
 }
 
-/// Whether signs part digits in threes, as in `1.234.567`; no such number begins with 0.
+/// Whether separators group the digits in threes, as in `1.234.567`. Such a number never starts with 0.
 fn is_grouped(whole: &str, parts: impl Fn(char) -> bool) -> bool {
     let mut groups = whole.split(parts);
     let first = groups.next().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Served numbers: the keys of `[[number]]` as columns.
+//! Imports DIDs. The columns are the keys of `[[number]]`.
 
 use super::cells::{Cells, Told};
 use super::columns::{Column, Layout};
@@ -21,20 +21,20 @@ use std::path::Path;
 use std::sync::Arc;
 
 reader! {
-    /// Reads a file of served numbers.
+    /// Reads a file of DIDs.
     Numbers of NumberForm => NumberList
 }
 
-/// How a file of served numbers is imported.
+/// The options for importing a file of DIDs.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct NumberOptions {
-    /// Whether the table becomes exactly the file.
+    /// Whether the file replaces the whole table.
     pub replace: bool,
-    /// Whose numbers they are that say nothing of it.
+    /// The account for rows without one.
     pub account: Option<Name>,
-    /// Where those lead that say nothing of it.
+    /// The destination for rows without one.
     pub to: Option<Destination>,
-    /// The country of numbers that have none.
+    /// The country for numbers without a country code.
     pub country: Option<Country>,
 }
 
@@ -48,27 +48,27 @@ impl Numbers {
     }
 }
 
-/// Served numbers, each once.
+/// A list of unique DIDs.
 #[derive(Debug)]
 pub struct NumberList {
     numbers: ByKey<Number>,
-    /// What it was read from.
+    /// The file that it was read from.
     file: Option<Arc<Path>>,
     seen: Seen,
     report: Report,
-    /// Columns that the file does not have: what they would say stays as it was.
+    /// Columns that the file does not have. Their existing values are kept.
     silent: Vec<usize>,
 }
 
 impl NumberList {
-    /// An empty one, to be filled row by row.
+    /// Creates an empty list, to be filled row by row.
     #[must_use]
     pub fn new(replace: bool) -> Self {
         let (numbers, seen) = (ByKey::new(replace), Seen::default());
         Self { numbers, file: None, seen, report: Report::default(), silent: Vec::new() }
     }
 
-    /// Whether the table is to become exactly these.
+    /// Whether the list replaces the whole table.
     #[must_use]
     pub const fn replaces(&self) -> bool {
         self.numbers.replace
@@ -80,7 +80,7 @@ impl NumberList {
         &self.numbers.rows
     }
 
-    /// Adds a number, in place of what the list had of it.
+    /// Adds a number, replacing any earlier entry for it.
     pub fn add(&mut self, number: Arc<Number>) {
         self.numbers.rows.insert(number.number, number);
     }
@@ -146,7 +146,7 @@ impl List for NumberList {
     }
 }
 
-/// The numbers so far.
+/// The DID import format and the rows read so far.
 #[derive(Debug)]
 struct NumberForm {
     list: NumberList,
@@ -166,7 +166,7 @@ const ON_NO_ANSWER: usize = 7;
 const ON_UNREACHABLE: usize = 8;
 const LAST: usize = 9;
 
-/// What stays as it was where a file has no column for it.
+/// The columns whose existing values are kept if a file lacks them.
 const KEPT: [usize; 7] = [ACCOUNT, ON_FAILURE, EMERGENCY_ADDRESS, RING_SECONDS, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE];
 
 impl Form for NumberForm {
@@ -262,7 +262,7 @@ impl NumberForm {
     }
 }
 
-/// Leaves where a number leads for one reason as it was.
+/// Keeps a DID's existing destination for one failure reason.
 fn keep_reason(row: &mut Number, was: &Number, column: usize) {
     let was = was.by_reason.as_deref();
     let mut by_reason = row.by_reason.take().map_or_else(ByReason::default, |by_reason| *by_reason);
@@ -274,7 +274,7 @@ fn keep_reason(row: &mut Number, was: &Number, column: usize) {
     row.by_reason = (by_reason != ByReason::default()).then(|| by_reason.into());
 }
 
-/// `trunk:acme-pbx`, also with a space in it.
+/// Parses a destination such as `trunk:acme-pbx`, ignoring spaces.
 fn destination(text: &str) -> Read<Destination> {
     let bare: String = text.split_whitespace().collect();
     match bare.parse() {

@@ -1,5 +1,6 @@
-//! Whole numbers in whichever dress people write them. Without a country they are those of the one that the operator names; whether ten
-//! digits alone are a number of North America is else settled by the other numbers of the file: one with its 1 tells.
+//! Parses full phone numbers in common formats. A number without a country code belongs to the country that the
+//! operator specifies. Without that option, ten bare digits count as North American only if another number in the file
+//! has country code 1.
 
 use super::codes::is_shortened;
 use super::mistakes::Mistakes;
@@ -7,21 +8,21 @@ use super::values::{Read, problem, whole};
 use crate::country::{Country, has_usual_length, may_be_block};
 use crate::digits::{BadDigits, E164};
 
-/// Numbers that a range may stand for.
+/// The most numbers that a range may expand to.
 const MOST: u64 = 10_000;
 
-/// Numbers whose length is compared with those of their country.
+/// How many numbers are checked for a valid length in their country.
 const LOOKED_AT: usize = 10_000;
 
-/// The numbers of a file.
+/// The phone number parser of one file.
 #[derive(Debug, Default)]
 pub(super) struct Phones {
-    /// That of numbers that have none.
+    /// The country for numbers without a country code.
     country: Option<Country>,
     looked_at: usize,
-    /// How many have not as many digits as those of their country, and the first of them with its line.
+    /// How many numbers have an invalid length for their country, and the first of them with its line.
     odd: Option<(usize, E164, u32)>,
-    /// The first that has no country, and its line.
+    /// The first number assumed to be North American, and its line.
     assumed: Option<(E164, u32)>,
     is_american: bool,
 }
@@ -31,7 +32,7 @@ impl Phones {
         Self { country, ..Self::default() }
     }
 
-    /// Notes a number that is served: one with a digit too many is dialled by nobody.
+    /// Checks a DID's length, because one with an extra digit would never be dialled.
     pub(super) fn look_at(&mut self, number: E164, line: u32) {
         self.looked_at += 1;
         if self.looked_at <= LOOKED_AT && !has_usual_length(number) {
@@ -40,7 +41,7 @@ impl Phones {
         }
     }
 
-    /// What an operator should know of them.
+    /// The note for the operator about numbers of invalid length.
     pub(super) fn note(&self) -> Option<String> {
         let (count, first, line) = self.odd?;
         Some(format!("numbers of unusual length for their country: {count} (first {first} on line {line})"))
@@ -58,7 +59,7 @@ impl Phones {
             return problem(format!("{text:?} is in scientific notation and has lost digits"), mend);
         }
         let bare: String = text.replace("(0)", "").chars().filter(|sign| !is_dress(*sign)).collect();
-        // A shorter one that begins with 011 is a number within a country: `0113 496 0000` is one of Leeds.
+        // A shorter number that starts with 011 is national: `0113 496 0000` is in Leeds.
         let from_america = || bare.strip_prefix("011").filter(|rest| rest.len() >= 10);
         let abroad = ["+", "00"].iter().find_map(|way| bare.strip_prefix(way)).or_else(from_america);
         if let (None, Some(country)) = (abroad, self.country) {
@@ -69,7 +70,8 @@ impl Phones {
             self.assumed.get_or_insert((number, line));
             return Ok(number);
         }
-        // A spreadsheet drops the `+` of what it takes for a number. With ten digits or less it may be a number within a country.
+        // Spreadsheets drop the `+` from values that they treat as numeric. With ten digits or fewer, the number may be
+        // national.
         let full = abroad.or_else(|| (bare.len() > 10 && !bare.starts_with('0')).then_some(&*bare));
         let number: E164 = full
             .map_or(Err(BadDigits::Local), |digits| ["+", digits].concat().parse())
@@ -82,7 +84,7 @@ impl Phones {
         Ok(number)
     }
 
-    /// All numbers have been read.
+    /// After the last number, reports an unconfirmed assumption that numbers are North American.
     pub(super) fn finish(&self, mistakes: &mut Mistakes) {
         if let (Some((number, line)), false) = (self.assumed, self.is_american) {
             let bare = &number.to_string()[2..];
@@ -92,7 +94,7 @@ impl Phones {
     }
 }
 
-/// A number as people of a country write it, with or without what they dial before it. A spreadsheet may have dropped that.
+/// Parses a national number, with or without its trunk prefix, which a spreadsheet may have dropped.
 fn within(country: Country, digits: &str, text: &str) -> Read<E164> {
     let (code, trunk) = (country.code(), country.trunk_prefix());
     let is_long = |rest: &&str| country.has_length(rest.len()) && rest.bytes().all(|digit| digit.is_ascii_digit());
@@ -123,13 +125,13 @@ fn unread<T>(text: &str, error: BadDigits) -> Read<T> {
     )
 }
 
-/// Ten digits as North America dials them: neither area nor exchange begins with 0 or 1.
+/// Whether these are ten North American digits: neither the area code nor the exchange starts with 0 or 1.
 fn is_within_america(digits: &str) -> bool {
     let bytes = digits.as_bytes();
     bytes.len() == 10 && bytes.iter().all(u8::is_ascii_digit) && bytes[0] > b'1' && bytes[3] > b'1'
 }
 
-/// Signs with which people part the digits of a number.
+/// Whether a character is a visual separator in phone numbers.
 fn is_dress(sign: char) -> bool {
     sign.is_whitespace() || "-./()'’–".contains(sign)
 }

@@ -19,7 +19,8 @@ reader! {
 }
 
 impl Ported {
-    /// `file` is for messages; `replace` is whether the table becomes exactly the file. `country` is that of numbers that have none.
+    /// Creates a reader. `file` is for messages, `replace` makes the file replace the whole table, and `country`
+    /// applies to numbers without a country code.
     #[must_use]
     pub fn new(file: &Path, replace: bool, country: Option<Country>) -> Self {
         let form = PortedForm { list: PortedList::new(replace), seen: Seen::default(), phones: Phones::of(country) };
@@ -27,7 +28,7 @@ impl Ported {
     }
 }
 
-/// Ported numbers, each once.
+/// A list of unique ported numbers.
 #[derive(Clone, Debug)]
 pub struct PortedList {
     replace: bool,
@@ -36,13 +37,13 @@ pub struct PortedList {
 }
 
 impl PortedList {
-    /// An empty one, to be filled from blocks.
+    /// Creates an empty list, to be filled from blocks.
     #[must_use]
     pub fn new(replace: bool) -> Self {
         Self { replace, ported: PortedRows::default(), report: Report::default() }
     }
 
-    /// Whether the table is to become exactly these.
+    /// Whether the list replaces the whole table.
     #[must_use]
     pub const fn replaces(&self) -> bool {
         self.replace
@@ -54,7 +55,7 @@ impl PortedList {
         &self.ported
     }
 
-    /// The list in blocks, in order: how it is sent.
+    /// The list encoded as blocks for sending, in order.
     pub fn blocks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
         batches(self.ported.iter(), block::MAX_ROWS).map(|rows| block::encode_ported(&rows))
     }
@@ -62,7 +63,7 @@ impl PortedList {
     /// Adds the numbers of a block.
     ///
     /// # Errors
-    /// It is no block of ported numbers.
+    /// Fails if the bytes are not a valid block of ported numbers.
     pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BadBlock> {
         block::decode_ported(bytes)?.into_iter().for_each(|row| self.ported.put(row));
         Ok(())
@@ -103,7 +104,7 @@ impl List for PortedList {
     }
 }
 
-/// The ported numbers so far.
+/// The ported number import format and the rows read so far.
 #[derive(Debug)]
 struct PortedForm {
     list: PortedList,
@@ -114,7 +115,7 @@ struct PortedForm {
 const NUMBER: usize = 0;
 const LRN: usize = 1;
 
-/// What a column of telephone numbers is called.
+/// Header aliases for a column of phone numbers.
 pub(super) const NUMBERS: &[&str] = &[
     "phonenumber",
     "telephonenumber",

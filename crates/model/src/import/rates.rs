@@ -1,4 +1,4 @@
-//! Rate decks as carriers send them.
+//! Import of rate decks in the formats that carriers send.
 
 mod figures;
 mod form;
@@ -29,18 +29,18 @@ use form::RateForm;
 use schedule::{END_OF_TIME, rate_at};
 use std::path::Path;
 
-/// What a price list means by a code that it marks as deleted. Carriers mean both.
+/// How to treat a prefix that a rate deck marks as deleted. Carriers use both meanings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Deleted {
-    /// It cannot be called any more.
+    /// The prefix is blocked.
     #[default]
     Closed,
-    /// It has no price of its own any more, and that of a shorter code holds.
+    /// The prefix loses its own rate, so the rate of a shorter prefix applies.
     Removed,
 }
 
 impl Deleted {
-    /// Of the word that an operator wrote.
+    /// Parses the operator's keyword.
     #[must_use]
     pub fn of_word(word: &str) -> Option<Self> {
         match word {
@@ -51,22 +51,22 @@ impl Deleted {
     }
 }
 
-/// What a file of rates is imported as.
+/// Options for a rate import.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RateOptions {
-    /// The deck that takes the rates. It must be in the tables, for a file does not say its currency.
+    /// The target deck. It must already exist, because the file does not define its currency.
     pub deck: Name,
-    /// The begin of validity of rows that say none.
+    /// Effective date for rows without one.
     pub from: Option<Wall>,
-    /// Whether the deck becomes exactly the file; else the rates that the file does not have stay.
+    /// Whether the file replaces the whole deck. Otherwise, rates missing from the file are kept.
     pub replace: bool,
-    /// How dates of numbers are meant that the file itself leaves open.
+    /// Day/month order for numeric dates, if the file is ambiguous.
     pub dates: Option<DateOrder>,
-    /// What a comma in a price is where the price leaves it open.
+    /// The meaning of a comma in an ambiguous price.
     pub decimal: Option<DecimalSign>,
-    /// What becomes of codes that the file marks as deleted.
+    /// How to treat prefixes that the file marks as deleted.
     pub deleted: Deleted,
-    /// The time. What replaces a deck leaves the prices of today in force until its own begin.
+    /// The current time. When a deck is replaced, current rates stay active until the new ones take effect.
     pub now: Wall,
 }
 
@@ -76,20 +76,20 @@ reader! {
 }
 
 impl Rates {
-    /// `file` is for messages.
+    /// `file` is used in error messages.
     #[must_use]
     pub fn new(file: &Path, options: RateOptions) -> Self {
         Self { sheet: Sheet::new(file, RateForm::new(options)) }
     }
 }
 
-/// The rates of a deck, each prefix and begin of validity once.
+/// The rates of a deck, unique by prefix and effective date.
 #[derive(Clone, Debug)]
 pub struct RateList {
     deck: Name,
     replace: bool,
     rates: Body,
-    /// Codes that are taken out, and since when.
+    /// Removed prefixes, with the time of removal.
     removed: Vec<(Prefix, Option<Wall>)>,
     now: Wall,
     /// The effective date of rows that have none.
@@ -99,7 +99,7 @@ pub struct RateList {
     report: Report,
     /// The rates of the file alone, once rates of the deck have been merged into `rates`.
     listed: Option<Body>,
-    /// What the file says nothing of, so that it stays as it was.
+    /// Fields missing from the file, which keep their existing values.
     silent: Silent,
     currency: Option<Denomination>,
 }
@@ -123,7 +123,7 @@ struct Silent {
 }
 
 impl RateList {
-    /// An empty one, to be filled from blocks.
+    /// Creates an empty list, to be filled from blocks.
     #[must_use]
     pub fn new(deck: Name, replace: bool) -> Self {
         Self {
@@ -141,41 +141,42 @@ impl RateList {
         }
     }
 
-    /// The deck that they are of.
+    /// The deck that the rates belong to.
     #[must_use]
     pub const fn deck(&self) -> &Name {
         &self.deck
     }
 
-    /// Whether the deck is to become exactly these.
+    /// Whether these rates replace the whole deck.
     #[must_use]
     pub const fn replaces(&self) -> bool {
         self.replace
     }
 
-    /// How many there are.
+    /// The number of rates.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.rates.len()
     }
 
-    /// Whether there is none.
+    /// Whether the list has no rates.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The rates by prefix, then by begin of validity.
+    /// The rates, ordered by prefix, then by effective date.
     pub fn prices(&self) -> impl Iterator<Item = Price> + '_ {
         self.rates.iter()
     }
 
-    /// The list in blocks, in order: how it is sent.
+    /// Encodes the list as ordered blocks for sending.
     pub fn blocks(&self) -> impl Iterator<Item = Vec<u8>> + '_ {
         batches(self.prices(), block::MAX_ROWS).map(|prices| block::encode_rates(&prices))
     }
 
-    /// As if the file did not name destinations: a node of an older release could not keep the names, and prices must not wait for its upgrade.
+    /// Drops the destination names. A node on an older release cannot store them, and rates must not wait for its
+    /// upgrade.
     #[must_use]
     pub fn without_names(mut self) -> Self {
         if !std::mem::replace(&mut self.silent.destination, true) {
@@ -207,7 +208,7 @@ impl RateList {
     /// Adds the rates of a block.
     ///
     /// # Errors
-    /// It is no block of rates.
+    /// Returns an error if `bytes` is not a rate block.
     pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BadBlock> {
         block::decode_rates(bytes)?.iter().for_each(|price| self.rates.put(price));
         Ok(())
@@ -283,7 +284,7 @@ impl List for RateList {
             let ignore = ignore.as_ref().map_or_else(String::new, |option| format!(", or skip the note with {option}"));
             return wrong(what, format!("import it into a deck in that currency{ignore}"));
         }
-        // A price without a begin holds since ever, so one that began later wins over it.
+        // An undated rate has always applied, so an existing rate with an effective date would override it.
         let is_ended = |price: &Price| {
             let was = deck.body().get(price.prefix, price.from);
             price.to.is_some() && was.is_some_and(|was| Price { to: price.to, ..was } == *price)
@@ -313,7 +314,7 @@ impl List for RateList {
 
     fn change(&self, tables: &Tables) -> Result<crate::Change, Vec<Error>> {
         self.check(tables)?;
-        // No rule binds a rate to another row, so the tables stay as valid as they were.
+        // No validation rule links a rate to another row, so the tables stay valid.
         let mut after = tables.clone();
         self.put_into(&mut after);
         Ok(tables.diff(&after))

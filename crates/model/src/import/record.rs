@@ -1,17 +1,18 @@
-//! Records of CSV (RFC 4180) out of bytes that come in pieces: fields, quotes and the line on which each record begins.
+//! Streaming CSV parser (RFC 4180): handles fields and quotes, and tracks the line on which each record starts.
 //!
-//! Stricter than many readers: a quote opens only at the begin of a field, and after the closing one the field ends.
+//! Stricter than many parsers: a quote can only open at the start of a field, and the field must end after the closing
+//! quote.
 
-/// The most bytes of a record; a longer one has a quote that nobody closed.
+/// Maximum record size in bytes. A longer record indicates an unclosed quote.
 pub(super) const MAX_BYTES: usize = 64 * 1024;
 
-/// One record, its fields without their quotes.
+/// One CSV record, with its fields unquoted.
 #[derive(Clone, Default, Debug)]
 pub(super) struct Record {
     bytes: Vec<u8>,
-    /// Where each field ends.
+    /// The end offset of each field.
     ends: Vec<usize>,
-    /// The line on which it begins, counted from 1.
+    /// The 1-based line on which the record starts.
     pub(super) line: u32,
 }
 
@@ -20,7 +21,7 @@ impl Record {
         self.ends.len()
     }
 
-    /// A field without the white space around it. What is not UTF-8 is shown as such, and no value takes it.
+    /// Returns a trimmed field. Invalid UTF-8 yields U+FFFD, which no value parser accepts.
     pub(super) fn field(&self, at: usize) -> Option<&str> {
         let end = *self.ends.get(at)?;
         let begin = at.checked_sub(1).map_or(0, |before| self.ends[before]);
@@ -58,7 +59,7 @@ impl Record {
         text
     }
 
-    /// Whether nothing is written in it.
+    /// Whether the record contains only whitespace.
     pub(super) fn is_blank(&self) -> bool {
         self.bytes.iter().all(u8::is_ascii_whitespace)
     }
@@ -70,7 +71,7 @@ impl Record {
     }
 }
 
-/// Why no further record can be told from the next.
+/// A syntax error after which record boundaries cannot be found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Broken {
     /// Text between a closing quote and the separator.
@@ -81,20 +82,20 @@ pub(super) enum Broken {
     Long,
 }
 
-/// Where in a record the next byte stands.
+/// The parser's position within a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum At {
     /// Before the first byte of a record.
     Start,
-    /// At the begin of a field.
+    /// At the start of a field.
     Begin,
     Plain,
     Quoted,
-    /// After a quote within quotes: the closing one, or the first of two that mean one.
+    /// After a quote inside a quoted field: either the closing quote or the first of an escaped pair.
     Quote,
 }
 
-/// Gathers records.
+/// Assembles records from chunks of bytes.
 #[derive(Debug)]
 pub(super) struct Records {
     separator: u8,
@@ -104,12 +105,12 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// `line` is that of the first byte to come.
+    /// `line` is the line number of the first input byte.
     pub(super) fn new(separator: u8, line: u32) -> Self {
         Self { separator, at: At::Start, line, record: Record { line, ..Record::default() } }
     }
 
-    /// Takes bytes up to the end of the next record, and moves `bytes` behind them; nothing if they end before it.
+    /// Consumes `bytes` up to the end of the next record. Returns `None` if the input ends first.
     pub(super) fn next(&mut self, bytes: &mut &[u8]) -> Result<Option<&Record>, Broken> {
         if self.at == At::Start {
             self.record.clear(self.line);
@@ -134,7 +135,7 @@ impl Records {
         Ok(None)
     }
 
-    /// What stands after the last line end, if anything does.
+    /// Returns the record after the last line break, if any.
     pub(super) fn last(&mut self) -> Result<Option<&Record>, Broken> {
         if self.at == At::Quoted {
             return Err(Broken::OpenQuote);
@@ -142,7 +143,7 @@ impl Records {
         Ok(if self.at == At::Start { None } else { Some(self.close()) })
     }
 
-    /// The rest of a field without quotes, as far as it is here.
+    /// Consumes the available part of an unquoted field.
     fn run(&mut self, bytes: &mut &[u8]) {
         let separator = self.separator;
         let end = bytes.iter().position(|byte| *byte == separator || *byte == b'\n').unwrap_or(bytes.len());
@@ -180,7 +181,7 @@ impl Records {
         &self.record
     }
 
-    /// The line of the byte to come.
+    /// The line number of the next byte.
     pub(super) const fn line(&self) -> u32 {
         self.line
     }

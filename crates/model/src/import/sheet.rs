@@ -46,7 +46,7 @@ pub(super) trait Form {
     /// Checks the header.
     fn check(&mut self, layout: &Layout, mistakes: &mut Mistakes);
 
-    /// Takes one row.
+    /// Processes one data row.
     fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes);
 
     /// Rows so far, after ranges are expanded.

@@ -1,8 +1,8 @@
-//! Billing steps as senders write them: `60/1`, `30+6`, `60:60`, `per second`.
+//! Parses billing increments as carriers write them: `60/1`, `30+6`, `60:60`, `per second`.
 
 use super::values::{DAY, Read, problem, seconds};
 
-/// Seconds billed at least, and seconds of each further step.
+/// Returns the initial and subsequent increments in seconds.
 pub(super) fn steps(text: &str) -> Read<(u32, u32)> {
     if let Some((initial, next)) = made_a_date(text) {
         let what = format!("{text:?} is a date, probably made by a spreadsheet from the increment {initial}/{next}");
@@ -27,7 +27,7 @@ pub(super) fn steps(text: &str) -> Read<(u32, u32)> {
     }
 }
 
-/// `30-Jun`, or a whole date: what the first of them was.
+/// Recovers increments that a spreadsheet converted to a date, such as `30-Jun` or a full date.
 fn made_a_date(text: &str) -> Option<(u32, u32)> {
     const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
     let parts: Vec<&str> = text.split(['-', ' ', '.']).collect();

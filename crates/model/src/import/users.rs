@@ -1,4 +1,4 @@
-//! Lines: the keys of `[[user]]` as columns, a phone on each.
+//! Import of SIP users: one per row, with the keys of `[[user]]` as columns.
 
 use super::cells::{Cells, Told};
 use super::columns::{Column, Layout};
@@ -21,23 +21,23 @@ use std::path::Path;
 use std::sync::Arc;
 
 reader! {
-    /// Reads a file of lines.
+    /// Reads a file of SIP users.
     Users of UserForm => UserList
 }
 
-/// How a file of lines is imported.
+/// Options for a SIP user import.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct UserOptions {
-    /// Whether the table becomes exactly the file.
+    /// Whether the file replaces the whole table.
     pub replace: bool,
-    /// Whose lines they are that say nothing of it.
+    /// The account for rows without one.
     pub account: Option<Name>,
-    /// The country of callers' numbers that have none.
+    /// The country for caller IDs without a country code.
     pub country: Option<Country>,
 }
 
 impl Users {
-    /// `file` is for messages.
+    /// `file` is used in error messages.
     #[must_use]
     pub fn new(file: &Path, options: UserOptions) -> Self {
         let UserOptions { replace, account, country } = options;
@@ -47,15 +47,15 @@ impl Users {
     }
 }
 
-/// How the file has one of them.
+/// How a user appears in the file.
 #[derive(Clone, Copy, Debug)]
 struct Written {
     line: u32,
-    /// Else it keeps the password that it has.
+    /// If false, the user keeps its existing password.
     has_secret: bool,
 }
 
-/// Lines, each once.
+/// Imported SIP users, unique by name.
 #[derive(Debug)]
 pub struct UserList {
     users: ByKey<User>,
@@ -87,7 +87,7 @@ impl List for UserList {
         spread(self.users.rows.values(), self.users.rows.len()).map(sample).collect()
     }
 
-    /// Whoever is new needs a password.
+    /// Checks that every new user has a password.
     fn check(&self, tables: &Tables) -> Result<(), Vec<Error>> {
         let is_new = |(name, written): &(&Name, &Written)| !written.has_secret && !tables.users().contains_key(*name);
         let told = |(name, written): (&Name, &Written)| Error::Written {
@@ -106,7 +106,7 @@ impl List for UserList {
             if self.written.get(name).is_some_and(|written| !written.has_secret) {
                 user.ha1.clone_from(&was.ha1);
             }
-            // No column of a file says how a phone proves who it is, what it can encrypt, or how somebody dials.
+            // The digest algorithm, numbering and SRTP settings have no columns, so they are kept.
             user.digest = was.digest;
             user.numbering.clone_from(&was.numbering);
             user.srtp = was.srtp;
@@ -157,7 +157,7 @@ const PLAN: usize = 4;
 const EXTENSION: usize = 5;
 const CHANNELS: usize = 6;
 
-/// What stays as it was where a file has no column for it.
+/// Fields that keep their values if the file has no column for them.
 const KEPT: [usize; 5] = [ACCOUNT, CALLER, PLAN, EXTENSION, CHANNELS];
 
 impl Form for UserForm {
@@ -220,7 +220,7 @@ impl UserForm {
         self.list
     }
 
-    /// With whether the file says its password.
+    /// Returns the user and whether the row has a password.
     fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(User, bool), Told> {
         let user = cells.need(NAME, mistakes, name);
         let password = cells.get(PASSWORD, mistakes, password);
@@ -247,10 +247,10 @@ impl UserForm {
     }
 }
 
-/// Never shown, also not in a message.
+/// Parses a password. Error messages never include it.
 fn password(text: &str) -> Read<String> {
     match check_words(text) {
-        // Some systems save `é` as two signs, and a phone sends it as one: nobody could log in.
+        // Some systems store `é` as two code points while phones send one, so authentication would always fail.
         Ok(()) if text.contains(|sign: char| matches!(sign, '\u{300}'..='\u{36f}')) => problem(
             "the password has combining accents, which phones send differently",
             "retype those letters, or use others",
@@ -261,7 +261,7 @@ fn password(text: &str) -> Read<String> {
     }
 }
 
-/// A line has one short number, never a range.
+/// Parses an extension. A SIP user has a single one, never a range.
 fn extension(text: &str) -> Read<Extension> {
     match whole(text).parse::<Extension>() {
         Ok(extension) if !extension.as_str().contains('x') => Ok(extension),

@@ -4,14 +4,14 @@ use crate::rows::{Name, check_words, is_name};
 use std::borrow::Cow;
 use std::fmt::Display;
 
-/// What is wrong with a cell, and how it is mended.
+/// An error in a cell, and its suggested fix.
 #[derive(Debug)]
 pub(super) struct Problem {
     pub(super) what: String,
     pub(super) mend: String,
 }
 
-/// What a cell says, or what is wrong with it.
+/// The result of parsing a cell.
 pub(super) type Read<T> = Result<T, Problem>;
 
 /// A [`Problem`].
@@ -19,7 +19,8 @@ pub(super) fn problem<T>(what: impl Display, mend: impl Display) -> Read<T> {
     Err(Problem { what: what.to_string(), mend: mend.to_string() })
 }
 
-/// A whole number without the `.0` that programs write behind it, and with all its digits where a spreadsheet has lost none: `1.03E+02`.
+/// Normalises an integer: strips a trailing `.0`, and expands scientific notation such as `1.03E+02` if no digits were
+/// lost.
 pub(super) fn whole(text: &str) -> Cow<'_, str> {
     let is_plain = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
     if let Some((number, "0" | "00")) = text.split_once('.')
@@ -62,7 +63,8 @@ pub(super) fn name(text: &str) -> Read<Name> {
     }
 }
 
-/// Text on one line with plain blanks: an address may have line ends, and a web page hard blanks.
+/// Collapses whitespace to plain spaces. An address may contain line breaks, and text from a web page non-breaking
+/// spaces.
 pub(super) fn on_one_line(text: &str) -> Cow<'_, str> {
     if text.chars().all(|sign| sign == ' ' || !sign.is_whitespace()) {
         return Cow::Borrowed(text);

@@ -1,4 +1,4 @@
-//! `[[account]]`: whom calls are charged to, a customer, a vendor or both.
+//! `[[account]]`: a customer, a vendor or both, to which calls are charged.
 
 use super::{Name, Numbering, words};
 use crate::digits::serde_by_text;
@@ -10,28 +10,28 @@ use std::str::FromStr;
 words! {
     /// How an account pays.
     Billing {
-        /// On an invoice, afterwards.
+        /// By invoice, in arrears.
         Postpaid = "postpaid",
-        /// From a balance, beforehand.
+        /// From a balance, in advance.
         Prepaid = "prepaid",
     }
 }
 
 words! {
-    /// What a node does with calls that need more of the account's money than it holds, while it cannot reach the ledger.
+    /// How a node that cannot reach the ledger treats calls that need more credit than it has been allocated.
     WithoutLedger {
-        /// It refuses new ones, and ends those that are up when what they have reserved is used up.
+        /// Reject new calls, and end established ones when their reservation runs out.
         Refuse = "refuse",
-        /// It lets them go on, and books them later.
+        /// Let calls continue, and post their charges later.
         Allow = "allow",
     }
 }
 
-/// A currency by its three letters (ISO 4217).
+/// A three-letter ISO 4217 currency code.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Currency([u8; 3]);
 
-/// Some text is no currency.
+/// The text is not a currency code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a currency is three capital letters, for example EUR")]
 pub struct BadCurrency;
@@ -72,40 +72,40 @@ serde_by_text!(Currency, "a currency of three letters");
 pub struct Account {
     /// Unique among accounts.
     pub name: Name,
-    /// Of its balance and limits.
+    /// The currency of the balance and limits.
     pub currency: Currency,
     /// How it pays.
     pub billing: Billing,
     /// The opening balance of a prepaid account.
     pub balance: Option<Decimal>,
-    /// The most that its calls may cost a day.
+    /// Maximum spend per day.
     pub daily_spend_limit: Option<Decimal>,
-    /// What we charge for calls from its trunks.
+    /// The rate deck used to bill calls from the account's trunks.
     pub sell_deck: Option<Name>,
-    /// The plan of its users, and of calls that its numbers forward.
+    /// The routing plan for the account's SIP users and for calls forwarded by its DIDs.
     pub plan: Option<Name>,
-    /// Concurrent calls over all its trunks and lines in the whole cluster; 0 is no limit.
+    /// Cluster-wide limit on concurrent calls across all its trunks and SIP users; 0 is unlimited.
     #[serde(default)]
     pub channels: u32,
-    /// New calls a second over all of them; 0 is no limit.
+    /// CPS limit across all its trunks and SIP users; 0 is unlimited.
     #[serde(default)]
     pub cps: u32,
-    /// How its trunks and lines dial and want numbers, where they do not say it themselves.
+    /// Default number format for the account's trunks and SIP users.
     #[serde(default)]
     pub numbering: Option<Box<Numbering>>,
-    /// How far below zero a postpaid account may come; absent is no limit.
+    /// How far a postpaid balance may go below zero; `None` is unlimited.
     #[serde(default)]
     pub credit_limit: Option<Decimal>,
-    /// By which its days and months are counted, as the IANA names it; absent is UTC.
+    /// The IANA time zone for day and month boundaries; `None` is UTC.
     #[serde(default)]
     pub timezone: Option<Name>,
-    /// The operator is told when its balance falls below this.
+    /// The operator is notified when the balance falls below this.
     #[serde(default)]
     pub warn_below: Option<Decimal>,
-    /// Where he is told: an address of HTTP that takes a POST.
+    /// The webhook URL to which that notification is POSTed.
     #[serde(default)]
     pub warn_url: Option<Name>,
-    /// What becomes of its calls on a node that is cut off from the ledger.
+    /// How a node that cannot reach the ledger treats the account's calls.
     #[serde(default)]
     pub without_ledger: WithoutLedger,
 }

@@ -1,4 +1,4 @@
-//! `[[deck]]` and `[[deck.rate]]`: what calls cost by destination.
+//! `[[deck]]` and `[[deck.rate]]`: call rates by destination.
 
 use super::{Currency, Name};
 use crate::breakout::Breakout;
@@ -7,44 +7,44 @@ use clock::Wall;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-/// The head of a rate deck.
+/// A rate deck's header.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Deck {
     /// Unique among decks.
     pub name: Name,
-    /// Of all its rates.
+    /// The currency of all its rates.
     pub currency: Currency,
 }
 
-/// The price of calls to one prefix during one time. Its key is deck, prefix and `from`.
+/// The rate for one prefix during one period. Its key is deck, prefix and `from`.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Rate {
-    /// The deck that it stands in.
+    /// The deck that the rate belongs to.
     pub deck: Name,
     /// The destination.
     pub prefix: Prefix,
-    /// A minute.
+    /// Price per minute.
     pub rate: Decimal,
-    /// Once a call.
+    /// Charged once per call.
     pub connect_fee: Decimal,
-    /// Seconds billed at least.
+    /// Initial billing increment: the minimum billed seconds.
     pub initial: u32,
-    /// Seconds of each further step; at least 1.
+    /// Subsequent billing increment in seconds; at least 1.
     pub next: u32,
-    /// First moment of validity; absent is since ever.
+    /// Start of validity (inclusive); `None` is unbounded.
     pub from: Option<Wall>,
-    /// First moment past validity; absent is for ever.
+    /// End of validity (exclusive); `None` is unbounded.
     pub to: Option<Wall>,
-    /// Calls there are neither sold nor bought, whatever a shorter prefix costs.
+    /// The destination is blocked for selling and buying, even if a shorter prefix has a rate.
     #[serde(default)]
     pub closed: bool,
-    /// What the price list calls it.
+    /// The destination's name in the rate deck.
     #[serde(default)]
     pub destination: Breakout,
 }
 
 impl Rate {
-    /// Without the name of its deck.
+    /// Returns the rate without its deck name.
     #[must_use]
     pub const fn price(&self) -> Price {
         let Self { prefix, rate, connect_fee, initial, next, from, to, closed, destination, deck: _ } = *self;
@@ -52,31 +52,31 @@ impl Rate {
     }
 }
 
-/// A rate without the name of its deck: what a look-up, a block or a price list holds.
+/// A rate without its deck name, as used in lookups, blocks and imported lists.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Price {
     /// The destination.
     pub prefix: Prefix,
-    /// A minute.
+    /// Price per minute.
     pub rate: Decimal,
-    /// Once a call.
+    /// Charged once per call.
     pub connect_fee: Decimal,
-    /// Seconds billed at least.
+    /// Initial billing increment: the minimum billed seconds.
     pub initial: u32,
-    /// Seconds of each further step; at least 1.
+    /// Subsequent billing increment in seconds; at least 1.
     pub next: u32,
-    /// First moment of validity; absent is since ever.
+    /// Start of validity (inclusive); `None` is unbounded.
     pub from: Option<Wall>,
-    /// First moment past validity; absent is for ever.
+    /// End of validity (exclusive); `None` is unbounded.
     pub to: Option<Wall>,
-    /// Calls there are neither sold nor bought, whatever a shorter prefix costs.
+    /// The destination is blocked for selling and buying, even if a shorter prefix has a rate.
     pub closed: bool,
-    /// What the price list calls it.
+    /// The destination's name in the rate deck.
     pub destination: Breakout,
 }
 
 impl Price {
-    /// The rate of a deck.
+    /// Converts to a rate of the given deck.
     #[must_use]
     pub fn of_deck(&self, deck: &Name) -> Rate {
         let Self { prefix, rate, connect_fee, initial, next, from, to, closed, destination } = *self;

@@ -1,19 +1,19 @@
-//! `[[exchange]]`: what currencies are worth in each other.
+//! `[[exchange]]`: currency exchange rates.
 
 use super::Currency;
 use clock::Wall;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-/// What one unit of a currency is worth in another since a moment. Its key is all but the rate.
+/// An exchange rate with its effective date. Its key is every field except `rate`.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Exchange {
-    /// One unit of this …
+    /// The base currency.
     pub from: Currency,
-    /// … is worth so much of that.
+    /// The quote currency: one unit of `from` is worth `rate` units of it.
     pub to: Currency,
     /// Above zero.
     pub rate: Decimal,
-    /// First moment; absent is since ever. It lasts until the next one of both.
+    /// The effective date; `None` is unbounded. The rate applies until the next one for the same pair.
     pub since: Option<Wall>,
 }

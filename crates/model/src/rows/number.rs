@@ -1,4 +1,4 @@
-//! `[[number]]`: the numbers that we serve; `[[ported]]`: the numbers that moved to another network.
+//! `[[number]]`: DIDs. `[[ported]]`: numbers ported to another network.
 
 use super::Name;
 use crate::digits::{E164, serde_by_text};
@@ -6,23 +6,23 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
 use std::str::FromStr;
 
-/// How many numbers may lead to each other in a chain.
+/// Maximum length of a chain of DIDs that forward to each other.
 pub const MAX_CHAIN: usize = 8;
 
-/// Where a served number leads.
+/// Where calls to a DID are routed.
 #[derive(Clone, PartialEq, Eq, Debug, Hash)]
 pub enum Destination {
-    /// To a trunk: where it is registered, or else its gateways.
+    /// To a trunk: its registered contacts, or else its gateways.
     Trunk(Name),
-    /// To the contacts of a line.
+    /// To the contacts of a SIP user.
     User(Name),
     /// As if this number had been called.
     Number(E164),
-    /// By the routes of a plan.
+    /// Through a routing plan.
     Plan(Name),
 }
 
-/// Some text names no destination.
+/// The text is not a valid destination.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a destination is `trunk:NAME`, `user:NAME`, `number:+…` or `plan:NAME`")]
 pub struct BadDestination;
@@ -55,41 +55,42 @@ impl fmt::Display for Destination {
 
 serde_by_text!(Destination, "a destination");
 
-/// A number that we serve.
+/// A DID.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Number {
-    /// The number itself, its key.
+    /// The primary key.
     pub number: E164,
-    /// Whose it is.
+    /// The owning account.
     pub account: Option<Name>,
     /// Where calls to it go.
     pub to: Destination,
-    /// Where they go when `to` cannot be reached or does not answer in `ring_seconds`, and nothing below says more.
+    /// Fallback if `to` is unreachable or does not answer within `ring_seconds`, unless `by_reason` has a more specific
+    /// one.
     pub on_failure: Option<Destination>,
-    /// Where they go by the reason for which `to` did not take them.
+    /// Fallbacks by failure reason.
     #[serde(default)]
     pub by_reason: Option<Box<ByReason>>,
     /// How long `to` may ring.
     pub ring_seconds: Option<u32>,
-    /// Where its caller stands, for the emergency services.
+    /// The caller's location, for emergency services.
     pub emergency_address: Option<String>,
 }
 
-/// Where calls go that `to` did not take. Few numbers have any of it.
+/// Fallback destinations by the reason that `to` failed. Few DIDs have any.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct ByReason {
     /// When `to` is busy, or declines.
     pub busy: Option<Destination>,
-    /// When it rings and nobody answers.
+    /// When `to` rings without answer.
     pub no_answer: Option<Destination>,
-    /// When it is not registered, or cannot be reached.
+    /// When `to` is unregistered or unreachable.
     pub unreachable: Option<Destination>,
 }
 
-/// A number that moved: calls to it are routed by another one.
+/// A ported number, whose calls are routed by its LRN.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Ported {
-    /// The number that was dialled, its key.
+    /// The dialled number; the primary key.
     pub number: E164,
     /// The routing number (LRN, RFC 4694 `rn`).
     pub lrn: E164,

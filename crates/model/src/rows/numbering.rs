@@ -1,6 +1,7 @@
-//! `numbering` of accounts, trunks and lines: where somebody stands, how it dials, and how it wants numbers and identities.
+//! The `numbering` setting of accounts, trunks and SIP users: a peer's location, dialling formats, and the number and
+//! identity formats it expects.
 //!
-//! What a trunk or line does not write holds as its account has it. Where nobody writes anything, numbers are international ones.
+//! Trunks and SIP users inherit unset values from their account. By default, numbers are international.
 
 use super::{Name, words};
 use crate::country::Country;
@@ -10,11 +11,12 @@ use std::fmt;
 use std::str::FromStr;
 
 words! {
-    /// A way to dial that is understood. `+` always is.
+    /// An accepted dialling format. `+` is always accepted.
     Dials {
-        /// As within the country, and with its country code alone: `020 7123 0000`, in North America also ten digits.
+        /// National format, or the peer's own country code without a prefix: `020 7123 0000`, and also ten digits in
+        /// North America.
         National = "national",
-        /// With the country's prefix for foreign numbers: `00 1 202 555 0199`, `011 44 20 7123 0000`.
+        /// With the country's international prefix: `00 1 202 555 0199`, `011 44 20 7123 0000`.
         International = "international",
         /// Without the area code.
         Local = "local",
@@ -26,35 +28,35 @@ words! {
 }
 
 words! {
-    /// How a number is written.
+    /// An outgoing number format.
     Format {
         /// `+442071230000`.
         Plus = "+e164",
         /// `442071230000`.
         E164 = "e164",
-        /// With the country's prefix for foreign numbers, its own too: `00442071230000`.
+        /// With the international prefix, even for domestic numbers: `00442071230000`.
         International = "international",
         /// As dialled in the country: `02071230000`, `0012025550199`.
         National = "national",
-        /// The same without the trunk prefix: `2071230000`, `0012025550199`.
+        /// Like `National`, without the trunk prefix: `2071230000`, `0012025550199`.
         Nsn = "nsn",
     }
 }
 
 words! {
-    /// How an emergency or a short number is written.
+    /// The format of an emergency or short number.
     Short {
-        /// As it was dialled: `112`.
+        /// As dialled: `112`.
         Dialled = "dialled",
         /// With the country code: `+44112`.
         E164 = "e164",
-        /// As the service that it stands for (RFC 5031): `urn:service:sos`. Only for emergency numbers.
+        /// As a service URN (RFC 5031): `urn:service:sos`. Only for emergency numbers.
         Urn = "urn",
     }
 }
 
 words! {
-    /// A header that says who calls.
+    /// A header that carries the caller's identity.
     Identity {
         /// From.
         From = "from",
@@ -68,74 +70,74 @@ words! {
 }
 
 words! {
-    /// What the Request-URI of a call to a registered contact is.
+    /// The Request-URI of a call to a registered contact.
     RequestUri {
-        /// What the contact has registered.
+        /// The registered Contact URI.
         Contact = "contact",
         /// The called number at the contact's host.
         Number = "number",
     }
 }
 
-/// How somebody dials, and how it wants numbers and identities.
+/// A peer's dialling formats, and the number and identity formats it expects.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Numbering {
-    /// Where it stands.
+    /// The peer's country.
     pub country: Option<Country>,
-    /// What stands before its local numbers, without the trunk prefix.
+    /// The area code for local numbers, without the trunk prefix.
     pub area_code: Option<Prefix>,
-    /// The ways of dialling that are understood; empty is as people there dial.
+    /// The accepted dialling formats; empty means the country's usual ones.
     pub dials: Vec<Dials>,
-    /// How called numbers are written to it.
+    /// The format of called numbers sent to the peer.
     pub called: Option<Format>,
-    /// How callers' numbers are written to it.
+    /// The format of calling numbers sent to the peer.
     pub caller: Option<Format>,
-    /// How short numbers are written to it.
+    /// The format of short numbers sent to the peer.
     pub short: Option<Short>,
-    /// How emergency numbers are written to it.
+    /// The format of emergency numbers sent to the peer.
     pub emergency: Option<Short>,
-    /// The headers in which it is told who calls; empty is From and P-Asserted-Identity.
+    /// The headers that carry the caller's identity to the peer; empty means From and P-Asserted-Identity.
     pub identity: Vec<Identity>,
-    /// Whether it is told callers' names.
+    /// Whether caller names are sent to the peer.
     pub names: Option<bool>,
-    /// The host of our addresses as it knows us.
+    /// The host part of our URIs, as the peer expects it.
     pub domain: Option<Name>,
-    /// What the Request-URI is where it has registered.
+    /// The Request-URI to use if the peer has registered.
     pub request_uri: Option<RequestUri>,
 }
 
-/// A short number, or a range of them: `101`, `2xxx`, each `x` any digit.
+/// An extension or a range of extensions: `101`, `2xxx`, where `x` matches any digit.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Extension(Name);
 
-/// Some text is no short number.
+/// The text is not a valid extension.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("write 2 to 8 digits, for example \"101\", or a range with `x` for any digit, \"2xxx\"")]
 pub struct BadExtension;
 
 impl Extension {
-    /// Whether `dialled` is it, or one of its range.
+    /// Whether `dialled` matches this extension or range.
     #[must_use]
     pub fn holds(&self, dialled: &str) -> bool {
         let fits = |(own, digit): (u8, u8)| digit.is_ascii_digit() && (own == digit || own == b'x');
         self.0.len() == dialled.len() && self.0.bytes().zip(dialled.bytes()).all(fits)
     }
 
-    /// Whether some number is in both.
+    /// Whether the two ranges overlap.
     #[must_use]
     pub fn meets(&self, other: &Self) -> bool {
         let fits = |(own, other): (u8, u8)| own == other || own == b'x' || other == b'x';
         self.0.len() == other.0.len() && self.0.bytes().zip(other.0.bytes()).all(fits)
     }
 
-    /// How many digits it has.
+    /// The number of digits.
     #[must_use]
     pub fn digits(&self) -> usize {
         self.0.len()
     }
 
-    /// As it is written.
+    /// The extension as written.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0

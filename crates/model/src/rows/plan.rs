@@ -1,4 +1,4 @@
-//! `[[plan]]` and `[[plan.route]]`: where calls go by prefix.
+//! `[[plan]]` and `[[plan.route]]`: routing by prefix.
 
 use super::{Name, words};
 use crate::digits::Prefix;
@@ -8,29 +8,29 @@ use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
 words! {
-    /// By what the trunks of a route are put in order.
+    /// How the trunks of a route are ordered.
     Order {
-        /// By `priority`, equal ones by `weight`.
+        /// By `priority`, with ties resolved by `weight`.
         Priority = "priority",
-        /// The cheapest first.
+        /// Cheapest first (LCR).
         Cost = "cost",
-        /// The best measured first.
+        /// Best measured quality first.
         Quality = "quality",
-        /// All shuffled by `weight`.
+        /// Weighted shuffle by `weight`.
         Weight = "weight",
     }
 }
 
-/// The head of a plan; its routes are rows of their own.
+/// A routing plan's header; its routes are separate rows.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct PlanHead {
     /// Unique among plans.
     pub name: Name,
-    /// By what the trunks of a route are put in order.
+    /// How the trunks of a route are ordered.
     pub order: Order,
-    /// A route that earns less a minute is dropped; absent is no check.
+    /// Minimum margin per minute; a route that earns less is dropped. `None` disables the check.
     pub margin: Option<Decimal>,
-    /// The same in percent of what the call is sold for. One of the two at most.
+    /// Minimum margin as a percentage of the sell price. Mutually exclusive with `margin`.
     #[serde(default)]
     pub margin_percent: Option<Decimal>,
 }
@@ -38,30 +38,30 @@ pub struct PlanHead {
 /// The trunks for one prefix of a plan. Its key is plan, prefix and hours.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Route {
-    /// The plan that it stands in.
+    /// The plan that the route belongs to.
     pub plan: Name,
-    /// The destination; empty is the default.
+    /// The destination prefix; empty is the default route.
     pub prefix: Prefix,
-    /// The trunks to try; shared between routes that list the same.
+    /// The trunks to try; shared between routes with the same list.
     pub trunks: Arc<[RouteTrunk]>,
-    /// When the route is open; absent is always.
+    /// When the route is open; `None` is always.
     pub hours: Option<Hours>,
 }
 
 /// One trunk of a route.
 #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
 pub struct RouteTrunk {
-    /// Its name.
+    /// The trunk's name.
     pub trunk: Name,
-    /// Lower first; absent is the place in the list, counted from 1.
+    /// Lower is tried first. Defaults to the 1-based position in the list.
     pub priority: Option<u16>,
-    /// The share among those of equal priority.
+    /// The share of calls among trunks of equal priority.
     pub weight: u16,
     /// Whether a call may go back to the trunk that it came from.
     pub hairpin: bool,
 }
 
 impl RouteTrunk {
-    /// The share of a trunk for which none is written.
+    /// The default weight.
     pub const DEFAULT_WEIGHT: u16 = 100;
 }

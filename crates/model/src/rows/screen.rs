@@ -1,20 +1,21 @@
-//! `[[screen]]`: what may not be called or call, and the emergency numbers. Every screen holds for every call.
+//! `[[screen]]`: blocklists for called and calling numbers, and the emergency numbers. Every screen applies to every
+//! call.
 
 use super::Name;
 use crate::country::Country;
 use crate::digits::Prefix;
 use serde::{Deserialize, Serialize};
 
-/// A set of rules on numbers.
+/// A set of call screening rules.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Screen {
     /// Unique among screens.
     pub name: Name,
-    /// Called numbers that begin so are refused.
+    /// Blocked prefixes of called numbers.
     pub block_called: Vec<Prefix>,
-    /// Callers whose numbers begin so are refused.
+    /// Blocked prefixes of calling numbers.
     pub block_caller: Vec<Prefix>,
-    /// Numbers that reach the emergency services whatever the plan says; the first one also serves `urn:service:sos`.
+    /// Numbers routed to emergency services regardless of the plan. The first also serves `urn:service:sos`.
     pub emergency: Vec<Emergency>,
 }
 
@@ -23,9 +24,9 @@ pub struct Screen {
 pub struct Emergency {
     /// As dialled: `112`.
     pub number: Prefix,
-    /// In the order of trying.
+    /// In the order in which they are tried.
     pub trunks: Vec<Name>,
-    /// Where callers stand whom they serve; absent is everywhere.
+    /// The country of the callers served; `None` is all countries.
     #[serde(default)]
     pub country: Option<Country>,
 }

@@ -1,4 +1,4 @@
-//! `[[trunk]]`: a partner's connection, with what it may send us and what we may send it.
+//! `[[trunk]]`: a SIP trunk to a peer, with its ingress and egress rules.
 
 use super::{Extension, Name, Numbering, words};
 use crate::digits::{E164, Prefix, serde_by_text};
@@ -9,63 +9,63 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 words! {
-    /// Whether audio passes through us.
+    /// Whether media is relayed.
     Media {
         /// Through our relay.
         Relay = "relay",
-        /// From end to end.
+        /// Directly between the endpoints.
         Bypass = "bypass",
     }
 }
 
 words! {
-    /// Whether media between us and a partner is encrypted (RFC 3711).
+    /// Whether media between us and a peer is encrypted (RFC 3711).
     Srtp {
-        /// Not on our account; keys that both ends of a call have pass.
+        /// We do not encrypt, but keys that both endpoints share are passed through.
         Off = "off",
-        /// Where the partner can.
+        /// Encrypt if the peer supports it.
         Optional = "optional",
-        /// Always: whoever cannot is refused.
+        /// Always encrypt; reject peers that cannot.
         Required = "required",
     }
 }
 
 words! {
-    /// What becomes of a 3xx answer (RFC 3261 §8.1.3.4).
+    /// How a 3xx response is handled (RFC 3261 §8.1.3.4).
     Redirect {
-        /// We call the contacts that it names.
+        /// Call the contacts in the response.
         Follow = "follow",
-        /// It goes to the caller.
+        /// Forward the response to the caller.
         Pass = "pass",
     }
 }
 
 words! {
-    /// What becomes of a REFER within a call (RFC 3515).
+    /// How an in-dialog REFER is handled (RFC 3515).
     Referral {
-        /// It goes to the other side.
+        /// Forward it to the other leg.
         Pass = "pass",
-        /// We place the call that it asks for.
+        /// Place the requested call ourselves.
         Follow = "follow",
-        /// It is refused.
+        /// Reject it.
         Refuse = "refuse",
     }
 }
 
 words! {
-    /// What a node does with new calls while the leader of the trunk's limits is out of reach.
+    /// How a node treats new calls while the leader for the trunk's limits is unreachable.
     WithoutLeader {
-        /// It spends what it has been granted, and refuses when that is used up.
+        /// Use the quota already granted, then reject calls.
         Spend = "spend",
-        /// It refuses all.
+        /// Reject all calls.
         Refuse = "refuse",
     }
 }
 
 words! {
-    /// What becomes of the number that a trunk shows as its own.
+    /// How the caller ID that a trunk presents is treated.
     CallerPolicy {
-        /// It is believed.
+        /// It is passed unchanged.
         Pass = "pass",
         /// Only numbers of the account pass, any other is replaced with `default_caller`.
         Owned = "owned",
@@ -75,7 +75,7 @@ words! {
 }
 
 words! {
-    /// How messages travel to a gateway.
+    /// The SIP transport to a gateway.
     Transport {
         /// UDP.
         Udp = "udp",
@@ -86,51 +86,51 @@ words! {
     }
 }
 
-/// A partner's connection. Calls come from it by [`Ingress`] and go to it by [`Egress`].
+/// A SIP trunk. [`Ingress`] configures calls from it, and [`Egress`] calls to it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Trunk {
     /// Unique among trunks.
     pub name: Name,
-    /// Whom its calls are charged to.
+    /// The account that its calls are charged to.
     pub account: Option<Name>,
-    /// Concurrent calls in the whole cluster, both ways together; 0 is no limit.
+    /// Cluster-wide limit on concurrent calls, in both directions combined; 0 is unlimited.
     pub channels: u32,
-    /// New calls a second in the whole cluster; 0 is no limit.
+    /// Cluster-wide CPS limit; 0 is unlimited.
     pub cps: u32,
-    /// What a node does while the leader of these limits is out of reach.
+    /// A node's behaviour while the leader for these limits is unreachable.
     #[serde(default)]
     pub without_leader: WithoutLeader,
-    /// Longest call in seconds; 0 is no limit.
+    /// Maximum call duration in seconds; 0 is unlimited.
     pub max_call_seconds: u32,
-    /// Whether audio passes through us.
+    /// Whether media is relayed.
     pub media: Media,
     /// Whether its media is encrypted.
     pub srtp: Srtp,
-    /// Names of the codecs allowed, in order; empty lets all pass.
+    /// The allowed codecs, in order; empty allows all.
     pub codecs: Vec<String>,
-    /// Session interval to ask for in seconds (RFC 4028), at least 90; 0 asks for none.
+    /// Session interval to request, in seconds (RFC 4028). At least 90, or 0 to request none.
     pub session_expires: u32,
-    /// What becomes of its 3xx answers.
+    /// How its 3xx responses are handled.
     pub redirect: Redirect,
-    /// What becomes of its REFERs.
+    /// How its REFERs are handled.
     pub refer: Referral,
-    /// The short numbers within the account that lead to it.
+    /// The account's extensions that route to this trunk.
     #[serde(default)]
     pub extensions: Vec<Extension>,
-    /// How it dials and wants numbers.
+    /// Its dialling and number formats.
     #[serde(default)]
     pub numbering: Option<Box<Numbering>>,
-    /// How calls come from it; absent: none do.
+    /// Settings for calls from the trunk; `None` allows none.
     pub ingress: Option<Ingress>,
-    /// How calls go to it; absent: they go only where it is registered.
+    /// Settings for calls to the trunk; with `None`, calls go only to its registered contacts.
     pub egress: Option<Egress>,
 }
 
 impl Trunk {
-    /// The session interval where none is written, in seconds (RFC 4028 §4 recommends it).
+    /// The default session interval in seconds, as recommended by RFC 4028 §4.
     pub const SESSION_EXPIRES: u32 = 1800;
 
-    /// A trunk of this name with nothing else written: no call comes from it or goes to it.
+    /// Creates a trunk with default settings, which neither sends nor receives calls.
     #[must_use]
     pub fn named(name: &str) -> Self {
         Self {
@@ -153,76 +153,76 @@ impl Trunk {
         }
     }
 
-    /// Whether the partner registers with us.
+    /// Whether the peer registers with us.
     #[must_use]
     pub fn registers(&self) -> bool {
         self.ingress.as_ref().is_some_and(|ingress| ingress.registers)
     }
 
-    /// Whether any call can go to it.
+    /// Whether calls can be routed to the trunk.
     #[must_use]
     pub fn takes_calls(&self) -> bool {
         self.registers() || self.egress.as_ref().is_some_and(|egress| !egress.gateways.is_empty())
     }
 }
 
-/// How calls come from a trunk.
+/// Settings for calls from a trunk.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Ingress {
-    /// Known by these addresses.
+    /// Source addresses that identify the trunk.
     pub from: Vec<Cidr>,
-    /// Known by this user name, with `ha1`.
+    /// The digest username that identifies the trunk, together with `ha1`.
     pub username: Option<Name>,
-    /// Its secret, hashed with [`crate::REALM`].
+    /// The password, hashed with [`crate::REALM`].
     pub ha1: Option<Ha1>,
-    /// The weakest algorithm that it may prove its secret with, and the one that it is asked for.
+    /// The digest algorithm used in challenges, and the weakest one accepted.
     #[serde(default)]
     pub digest: Algorithm,
-    /// Known by this name in its TLS certificate, in small letters.
+    /// The lowercase TLS certificate name that identifies the trunk.
     #[serde(default)]
     pub certificate: Option<Name>,
-    /// Whether the partner registers here, so that calls to it go to its contact.
+    /// Whether the peer registers with us, so that calls to it go to its contact.
     pub registers: bool,
-    /// Stripped from the numbers that it calls.
+    /// Stripped from called numbers.
     pub tech_prefix: String,
-    /// The plan of its calls; absent: only numbers that we serve can be called.
+    /// The routing plan for its calls; with `None`, only our DIDs can be called.
     pub plan: Option<Name>,
-    /// What becomes of the number that it shows.
+    /// How its caller ID is treated.
     pub caller_policy: CallerPolicy,
-    /// The number that it shows when its own may not be shown.
+    /// The caller ID used when its own is not allowed.
     pub default_caller: Option<E164>,
-    /// Destinations that it may call; empty is all.
+    /// Allowed destination prefixes; empty allows all.
     pub allow: Vec<Prefix>,
-    /// Destinations that it may not call, whatever `allow` says.
+    /// Blocked destination prefixes; overrides `allow`.
     pub deny: Vec<Prefix>,
 }
 
-/// How calls go to a trunk.
+/// Settings for calls to a trunk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Egress {
-    /// Where to; empty only for one that registers with us.
+    /// May be empty only if the peer registers with us.
     pub gateways: Vec<Gateway>,
-    /// Added before the numbers that we call.
+    /// Prepended to called numbers.
     pub tech_prefix: String,
-    /// What it charges us.
+    /// The rate deck by which the carrier charges us.
     pub buy_deck: Option<Name>,
-    /// Seconds without any provisional answer before the next attempt.
+    /// Seconds to wait for any provisional response before failing over.
     pub timeout_seconds: u32,
-    /// Seconds in which it has to ring, or say more than 100, before the next attempt.
+    /// Seconds to wait for ringing, or any response above 100, before failing over.
     #[serde(default = "progress_seconds")]
     pub progress_seconds: u32,
-    /// Final answers after which the next attempt is made.
+    /// Final status codes that trigger failover.
     pub reroute: Vec<u16>,
-    /// How we register with the carrier, if it asks for that.
+    /// Our registration with the carrier, if it requires one.
     pub register: Option<Registration>,
 }
 
 impl Egress {
-    /// Seconds without any provisional answer before the next attempt, where nothing else is written.
+    /// Default seconds to wait for any provisional response before failing over.
     pub const TIMEOUT_SECONDS: u32 = 4;
-    /// Seconds until it rings, where nothing else is written: a mobile phone that has to be found needs fifteen.
+    /// Default seconds to wait for ringing. Paging a mobile phone can take fifteen.
     pub const PROGRESS_SECONDS: u32 = 20;
-    /// Answers after which the next attempt is made, where nothing else is written.
+    /// Default status codes that trigger failover.
     pub const REROUTE: [u16; 6] = [408, 480, 500, 502, 503, 504];
 }
 
@@ -240,30 +240,30 @@ impl Default for Egress {
     }
 }
 
-/// Of a row from before there was such a column.
+/// The default for rows stored before this column existed.
 const fn progress_seconds() -> u32 {
     Egress::PROGRESS_SECONDS
 }
 
-/// A host of the partner that takes calls.
+/// A host of the peer that accepts calls.
 #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
 pub struct Gateway {
-    /// Host name or address, IPv6 in brackets; a port only if written (RFC 3263 finds it otherwise).
+    /// Host name or IP address (IPv6 in brackets), with an optional port. Without a port, RFC 3263 lookup applies.
     pub address: Name,
-    /// How messages travel.
+    /// The SIP transport.
     pub transport: Transport,
-    /// Lower first.
+    /// Lower is tried first.
     pub priority: u16,
-    /// The share among those of equal priority.
+    /// The share of calls among gateways of equal priority.
     pub weight: u16,
-    /// Seconds between OPTIONS pings; 0 is no ping, and the gateway then counts as up.
+    /// Seconds between OPTIONS pings. 0 disables pings, and the gateway then counts as up.
     pub ping_seconds: u32,
 }
 
 impl Gateway {
-    /// The priority where none is written.
+    /// The default priority.
     pub const PRIORITY: u16 = 1;
-    /// The weight where none is written.
+    /// The default weight.
     pub const WEIGHT: u16 = 100;
 
     /// Host (IPv6 without its brackets) and port of `address`.
@@ -273,7 +273,7 @@ impl Gateway {
     }
 }
 
-/// Splits `host`, `host:port`, `[v6]` or `[v6]:port`; nothing if it is none of them.
+/// Splits `host`, `host:port`, `[v6]` or `[v6]:port`; returns `None` for anything else.
 #[must_use]
 pub(crate) fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
     if let Some(rest) = text.strip_prefix('[') {
@@ -296,51 +296,52 @@ fn nonzero(port: &str) -> Option<u16> {
     port.parse().ok().filter(|port| *port != 0)
 }
 
-/// How we register with a carrier (RFC 3261 §10).
+/// Our registration with a carrier (RFC 3261 §10).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Registration {
-    /// Host of the registrar, a port if written.
+    /// The registrar's host, with an optional port.
     pub registrar: Name,
-    /// Our user name there.
+    /// Our username at the carrier.
     pub username: Name,
-    /// As the carrier gave it: its challenge names a realm that we do not know beforehand.
+    /// Stored unhashed, because the realm of the carrier's challenge is not known in advance.
     pub password: Name,
-    /// Seconds to ask for.
+    /// The expiry to request, in seconds.
     pub expires: u32,
 }
 
 impl Registration {
-    /// Seconds to ask for, where nothing else is written.
+    /// The default expiry to request, in seconds.
     pub const EXPIRES: u32 = 300;
 }
 
-/// Never shows the password.
+/// Omits the password.
 impl fmt::Debug for Registration {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Registration({}@{})", self.username, self.registrar)
     }
 }
 
-/// A block of addresses: `192.0.2.0/24`, `2001:db8::/32`, or one address.
+/// A CIDR block: `192.0.2.0/24`, `2001:db8::/32`, or a single address.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Cidr {
     network: IpAddr,
     length: u8,
 }
 
-/// Why some text is no block of addresses.
+/// An error parsing a CIDR block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadCidr {
-    /// No address, or a length that its family does not have.
+    /// Invalid address, or invalid prefix length for its family.
     #[error("write an IP address alone, such as 192.0.2.11, or a block of them: 192.0.2.0/24")]
     Form,
-    /// Bits are set past the length.
+    /// Host bits are set.
     #[error("the address has bits set past its length; the block is {0}")]
     Bits(Cidr),
 }
 
 impl Cidr {
-    /// The block of `length` bits that holds `address`; nothing if the length is too large for its family.
+    /// The block with prefix length `length` that contains `address`; `None` if the length is too large for the address
+    /// family.
     #[must_use]
     pub fn holding(address: IpAddr, length: u8) -> Option<Self> {
         let network = match address {
@@ -357,19 +358,19 @@ impl Cidr {
         Some(Self { network, length })
     }
 
-    /// Its lowest address.
+    /// The network address.
     #[must_use]
     pub const fn network(&self) -> IpAddr {
         self.network
     }
 
-    /// How many leading bits are fixed.
+    /// The prefix length.
     #[must_use]
     pub const fn length(&self) -> u8 {
         self.length
     }
 
-    /// Whether `address` lies in it.
+    /// Whether the block contains `address`.
     #[must_use]
     pub fn holds(&self, address: IpAddr) -> bool {
         address.is_ipv4() == self.network.is_ipv4() && Self::holding(address, self.length) == Some(*self)

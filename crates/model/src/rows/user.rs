@@ -1,46 +1,46 @@
-//! `[[user]]`: a SIP line, one phone.
+//! `[[user]]`: a SIP user, that is, one phone.
 
 use super::{Extension, Name, Numbering, Srtp};
 use crate::digits::E164;
 use secret::{Algorithm, Ha1};
 use serde::{Deserialize, Serialize};
 
-/// A SIP line.
+/// A SIP user.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct User {
-    /// Unique among users; also its user name for digest and the user part of its address of record.
+    /// Unique among users; also the digest username and the user part of the AoR.
     pub name: Name,
-    /// Whose it is.
+    /// The owning account.
     pub account: Option<Name>,
-    /// Its secret, hashed with [`crate::REALM`].
+    /// The password, hashed with [`crate::REALM`].
     pub ha1: Ha1,
-    /// The weakest algorithm that it may prove its secret with, and the one that it is asked for.
+    /// The digest algorithm used in challenges, and the weakest one accepted.
     #[serde(default)]
     pub digest: Algorithm,
-    /// The number that it shows.
+    /// The user's caller ID.
     pub caller: Option<E164>,
-    /// The plan of its calls; absent is the plan of its account.
+    /// The routing plan for its calls; defaults to the account's plan.
     pub plan: Option<Name>,
-    /// Calls that it may have placed at the same time; 0 is no limit. Each node counts those that come in there.
+    /// Limit on concurrent calls placed by the user; 0 is unlimited. Each node counts only the calls that it receives.
     #[serde(default = "channels")]
     pub channels: u32,
     /// Whether its audio is encrypted.
     #[serde(default)]
     pub srtp: Srtp,
-    /// Its short number within the account.
+    /// Its extension within the account.
     #[serde(default)]
     pub extension: Option<Extension>,
-    /// How it dials and wants numbers.
+    /// Its dialling and number formats.
     #[serde(default)]
     pub numbering: Option<Box<Numbering>>,
 }
 
 impl User {
-    /// The limit where none is written: more than one phone has, and little for whoever has stolen its password.
+    /// The default limit: more than one phone needs, but low enough to limit fraud with a stolen password.
     pub const CHANNELS: u32 = 10;
 }
 
-/// Of a row from before there was such a column.
+/// The default for rows stored before this column existed.
 const fn channels() -> u32 {
     User::CHANNELS
 }

@@ -1,6 +1,6 @@
-//! Enumerations that an operator writes as one word, and what names and other words may consist of.
+//! Enums configured by keyword, and validation of names and free text.
 
-/// Declares an enumeration with its words; the first one is the default.
+/// Declares an enum with a keyword per variant. The first variant is the default.
 macro_rules! words {
     ($(#[$meta:meta])* $name:ident { $($(#[$doc:meta])* $variant:ident = $word:literal,)+ }) => {
         $(#[$meta])*
@@ -10,10 +10,10 @@ macro_rules! words {
         }
 
         impl $name {
-            /// Every word, in the order of the documentation.
+            /// All keywords, in documentation order.
             pub const WORDS: &'static [&'static str] = &[$($word),+];
 
-            /// The word that an operator writes.
+            /// The configuration keyword.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self {
@@ -21,7 +21,7 @@ macro_rules! words {
                 }
             }
 
-            /// Of the word that an operator wrote.
+            /// Parses a configuration keyword.
             #[must_use]
             pub fn of_word(word: &str) -> Option<Self> {
                 match word {
@@ -46,14 +46,14 @@ macro_rules! words {
 }
 pub(crate) use words;
 
-/// Whether some text may name a row.
+/// Whether `text` is a valid row name.
 pub(crate) fn is_name(text: &str) -> bool {
     let inner = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-' | b'+');
     let begins = text.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric() || byte == b'+');
     begins && text.len() <= 64 && text.bytes().all(inner)
 }
 
-/// What is wrong with free text and how it is mended; nothing if it may stand in a row.
+/// Validates free text for a row. The error is a message and a hint.
 pub(crate) fn check_words(text: &str) -> Result<(), (&'static str, &'static str)> {
     match text {
         "" => Err(("it is empty", "write it, or leave the key out")),

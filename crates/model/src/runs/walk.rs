@@ -1,11 +1,11 @@
-//! Two sorted arrays side by side.
+//! Walks two sorted arrays in parallel.
 
 use super::{Entry, Runs};
 use std::cmp::Ordering;
 use std::sync::Arc;
 
-/// Calls `differs` with each key that only one side has, and with each that both have in pieces that they do not share,
-/// in the order of the keys. Whether those of the latter differ is for the caller to say.
+/// Calls `differs`, in key order, for each key present on only one side, and for each common key in unshared chunks.
+/// The caller must check whether the latter actually differ.
 pub(crate) fn walk<'r, E: Entry>(
     before: &'r Runs<E>,
     after: &'r Runs<E>,
@@ -32,7 +32,7 @@ pub(crate) fn walk<'r, E: Entry>(
     }
 }
 
-/// A place on the way through all pieces.
+/// A cursor over all chunks.
 struct Cursor<'r, E> {
     pieces: &'r [Arc<Vec<E>>],
     at: usize,
@@ -62,8 +62,8 @@ impl<'r, E: Entry> Cursor<'r, E> {
         self.at = 0;
     }
 
-    /// Whether both stand at the begin of one and the same piece. The keys ascend, so no piece that both have is missed:
-    /// the side that comes to its begin first waits there for the other.
+    /// Whether both cursors are at the start of the same chunk. Keys ascend, so no shared chunk is missed: the cursor
+    /// that reaches it first waits for the other.
     fn shares_piece(&self, other: &Self) -> bool {
         let both = self.pieces.first().zip(other.pieces.first());
         self.at == 0 && other.at == 0 && both.is_some_and(|(a, b)| Arc::ptr_eq(a, b))

@@ -1,4 +1,4 @@
-//! The bodies of plans: their routes, kept small, for a plan may have a million.
+//! Compact storage for the routes of a plan, which may number a million.
 
 use crate::digits::Prefix;
 use crate::hours::Hours;
@@ -8,12 +8,12 @@ use rustc_hash::FxHashSet;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The trunks of a prefix while it is open.
+/// The trunks for a prefix during given opening hours.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opening {
-    /// Absent: at all times that no other opening of the prefix takes.
+    /// `None` covers all times not covered by another opening of the prefix.
     pub hours: Option<Hours>,
-    /// In the order of the list.
+    /// In configured order.
     pub trunks: Arc<[RouteTrunk]>,
 }
 
@@ -25,7 +25,7 @@ pub struct PlanRows {
     shared: FxHashSet<Arc<[Opening]>>,
 }
 
-/// The lists that are shared say nothing that the routes do not.
+/// Ignores `shared`, which only deduplicates the routes' lists.
 impl PartialEq for PlanRows {
     fn eq(&self, other: &Self) -> bool {
         self.head == other.head && self.routes == other.routes
@@ -37,19 +37,19 @@ impl PlanRows {
         Self { head, routes: BTreeMap::new(), shared: FxHashSet::default() }
     }
 
-    /// Its name, order and margin.
+    /// The plan's name, order and margin.
     #[must_use]
     pub const fn head(&self) -> &Arc<PlanHead> {
         &self.head
     }
 
-    /// Its prefixes in order, each with its openings: those with hours first, the one without last.
+    /// The prefixes in order, each with its openings: those with hours first, the default last.
     #[must_use]
     pub const fn routes(&self) -> &BTreeMap<Prefix, Arc<[Opening]>> {
         &self.routes
     }
 
-    /// The route of this key.
+    /// The route with this key.
     #[must_use]
     pub fn route(&self, prefix: Prefix, hours: Option<&str>) -> Option<Route> {
         let openings = self.routes.get(&prefix)?;
@@ -57,12 +57,12 @@ impl PlanRows {
         Some(self.as_route(prefix, opening))
     }
 
-    /// Its head, then its routes.
+    /// The plan's header, then its routes.
     pub fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         std::iter::once(Row::Plan(self.head.clone())).chain(self.iter().map(Row::Route))
     }
 
-    /// Its routes by prefix.
+    /// The routes, ordered by prefix.
     pub fn iter(&self) -> impl Iterator<Item = Route> + '_ {
         self.routes.iter().flat_map(|(prefix, openings)| openings.iter().map(|opening| self.as_route(*prefix, opening)))
     }
@@ -106,7 +106,7 @@ impl PlanRows {
         let list = match self.shared.get(openings.as_slice()) {
             Some(list) => list.clone(),
             None => {
-                // Lists that no route of any revision uses any more would pile up over the years.
+                // Drop lists that no revision uses any more; they would otherwise accumulate.
                 if self.shared.len() >= 1024 && self.shared.len() > self.routes.len() {
                     self.shared.retain(|list| Arc::strong_count(list) > 1);
                 }

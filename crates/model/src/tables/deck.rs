@@ -1,4 +1,4 @@
-//! The rates of a deck: forty bytes each, for a deck may have a million.
+//! Compact storage for the rates of a deck: 40 bytes each, because a deck may have a million.
 
 use crate::breakout::Breakout;
 use crate::digits::{MAX_DIGITS, Prefix};
@@ -22,54 +22,54 @@ impl DeckRows {
         Self { head, rates: Rates::default() }
     }
 
-    /// How many rates it has.
+    /// The number of rates.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.rates.packed.len()
     }
 
-    /// Whether it has no rate.
+    /// Whether the deck has no rates.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Whether any code of it is closed.
+    /// Whether any prefix is blocked.
     #[must_use]
     pub const fn has_closed(&self) -> bool {
         self.rates.closed > 0
     }
 
-    /// The rates by prefix, then by begin of validity.
+    /// The rates, ordered by prefix, then by effective date.
     pub fn rates(&self) -> impl Iterator<Item = Rate> + '_ {
         self.prices().map(|price| price.of_deck(&self.head.name))
     }
 
-    /// As [`DeckRows::rates`], without the name of the deck on each.
+    /// Like [`DeckRows::rates`], without the deck name.
     pub fn prices(&self) -> impl Iterator<Item = Price> + '_ {
         self.rates.iter()
     }
 
-    /// One price of so many: enough to judge a long list by.
+    /// Every `every`-th rate, as a sample of a large deck.
     pub fn sample(&self, every: usize) -> impl Iterator<Item = Price> + '_ {
         self.rates.packed.iter().step_by(every.max(1)).map(|packed| self.rates.unpack(packed))
     }
 
-    /// The rate of this key.
+    /// The rate with this key.
     #[must_use]
     pub fn rate(&self, prefix: Prefix, from: Option<Wall>) -> Option<Rate> {
         self.rates.get(prefix, from).map(|price| price.of_deck(&self.head.name))
     }
 
-    /// What a call to `number` costs that begins at `at`: of the longest prefix that has a rate then, the one that began
-    /// last. The rates of a prefix that have ended since are passed over one by one.
+    /// The rate for a call to `number` starting at `at`: the most recent rate of the longest prefix that has one in
+    /// effect. A prefix's expired rates are skipped linearly.
     #[must_use]
     pub fn price(&self, number: Prefix, at: Wall) -> Option<Price> {
         self.rates.price(number, at)
     }
 
-    /// Every price that a number which begins with these digits may have: of the codes that begin the digits, the shortest first, then of those
-    /// that the digits begin; each code's by begin of validity.
+    /// Every rate that could apply to a number starting with `digits`: first those of shorter prefixes, shortest first,
+    /// then those of prefixes that start with `digits`. Each prefix's rates are ordered by effective date.
     pub fn prices_around(&self, digits: Prefix) -> impl Iterator<Item = Price> + '_ {
         let above = (0..digits.len()).filter(move |length| self.rates.lengths[*length] > 0).flat_map(move |length| {
             let code = digits.first(length).word();
@@ -80,13 +80,13 @@ impl DeckRows {
         above.chain(below).map(|packed| self.rates.unpack(packed))
     }
 
-    /// The longer codes that begin with these digits, in order, each as often as it has prices.
+    /// The longer prefixes that start with `digits`, in order, repeated once per rate.
     pub fn codes_below(&self, digits: Prefix) -> impl Iterator<Item = Prefix> + '_ {
         let codes = self.rates.packed.iter_from((digits.word() + 1, 0)).map(|packed| Prefix::of_packed(packed.prefix));
         codes.take_while(move |code| digits.begins(*code))
     }
 
-    /// Tells the code of each price that is another one than in `before`, or only there, or only here.
+    /// Calls `tell` with the prefix of each rate added, removed or changed since `before`.
     pub fn codes_changed_since(&self, before: &Self, mut tell: impl FnMut(Prefix)) {
         before.rates.differences(&self.rates, |was, is| {
             if let Some(price) = is.or(was) {
@@ -95,7 +95,7 @@ impl DeckRows {
         });
     }
 
-    /// Its head, then its rates.
+    /// The deck's header, then its rates.
     pub fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         std::iter::once(Row::Deck(self.head.clone())).chain(self.rates().map(|rate| Row::Rate(rate.into())))
     }
@@ -113,16 +113,16 @@ impl DeckRows {
     }
 }
 
-/// Rates by prefix, then by begin of validity.
+/// Rates ordered by prefix, then by effective date.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rates {
     packed: Runs<Packed>,
-    /// What does not fit into [`Packed`]. A change of one of these touches the piece of its packed entry too, so a piece
-    /// that two decks share says the same in both.
+    /// Rates that do not fit into [`Packed`]. Changing one also touches the chunk of its packed entry, so a chunk
+    /// shared by two decks means the same in both.
     wide: Runs<Wide>,
-    /// How many are closed.
+    /// The number of blocked entries.
     closed: usize,
-    /// How many have a prefix of each length: one that no rate has is not looked for.
+    /// The number of rates per prefix length, so that lookups can skip unused lengths.
     lengths: [u32; MAX_DIGITS + 1],
 }
 
@@ -181,7 +181,7 @@ impl Rates {
         self.wide.remove(key);
     }
 
-    /// What differs from `after`, in order: the rate that was, if there was one, and the one that is.
+    /// Calls `differs` with the old and new rate of each difference from `after`, in order.
     pub(crate) fn differences(&self, after: &Self, mut differs: impl FnMut(Option<Price>, Option<Price>)) {
         walk(&self.packed, &after.packed, |was, is| {
             if was == is && was.is_none_or(|packed| !packed.is_wide()) {
@@ -206,8 +206,8 @@ impl Rates {
                 place = self.packed.before(place)?;
                 continue;
             }
-            // What begins `sought` and stands no later than this prefix begins this prefix too: nothing that is longer
-            // than what they have in common is left to be found.
+            // Any prefix of `sought` that sorts no later than this entry is also a prefix of this entry, so no match
+            // can be longer than their common prefix.
             let common = Prefix::of_packed(packed.prefix).common(sought);
             sought = sought.first((0..=common).rev().find(|length| self.lengths[*length] > 0)?);
             place = self.packed.last_up_to_before(place, (sought.word(), moment))?;
@@ -236,27 +236,27 @@ impl Rates {
     }
 }
 
-/// A rate in five words.
+/// A rate packed into five 64-bit words.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Packed {
     prefix: u64,
-    /// The moment, and below it sixteen bits for `initial`.
+    /// The start time, with `initial` in the low 16 bits.
     from: u64,
-    /// The moment, and below it a bit for [`CLOSED`] and fifteen for `next`.
+    /// The end time, followed by the [`CLOSED`] bit and 15 bits of `next`.
     to: u64,
-    /// Fifty-nine bits of coefficient, and below them the scale.
+    /// A 59-bit coefficient, with the scale in the low bits.
     rate: u64,
-    /// The same with fewer bits of coefficient, and below them [`NAME_BITS`] for the name of the destination.
+    /// Like `rate` with a shorter coefficient, and the destination name's index in the low [`NAME_BITS`].
     connect_fee: u64,
 }
 
-/// A scale that no decimal has.
+/// An impossible decimal scale, marking an entry stored as `Wide`.
 const WIDE: u64 = 31;
 
-/// The prefix is closed.
+/// The flag for a blocked prefix.
 const CLOSED: u64 = 1 << 15;
 
-/// A process knows more names only if somebody imports a million different ones.
+/// Exceeded only if a process imports more than a million distinct destination names.
 const NAME_BITS: u32 = 20;
 
 impl Packed {
@@ -268,7 +268,7 @@ impl Packed {
         self.to & CLOSED != 0
     }
 
-    /// Whether it is still valid at a moment at which it has begun.
+    /// Whether a rate that has already started is still valid at `moment`.
     const fn lasts_past(&self, moment: u64) -> bool {
         let to = self.to >> 16;
         to == 0 || to > moment
@@ -284,8 +284,8 @@ impl Entry for Packed {
     }
 }
 
-/// A rate whose money has many digits (eighteen, a fee twelve) or is below zero, whose steps are longer than nine hours, or whose name came
-/// after a million others.
+/// A rate that does not fit the packed form: an amount is negative or too long (18 digits, 12 for a fee), an increment
+/// exceeds nine hours, or its name's index is beyond a million.
 #[derive(Clone, Copy, Debug)]
 struct Wide {
     key: (u64, u64),
@@ -324,10 +324,11 @@ fn pack(price: &Price) -> (Packed, Option<Wide>) {
     }
 }
 
-/// The last moment that has room, some 10,000 years from now. Later ones are kept as this one; RFC 3339 has none.
+/// The latest representable time, about 10,000 years from now. Later times are clamped; RFC 3339 cannot express them
+/// anyway.
 const LAST: u64 = (1 << 48) - 2;
 
-/// Ordered as the moments, nothing before all of them.
+/// Preserves time order, with `None` first.
 fn pack_moment(moment: Option<Wall>) -> u64 {
     moment.map_or(0, |moment| moment.0.min(LAST) + 1)
 }
@@ -336,7 +337,7 @@ fn unpack_moment(packed: u64) -> Option<Wall> {
     packed.checked_sub(1).map(Wall)
 }
 
-/// With its scale, so that `0.0100` stays `0.0100`.
+/// Preserves the scale, so that `0.0100` stays `0.0100`.
 fn pack_money(money: Decimal) -> Option<u64> {
     let coefficient = u64::try_from(money.mantissa()).ok().filter(|coefficient| *coefficient < 1 << 59)?;
     (!money.is_sign_negative()).then_some(coefficient << 5 | u64::from(money.scale()))

@@ -1,4 +1,4 @@
-//! The ported numbers: sixteen bytes each, for a country has tens of millions.
+//! Compact storage for ported numbers: 16 bytes each, because a country has tens of millions.
 
 use crate::digits::E164;
 use crate::rows::Ported;
@@ -31,25 +31,25 @@ impl PartialEq for PortedRows {
 }
 
 impl PortedRows {
-    /// How many there are.
+    /// The number of entries.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.rows.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no entries.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The routing number of a number that moved.
+    /// The LRN of a ported number.
     #[must_use]
     pub fn get(&self, number: E164) -> Option<E164> {
         self.rows.get(number).map(|row| row.lrn)
     }
 
-    /// All of them by number.
+    /// All entries, ordered by number.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = Ported> + '_ {
         self.rows.iter().copied()
     }
@@ -62,7 +62,7 @@ impl PortedRows {
         self.rows.remove(number);
     }
 
-    /// What differs from `after`, in order: the row that was, if there was one, and the one that is.
+    /// Calls `differs` with the old and new row of each difference from `after`, in order.
     pub(crate) fn differences(&self, after: &Self, mut differs: impl FnMut(Option<Ported>, Option<Ported>)) {
         walk(&self.rows, &after.rows, |was, is| {
             if was != is {

@@ -1,4 +1,4 @@
-//! Large documents whose rows name what is nowhere: told by their first rows, before a million others fill the memory.
+//! Early detection of dangling references in large documents, from their first rows, before a million more fill memory.
 
 use crate::document::Document;
 use crate::error::Error;
@@ -7,19 +7,19 @@ use crate::tables::Tables;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-/// Names that are looked for.
+/// Maximum number of names searched for.
 const NAMES: usize = 5;
 
 impl Tables {
-    /// What can never fit of the first rows of large files, whatever stands below: they name what is neither in these tables nor in any of the
-    /// files. Nothing of small files, which cost nothing to read whole.
+    /// Returns errors for the first rows of large files that refer to names defined neither in these tables nor in any
+    /// of the files. Small files are skipped, since they are cheap to read completely.
     #[must_use]
     pub fn misfits(&self, files: &[(PathBuf, String)]) -> Vec<Error> {
         for (path, text) in files {
             let Some((document, left)) = Document::begin(path, text) else { continue };
             let mut after = self.clone();
             document.rows().cloned().for_each(|row| after.put(row));
-            // To look through all files for a name takes a moment, and a list of the wrong kind has few of them.
+            // Searching all files for a name is slow, and a list of the wrong kind has only a few distinct names.
             let mut known: BTreeMap<Name, bool> = BTreeMap::new();
             let mut is_nowhere = |name: &Name| {
                 let is_room = known.len() < NAMES;
@@ -41,11 +41,11 @@ impl Tables {
     }
 }
 
-/// Whether some row of a text has this name.
+/// Whether `text` defines a row with this name.
 fn defines(text: &str, name: &str) -> bool {
     let is_name = |at: usize| {
         let line = text[..at].rfind('\n').map_or(0, |end| end + 1);
-        // Within a row on one line it stands behind others.
+        // In an inline table, `name` may follow other keys.
         text[line..at].trim_end_matches([' ', '\t', '=', '"', '\'']).ends_with("name")
     };
     text.match_indices(name).any(|(at, _)| text[..at].ends_with(['"', '\'']) && is_name(at))

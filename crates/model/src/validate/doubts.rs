@@ -1,6 +1,7 @@
-//! What a document can say and hardly means: it is taken all the same, and whoever applies it is told.
+//! Warnings about settings that are valid but probably unintended. The document is still applied.
 //!
-//! Only what would stop calls, do nothing or let strangers in; each kind once, with its first place.
+//! Covers only settings that would block calls, have no effect or allow unauthorised access. Each kind is reported
+//! once, with its first location.
 
 use crate::country::has_usual_length;
 use crate::digits::Prefix;
@@ -15,10 +16,10 @@ use rust_decimal::Decimal;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Numbers whose length is looked at.
+/// Maximum number of DIDs whose length is checked.
 const MOST: usize = 10_000;
 
-/// What people dial in need, where a screen does not say it: in Europe and on every mobile phone, in America, in Britain.
+/// Well-known emergency numbers, checked even if no screen lists them: Europe and all mobile phones, America, Britain.
 const EMERGENCY: [&str; 3] = ["112", "911", "999"];
 
 /// Currencies in use (ISO 4217).
@@ -29,7 +30,7 @@ const CURRENCIES: &str = "AED AFN ALL AMD AOA ARS AUD AWG AZN BAM BBD BDT BGN BH
                           SHP SLE SOS SRD SSP STN SVC SYP SZL THB TJS TMT TND TOP TRY TTD TWD TZS UAH UGX USD UYU UZS VES VND VUV WST XAF XCD XCG \
                           XOF XPF YER ZAR ZMW ZWG";
 
-/// One kind of doubt, with the first row that raises it.
+/// One kind of warning, with the first row that triggers it.
 struct Doubt {
     kind: &'static str,
     text: String,
@@ -39,13 +40,13 @@ struct Doubt {
 struct Doubts<'t> {
     after: &'t Tables,
     document: &'t Document,
-    /// Accounts for which lines and trunks call.
+    /// Accounts with SIP users or trunks that place calls.
     callers: BTreeSet<&'t Name>,
     found: Vec<Doubt>,
 }
 
 impl Tables {
-    /// What of a document is hardly meant, a line a kind. These are the tables as they are with it.
+    /// Returns the warnings for a document, one line per kind. `self` must already include the document.
     #[must_use]
     pub fn doubts(&self, document: &Document) -> Vec<String> {
         let mut doubts = Doubts { after: self, document, callers: self.callers(), found: Vec::new() };
@@ -101,7 +102,7 @@ impl Doubts<'_> {
                 "a stolen password or a compromised PBX could run up unlimited charges; set `daily_spend_limit` above its spend on a busy day".to_owned()
             });
         }
-        // Whoever gives telephone lines has to lead them to help.
+        // A telephone service provider must route emergency calls.
         let Some(country) = row.numbering.as_deref().and_then(|numbering| numbering.country) else { return };
         let mut known = self.after.screens().values().flat_map(|screen| &screen.emergency);
         if !known.any(|number| number.country.is_none_or(|of| of == country)) {
@@ -120,7 +121,7 @@ impl Doubts<'_> {
         }
     }
 
-    /// Of two rates that lead there and back, one is often written the wrong way round.
+    /// Warns if the rates for the two directions disagree, because one is often inverted by mistake.
     fn exchange(&mut self, row: &Exchange) {
         let Exchange { from, to, rate, since } = *row;
         let Some(back) = self.after.exchange(to, from, since.unwrap_or(Wall(u64::MAX >> 1))) else { return };
@@ -147,7 +148,7 @@ impl Doubts<'_> {
         }
     }
 
-    /// Prefixes are compared with international numbers: none of them begins with 0, or has a star in it.
+    /// Prefixes are matched against international numbers, which never start with 0 or contain a star.
     fn prefix(&mut self, key: &RowKey, field: &str, prefix: Prefix) {
         let text = prefix.to_string();
         let digits = text.trim_end_matches(['*', '#']);
@@ -164,7 +165,7 @@ impl Doubts<'_> {
                 format!("`{field}` \"{text}\" matches only numbers that contain that character; write {mend}")
             });
         }
-        // Some emergency numbers do.
+        // Some emergency numbers start with 0, so short prefixes are exempt.
         if text.starts_with('0') && text.len() > 3 || matches!(&*text, "0" | "00") {
             let abroad = ["0011", "011", "00"].iter().find_map(|way| text.strip_prefix(way));
             let mend = abroad
@@ -286,13 +287,13 @@ impl Doubts<'_> {
     }
 }
 
-/// Whether a word of `codecs` is known; those of a vendor begin with `X-`.
+/// Whether a `codecs` entry is known. Vendor-specific codecs start with `X-`.
 fn is_codec(word: &str) -> bool {
     let is_of_vendor = word.get(..2).is_some_and(|lead| lead.eq_ignore_ascii_case("x-"));
     is_of_vendor || word == codec::NO_DIGITS || codec::codec_name(word).is_some()
 }
 
-/// Whether a block is that of no partner.
+/// Whether a CIDR block is too large to belong to one peer.
 const fn is_wide(block: Cidr) -> bool {
     match block.network() {
         IpAddr::V4(_) => block.length() < 8,

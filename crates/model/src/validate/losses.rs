@@ -1,5 +1,5 @@
-//! What a change takes away: what it closes, empties or sets free. An operator is asked before that, for it is seldom what the change was
-//! made for.
+//! Detects destructive effects of a change: blocked calls, emptied tables and removed limits. The operator must confirm
+//! these, because they are rarely intended.
 
 use crate::digits::Prefix;
 use crate::row::Kind;
@@ -7,11 +7,11 @@ use crate::rows::{Account, Billing, Number, Screen, Trunk, User};
 use crate::tables::Tables;
 use std::fmt::Display;
 
-/// Lines that are told.
+/// Maximum number of lines reported.
 const MOST: usize = 20;
 
 impl Tables {
-    /// What is taken away on the way to the tables `after`, a line each; the last one counts what is not told.
+    /// Lists the destructive effects of changing to `after`, one per line. A final line counts any that are omitted.
     #[must_use]
     pub fn losses(&self, after: &Self) -> Vec<String> {
         let mut lines = Vec::new();
@@ -48,7 +48,7 @@ impl Tables {
         lines
     }
 
-    /// Tables of which nothing is left.
+    /// Reports tables that become empty.
     fn emptied(&self, after: &Self, lines: &mut Vec<String>) {
         let counts = |tables: &Self| {
             [
@@ -69,7 +69,7 @@ impl Tables {
         }
     }
 
-    /// Plans without their routes, decks without their prices or with those of another currency.
+    /// Reports plans that lose all routes, and decks that lose all rates or change currency.
     fn bodies(&self, after: &Self, lines: &mut Vec<String>) {
         for (name, was) in self.plans() {
             let Some(now) = after.plans().get(name) else { continue };
@@ -105,7 +105,7 @@ impl Tables {
     }
 }
 
-/// A limit of which 0 is none.
+/// Whether a limit is removed; 0 means unlimited.
 const fn is_free(was: u32, now: u32) -> bool {
     was > 0 && now == 0
 }
@@ -163,7 +163,7 @@ fn of_number(was: &Number, now: &Number) -> Vec<&'static str> {
     ])
 }
 
-/// All screens hold together, so that a rule may move from one to another.
+/// Compares all screens together, because they all apply and a rule may move between them.
 fn screens<'t>(
     was: impl Iterator<Item = &'t Screen> + Clone,
     now: impl Iterator<Item = &'t Screen> + Clone,

@@ -1,4 +1,4 @@
-//! Rules on how partners dial and are sent numbers: digits may be read in one way only, and short numbers lead to one place.
+//! Validates numbering: dialled digits must be unambiguous, and each extension must have one destination.
 
 use super::Rules;
 use crate::country::Country;
@@ -7,17 +7,17 @@ use crate::row::RowKey;
 use crate::rows::{Dials, Extension, Format, Identity, Name, Numbering};
 use rustc_hash::FxHashMap;
 
-/// The lengths that an international number may have without any mark.
+/// The possible lengths of an international number dialled without a prefix.
 const INTERNATIONAL: std::ops::RangeInclusive<usize> = 7..=15;
 
-/// The short numbers of an account so far, each with its row. There may be a hundred thousand lines.
+/// An account's extensions seen so far, with their rows. There may be a hundred thousand SIP users.
 #[derive(Default)]
 struct Known<'t> {
     lines: FxHashMap<&'t str, RowKey>,
     ranges: Vec<(&'t Extension, RowKey)>,
 }
 
-/// Whose rules are looked at, and those of its account.
+/// The row being validated, with its own numbering and its account's.
 struct Owner<'t> {
     key: RowKey,
     own: Option<&'t Numbering>,
@@ -29,7 +29,7 @@ impl Owner<'_> {
         Notation::of(self.own, self.account.as_ref().map(|(_, row)| *row))
     }
 
-    /// The row that says something.
+    /// The key of the row that sets a field: this row or its account.
     fn says(&self, has: impl Fn(&Numbering) -> bool) -> RowKey {
         let account = self.account.as_ref().filter(|_| !self.own.is_some_and(&has));
         account.filter(|(_, row)| has(row)).map_or_else(|| self.key.clone(), |(key, _)| key.clone())
@@ -61,7 +61,7 @@ impl<'t> Rules<'t> {
         Owner { key, own, account }
     }
 
-    /// `is_known` is whether From has to hold the caller, since there is no account of ours that it could name.
+    /// `is_known` means that From must carry the caller, because we have no account at the peer to put there.
     fn numbering(&mut self, owner: &Owner<'_>, is_known: bool) {
         let notation = owner.notation();
         match notation.country {
@@ -77,7 +77,7 @@ impl<'t> Rules<'t> {
         }
     }
 
-    /// What only means something in a country.
+    /// Rejects settings that require a country when none is set.
     fn nowhere(&mut self, owner: &Owner<'_>) {
         let Some(own) = owner.own else { return };
         let is_national =
@@ -116,7 +116,7 @@ impl<'t> Rules<'t> {
         let ways = [Dials::National, Dials::Local, Dials::Nsn, Dials::E164];
         let pairs =
             ways.iter().enumerate().flat_map(|(at, one)| ways[at + 1..].iter().map(move |other| (*one, *other)));
-        // Those two mean the same number.
+        // These two formats yield the same number.
         let pairs = pairs.filter(|pair| *pair != (Dials::National, Dials::Nsn));
         let clash = pairs.map(|(one, other)| (one, other, bare(one) & bare(other))).find(|(.., both)| *both != 0);
         if let Some((one, other, both)) = clash {
@@ -126,7 +126,7 @@ impl<'t> Rules<'t> {
         }
     }
 
-    /// Two columns that do not go together, perhaps of two rows.
+    /// Reports two conflicting fields, which may be in different rows.
     fn contradicts(&mut self, owner: &Owner<'_>, field: &'static str, other: &'static str, what: String, mend: &str) {
         let says = |field: &'static str| {
             owner.says(|row| match field {
@@ -138,7 +138,7 @@ impl<'t> Rules<'t> {
         self.clash((says(field), field), (says(other), other), what, mend);
     }
 
-    /// Short numbers of one account lead to one place each, and are nothing else that may be dialled.
+    /// Checks that each extension of an account has one destination and collides with no other dialable number.
     fn extensions(&mut self) {
         let tables = self.tables;
         let lines = tables.users().values().filter_map(|row| {
@@ -157,7 +157,7 @@ impl<'t> Rules<'t> {
             };
             self.outside(&account, extension, &key, field);
             let known = accounts.entry(account).or_default();
-            // A line within the range of a PBX is meant: it has moved there, or is one of its own.
+            // A SIP user's extension may lie within a PBX's range: the user has moved or belongs to that PBX.
             let twice = if field == "extension" {
                 known.lines.insert(extension.as_str(), key.clone()).map(|of| (extension, of))
             } else {
@@ -172,7 +172,7 @@ impl<'t> Rules<'t> {
         }
     }
 
-    /// A short number may be no emergency number where its account stands.
+    /// Checks that an extension is not an emergency number in the account's country.
     fn outside(&mut self, account: &Name, extension: &Extension, key: &RowKey, field: &'static str) {
         let tables = self.tables;
         let country = tables.accounts().get(account).and_then(|row| row.numbering.as_ref()?.country);
@@ -193,7 +193,7 @@ impl<'t> Rules<'t> {
     }
 }
 
-/// A bit for each length of digits without any mark that would be read in this way.
+/// A bit set of the lengths at which digits without a prefix would be parsed in this format.
 fn readings(notation: Notation, country: Country, way: Dials) -> u32 {
     if !notation.understands(way) {
         return 0;

@@ -1,4 +1,4 @@
-//! Rules on numbers: where they lead exists, and they do not lead in a circle.
+//! Validates DIDs: their destinations must exist and must not form a loop.
 
 use super::Rules;
 use crate::row::{Kind, RowKey};
@@ -33,7 +33,7 @@ impl Rules<'_> {
             Destination::Trunk(trunk) => self.callable(key, field, trunk),
             Destination::User(user) => self.refer(key, field, Kind::User, Some(user)),
             Destination::Plan(plan) => self.refer(key, field, Kind::Plan, Some(plan)),
-            // A number that is not ours goes out by a plan.
+            // A number that is not one of our DIDs is routed by a plan.
             Destination::Number(_) => {}
         }
     }

@@ -1,4 +1,4 @@
-//! Rules on routes: their trunks take calls, and of several hours of one prefix only one is open at a time.
+//! Validates routes: their trunks must accept calls, and the opening hours of one prefix must not overlap.
 
 use super::Rules;
 use crate::digits::Prefix;
@@ -10,7 +10,7 @@ use rustc_hash::FxHashSet;
 
 impl Rules<'_> {
     pub(super) fn routes(&mut self) {
-        // Prefixes share their lists, so each list is looked at once, whatever the number of prefixes.
+        // Prefixes share their lists, so each list is checked only once.
         let mut seen: FxHashSet<*const Opening> = FxHashSet::default();
         for (plan, rows) in self.tables.plans() {
             for (prefix, openings) in rows.routes() {

@@ -1,4 +1,4 @@
-//! Rules on trunks: whom they belong to, and that a request tells which one it is.
+//! Validates trunks: their accounts, and that a request identifies exactly one trunk.
 
 use super::Rules;
 use crate::row::{Kind, RowKey};
@@ -53,7 +53,7 @@ impl Rules<'_> {
         }
     }
 
-    /// All who come by digest share one realm, so a user name means one of them.
+    /// All digest-authenticated peers share one realm, so usernames must be unique.
     fn username(&mut self, key: &RowKey, ingress: &Ingress, known: &mut FxHashMap<Name, RowKey>) {
         let Some(username) = &ingress.username else { return };
         if let Some(other) = known.insert(username.clone(), key.clone()) {

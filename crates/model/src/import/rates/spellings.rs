@@ -22,7 +22,7 @@ pub(super) const FROM_TIME: usize = 16;
 pub(super) const CURRENCY: usize = 17;
 pub(super) const DESTINATION: usize = 18;
 
-/// In the order of the numbers above. Spellings are written as `columns::plain` does it.
+/// In the order of the indices above. Spellings are normalised as by `columns::plain`.
 pub(super) const COLUMNS: &[Column] = &[
     Column::needed(
         "prefix",
