@@ -1,8 +1,9 @@
-//! Where the shards should be: the next step from where they are.
+//! Shard rebalancing: computes the next moves from the current placement.
 //!
-//! The plan is a function of the cluster alone and each move brings it nearer, so that it can be made in small entries, by
-//! one leader after another, and ends. In the order of need: shards whose owner is gone; shards without a fit backup;
-//! shards of nodes that drain; owners spread; backups spread. A share within a tenth of the mean is left as it is.
+//! The plan depends only on the cluster state, and every move brings it closer to the goal. It can therefore be applied
+//! in small log entries, by successive leaders, and it terminates. In order of priority: shards whose owner is gone;
+//! shards without a suitable standby; shards of draining nodes; balancing owners; balancing standbys. A share within
+//! 10% of the mean is left alone.
 
 #[cfg(test)]
 mod tests;
@@ -10,16 +11,16 @@ mod tests;
 use super::{Cluster, Liveness, Member, Move, NodeId, RESCUE, SHARDS};
 use std::collections::BTreeSet;
 
-/// How many shards of living nodes change hands in one entry of the log.
+/// Maximum number of shards moved from live nodes in one log entry.
 pub const STEP: usize = 64;
 
-/// The next step towards an even spread; empty when there is nothing to move, or nobody to carry. What cannot wait is done at
-/// once: the shards whose owner is gone, and then those that have lost their backup or never had one. Beside them it is
-/// [`STEP`] moves at most.
+/// Returns the next moves towards an even distribution; empty if there is nothing to move or no node can own shards.
+/// Urgent moves are made all at once: shards whose owner is gone, then those without a standby. Other moves are limited
+/// to [`STEP`].
 ///
-/// Applied again and again it ends. Owners are then within a tenth of the mean over the members that carry; each backup is in
-/// another site where one carries, else on another node; and the backups are spread, over all and for each owner, as
-/// far as the sites let them, so that a dead node's shards fall to all survivors.
+/// Repeated application terminates. Owners are then within 10% of the mean over the eligible members. Each standby is
+/// in another site if one has an eligible node, and otherwise on another node. Standbys are spread, overall and per
+/// owner, as far as the sites allow, so that a failed node's shards go to all survivors.
 #[must_use]
 pub fn balance(cluster: &Cluster) -> Vec<Move> {
     let Some(mut plan) = Plan::of(cluster) else { return Vec::new() };
@@ -37,29 +38,29 @@ pub fn balance(cluster: &Cluster) -> Vec<Move> {
     plan.moves(cluster)
 }
 
-/// A shard's place, by the indices of the members that carry.
+/// A shard's owner and standby, as indices into the eligible members.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct Holders {
     owner: Option<usize>,
     backup: Option<usize>,
 }
 
-/// The cluster in counts.
+/// Working state for rebalancing: shard counts per eligible member ("carrier").
 struct Plan {
     carriers: Vec<NodeId>,
     /// Each carrier's site, as the index of the first carrier in it.
     sites: Vec<usize>,
-    /// Whether they are in more than one site.
+    /// Whether the carriers span more than one site.
     apart: bool,
-    /// How many may be the backup of each.
+    /// The number of possible standbys for each carrier.
     fitting: Vec<u64>,
     holders: Vec<Holders>,
     owned: Vec<u64>,
     backed: Vec<u64>,
-    /// For each owner and backup, how many shards they have in common.
+    /// The number of shards for each pair of owner and standby.
     pairs: Vec<u64>,
     changed: BTreeSet<u16>,
-    /// How many may change.
+    /// Maximum number of shards to change.
     limit: usize,
 }
 
@@ -117,7 +118,7 @@ impl Plan {
         self.changed.len() >= self.limit
     }
 
-    /// Whether one may be the backup of the other.
+    /// Whether `backup` is a suitable standby for `owner`.
     fn fits(&self, owner: usize, backup: usize) -> bool {
         owner != backup && (!self.apart || self.sites[owner] != self.sites[backup])
     }
@@ -126,8 +127,8 @@ impl Plan {
         (0..self.carriers.len()).filter(move |backup| self.fits(owner, *backup))
     }
 
-    /// What weighs on a backup: all of its shards against their mean, and those of this owner against theirs. Both are
-    /// scaled by the number of shards and by the owner's, to stay whole.
+    /// A standby's load: its total shards relative to the mean, plus its shards of this owner relative to their mean.
+    /// Both are scaled by the total and the owner's shard count to stay integers.
     fn weight(&self, owner: usize, backed: u64, paired: u64) -> u64 {
         let (count, fitting) = (self.carriers.len() as u64, self.fitting[owner]);
         backed * count * self.owned[owner].max(1) + paired * fitting * u64::from(SHARDS)
@@ -139,7 +140,7 @@ impl Plan {
             .min_by_key(|backup| self.weight(owner, self.backed[*backup], self.pair(owner, *backup)))
     }
 
-    /// A new owner. The backup stays where it fits.
+    /// Assigns a new owner, keeping the standby if it is still suitable.
     fn give(&mut self, shard: u16, owner: usize) {
         let kept = self.holders[usize::from(shard)].backup.filter(|backup| self.fits(owner, *backup));
         self.assign(shard, Holders { owner: Some(owner), backup: kept });
@@ -149,7 +150,7 @@ impl Plan {
         }
     }
 
-    /// Shards whose owner may not carry go to their backup, which knows their calls; else to who has least.
+    /// Moves shards of ineligible owners to their standby, which has their calls, or else to the least loaded node.
     fn give_up(&mut self, cluster: &Cluster, which: impl Fn(Option<&Member>) -> bool) {
         for shard in 0..SHARDS {
             let owner = cluster.shard(shard).owner.and_then(|node| cluster.member(node));
@@ -164,7 +165,7 @@ impl Plan {
         }
     }
 
-    /// A fit backup for every shard that has none, where there is one.
+    /// Assigns a suitable standby to every shard that lacks one, where possible.
     fn protect(&mut self, cluster: &Cluster, which: impl Fn(Option<&Member>) -> bool) {
         for shard in 0..SHARDS {
             let former = cluster.shard(shard).backup.and_then(|node| cluster.member(node));
@@ -178,7 +179,7 @@ impl Plan {
         }
     }
 
-    /// From who owns most to who owns least, while either is further than a tenth from the mean.
+    /// Moves shards from the most to the least loaded owner while either is more than 10% from the mean.
     fn level_owners(&mut self) {
         let (count, shards) = (self.carriers.len() as u64, u64::from(SHARDS));
         let low = (shards / count).min((shards * 9).div_ceil(count * 10));
@@ -195,8 +196,8 @@ impl Plan {
         }
     }
 
-    /// Which shard goes from one to the other: one that keeps its backup if there is one, of the backup that the two have
-    /// most unevenly.
+    /// Picks the shard to move. Prefers one that can keep its standby, then the standby that the two owners share most
+    /// unevenly.
     fn handed_on(&self, from: usize, to: usize) -> Option<u16> {
         let shared = (0..self.carriers.len()).filter(|backup| self.pair(from, *backup) > 0).max_by_key(|backup| {
             let uneven = self.pair(from, *backup).cast_signed() - self.pair(to, *backup).cast_signed();
@@ -210,7 +211,7 @@ impl Plan {
         (0..SHARDS).find(|shard| self.holders[usize::from(*shard)] == held)
     }
 
-    /// Backups move to where they weigh less, while that is worth more than a tenth of a mean share.
+    /// Moves standbys to less loaded nodes while the gain exceeds 10% of a mean share.
     fn level_backups(&mut self) {
         let mut moved = true;
         while std::mem::take(&mut moved) {

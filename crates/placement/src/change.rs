@@ -1,7 +1,7 @@
-//! Changes of the cluster, applied alike by every node in the order of the Raft log.
+//! Cluster state changes, applied identically by every node in Raft log order.
 //!
-//! Each names what it was decided on (an incarnation, an epoch); if that has moved on meanwhile it does nothing. A change
-//! that is refused leaves no trace, not even in the version.
+//! Each change names the incarnation or epoch it was based on, and does nothing if that is out of date. A rejected
+//! change has no effect, not even on the version.
 
 #[cfg(test)]
 mod tests;
@@ -9,10 +9,10 @@ mod tests;
 use super::{Cluster, Liveness, MAX_MEMBERS, MAX_NAME_BYTES, Member, NodeId, SHARDS};
 use serde::{Deserialize, Serialize};
 
-/// How many shards may change hands at once: all of a node that is gone, since its calls wait for that.
+/// Maximum number of shards moved at once: enough for all those of a failed node, because its calls are waiting.
 pub const RESCUE: usize = SHARDS as usize;
 
-/// One change.
+/// A change to the cluster state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum ClusterChange {
     /// The first change of every cluster: its name and secret, and its first node, which owns every shard.
@@ -21,65 +21,64 @@ pub enum ClusterChange {
         id: String,
         /// See [`Cluster::secret`].
         secret: [u8; 32],
-        /// The founder; its number is 1 whatever it says.
+        /// The first node; it gets ID 1 regardless of its `id` field.
         founder: Member,
     },
-    /// A new node. Its number is given here, whatever it says.
+    /// Adds a node and assigns its ID, ignoring its `id` field.
     Join(Member),
-    /// The process of a known node has started, or it comes back after it was fenced: a new incarnation, perhaps with other
-    /// addresses or in another site. Its name must be the one that it joined with.
-    /// Its incarnation is the last one that it knows of itself, 0 if that does not matter: of several starts that lay in a
-    /// log undecided only one is made, else each would end the life that the one before has begun.
+    /// A known node has restarted or is rejoining after being fenced. It gets a new incarnation, and may change its
+    /// addresses or site, but not its name. `incarnation` is the last one the node knows, or 0 to skip the check. This
+    /// way only one of several uncommitted starts in the log takes effect; otherwise each would end the incarnation
+    /// begun by the previous one.
     Start(Member),
-    /// A node's lease has run out: its shards may be taken from now on.
+    /// A node's lease has expired, so its shards may be reassigned.
     Fence {
-        /// Which node.
+        /// The node to fence.
         node: NodeId,
-        /// In which life of it.
+        /// The incarnation to fence.
         incarnation: u64,
     },
-    /// Shards change hands, [`RESCUE`] at most. Steps that were decided on what has passed are left out; where that is all of
-    /// them the change is refused.
+    /// Moves up to [`RESCUE`] shards. Stale moves are skipped; if all are stale, the change is rejected.
     Place(Vec<Move>),
-    /// A node takes no more work, or takes work again.
+    /// Starts or stops draining a node.
     Drain {
-        /// Which node.
+        /// The affected node.
         node: NodeId,
-        /// Whether it is to be emptied.
+        /// Whether to drain it.
         draining: bool,
     },
-    /// A node is gone for good. It must not own a shard any more.
+    /// Permanently removes a node, which must not own any shards.
     Remove(NodeId),
 }
 
-/// One shard's new place.
+/// A shard's new owner and standby.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Move {
-    /// Which shard.
+    /// The shard number.
     pub shard: u16,
-    /// Its epoch when this was decided.
+    /// The shard's epoch when the move was planned.
     pub epoch: u32,
-    /// The owner from now on.
+    /// The new owner.
     pub owner: Option<NodeId>,
-    /// The backup from now on.
+    /// The new standby.
     pub backup: Option<NodeId>,
 }
 
-/// What a change did.
+/// The result of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Outcome {
-    /// It was made; for a node that joined or started, its number and incarnation.
+    /// The change was applied. For a join or start, includes the node's ID and incarnation.
     Done {
-        /// The node that it was about, 0 for none.
+        /// The affected node, or 0.
         node: NodeId,
-        /// Its incarnation, 0 for none.
+        /// Its incarnation, or 0.
         incarnation: u64,
     },
-    /// It was not made.
+    /// The change was rejected.
     Stale(Stale),
 }
 
-/// Why a change did nothing.
+/// Why a change was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
 pub enum Stale {
     /// There is a cluster already.
@@ -93,34 +92,34 @@ pub enum Stale {
     /// No such node.
     #[error("node {0} is not a member of this cluster; it may have been removed")]
     Unknown(NodeId),
-    /// It has started anew meanwhile.
+    /// The node has a newer incarnation.
     #[error("node {0} has restarted in the meantime")]
     Incarnation(NodeId),
-    /// It still owns shards.
+    /// The node still owns shards.
     #[error("node {0} still owns {1} shards")]
     Owns(NodeId, usize),
-    /// It is fenced: only a start brings it back.
+    /// The node is fenced and can only return through a `Start`.
     #[error("node {0} is fenced; it rejoins when it restarts")]
     Fenced(NodeId),
     /// There is no cluster yet.
     #[error("the cluster has not been created yet")]
     Unfounded,
-    /// As many nodes as may be are members.
+    /// The cluster has the maximum number of members.
     #[error("the cluster already has the maximum of {0} nodes; remove one first")]
     Full(usize),
-    /// What it says of a node or of the cluster is out of bounds.
+    /// A node or cluster field is out of bounds.
     #[error("{0}")]
     Malformed(String),
-    /// More steps than one change may have.
+    /// The change has too many moves.
     #[error("{0} shards in one change; at most {RESCUE} may move at once")]
     Steps(usize),
-    /// Every step of it was decided on an epoch that has passed, or for a node that may not own.
+    /// Every move has a stale epoch or targets a node that may not own shards.
     #[error("the shards or the nodes have changed meanwhile")]
     Moved,
 }
 
 impl Cluster {
-    /// Applies one change. Whatever happens is a function of the state and the change alone.
+    /// Applies one change. The result depends only on the state and the change.
     pub fn apply(&mut self, change: &ClusterChange) -> Outcome {
         match self.try_apply(change) {
             Ok((node, incarnation)) => {
@@ -174,7 +173,7 @@ impl Cluster {
         Ok((self.admit(member), 1))
     }
 
-    /// A member that was looked at, under a number of its own.
+    /// Adds a validated member under a new ID.
     fn admit(&mut self, member: &Member) -> NodeId {
         self.last_id += 1;
         let member = Member { id: self.last_id, incarnation: 1, liveness: Liveness::Up, ..member.clone() };
@@ -215,8 +214,8 @@ impl Cluster {
         if made == 0 { Err(Stale::Moved) } else { Ok((0, 0)) }
     }
 
-    /// Whether a step was made. One that was decided on an epoch that has passed, or for a node that may not own, or that
-    /// would change nothing, is not.
+    /// Applies a move and returns whether it took effect. It is skipped if its epoch is stale, a node may not own
+    /// shards, or nothing would change.
     fn step(&mut self, step: &Move) -> bool {
         let may = |node: Option<NodeId>| node.is_none_or(|node| self.members.get(&node).is_some_and(Member::carries));
         if step.shard >= SHARDS || !may(step.owner) || !may(step.backup) {

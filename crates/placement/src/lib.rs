@@ -1,8 +1,9 @@
-//! Which node has what: who the nodes of the cluster are, and which of them owns which shard. Replicated beside the rows of the
-//! operator, and changed only by the cluster itself: no document, revision or rollback touches them.
+//! Cluster membership and shard ownership. This state is replicated alongside the configuration, but only the cluster
+//! changes it: documents, revisions and rollbacks do not affect it.
 //!
-//! A call, a registration and the leading actor of a trunk belong to a shard; its owner acts for it, its backup is in
-//! another site and takes over. Every change of an owner raises the shard's epoch, so that two nodes never own it in one.
+//! Each call, registration and trunk leader belongs to a shard. The shard's owner handles it, and its standby in
+//! another site takes over on failure. Every change of owner increments the shard's epoch, so an epoch never has two
+//! owners.
 
 mod balance;
 mod change;
@@ -26,18 +27,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The name of a node, a site or an address: short text that is shared.
+/// A node name, site name or address: a short shared string.
 pub type Name = Arc<str>;
 
 /// The replicated state of the cluster. A clone is cheap enough for every change: some tens of kilobytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(try_from = "Stored")]
 pub struct Cluster {
-    /// Names the cluster for ever; empty before it is founded.
+    /// The permanent cluster ID; empty until the cluster is founded.
     pub id: String,
-    /// What all nodes sign their digest challenges with.
+    /// The key with which all nodes sign their digest challenges.
     pub secret: [u8; 32],
-    /// Rises with every change.
+    /// Incremented on every change.
     pub version: u64,
     members: BTreeMap<NodeId, Member>,
     shards: Vec<Shard>,
@@ -58,19 +59,19 @@ impl Default for Cluster {
 }
 
 impl Cluster {
-    /// The nodes by their number.
+    /// The nodes by ID.
     #[must_use]
     pub const fn members(&self) -> &BTreeMap<NodeId, Member> {
         &self.members
     }
 
-    /// One node.
+    /// The node with this ID.
     #[must_use]
     pub fn member(&self, id: NodeId) -> Option<&Member> {
         self.members.get(&id)
     }
 
-    /// The cluster as it will be without a node, for what has to be decided before that one goes.
+    /// The cluster without the given node, for decisions that must precede its removal.
     #[must_use]
     pub fn without(&self, id: NodeId) -> Self {
         let mut rest = self.clone();
@@ -78,8 +79,8 @@ impl Cluster {
         rest
     }
 
-    /// The cluster that a node makes of itself when most others are lost: under an `id` of its own, so that whoever comes back after all is
-    /// a stranger to it. The others are fenced, and can be removed.
+    /// The cluster that a surviving node forms when most others are lost. It has a new `id`, so any node that does
+    /// return is treated as foreign. All other nodes are fenced and can be removed.
     #[must_use]
     pub fn rescued(&self, me: NodeId, id: String) -> Self {
         let mut rest = Self { id, version: self.version + 1, ..self.clone() };
@@ -93,13 +94,13 @@ impl Cluster {
         rest
     }
 
-    /// Whether a node was a member once and is none any more. One that joins later than this state never was.
+    /// Whether a node is a former member. False for a node that joins after this state.
     #[must_use]
     pub fn was_removed(&self, id: NodeId) -> bool {
         (1..=self.last_id).contains(&id) && !self.members.contains_key(&id)
     }
 
-    /// The node of this name.
+    /// The node with this name.
     #[must_use]
     pub fn member_named(&self, name: &str) -> Option<&Member> {
         self.members.values().find(|member| &*member.name == name)
@@ -117,14 +118,15 @@ impl Cluster {
         &self.shards[usize::from(shard % SHARDS)]
     }
 
-    /// Who owned a shard in an epoch: where a call with this name began. Nobody if that is too long ago.
+    /// A shard's owner in the given epoch, where calls with that epoch in their ID started. `None` if the epoch is too
+    /// old.
     #[must_use]
     pub fn owner_at(&self, shard: u16, epoch: u32) -> Option<NodeId> {
         self.shard(shard).owner_at(epoch)
     }
 }
 
-/// A [`Cluster`] as it is written, before it is believed: a snapshot comes from a peer.
+/// A deserialised [`Cluster`] before validation, which is needed because snapshots come from peers.
 #[derive(Deserialize)]
 struct Stored {
     id: String,

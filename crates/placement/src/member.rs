@@ -1,60 +1,60 @@
-//! A node as the cluster knows it.
+//! A cluster member.
 
 use crate::Name;
 use serde::{Deserialize, Serialize};
 
-/// The number of a node: given when it joins, never given again.
+/// A node's ID, assigned when it joins and never reused.
 pub type NodeId = u64;
 
-/// Most nodes of a cluster.
+/// Maximum number of nodes in a cluster.
 pub const MAX_MEMBERS: usize = 256;
 /// Longest name of a node, a site or a cluster, in bytes.
 pub const MAX_NAME_BYTES: usize = 64;
 /// Longest address, in bytes: the longest host name, and a port.
 pub const MAX_ADDRESS_BYTES: usize = 261;
-/// Most SIP addresses of a node.
+/// Maximum number of SIP addresses per node.
 pub const MAX_SIP_ADDRESSES: usize = 16;
 
-/// The newest protocol between nodes that this version speaks. What is added between two releases shares one number.
-/// 2: a backup is told that an answer was acknowledged, without the whole state again. 3: pieces of imports are packed. 4: the
-/// columns that `model::Withheld` knows, and long pieces of imports in parts. 5: closed codes and names in price lists, exchange rates,
-/// and the other columns since 5 there. 6: the ledger of accounts, and the columns since 6.
-/// 7: what lines do in calls. 8: see `docs/internals/formats.md`.
+/// The newest inter-node protocol version that this build supports. All additions between two releases share one
+/// number. 2: the ACK of an answer is sent to the standby without the full state. 3: import chunks are compressed. 4:
+/// the columns in `model::Withheld`, and splitting of large import chunks. 5: blocked prefixes and destination names in
+/// rate decks, exchange rates, and the other columns marked 5 there. 6: the account ledger, and the columns marked 6.
+/// 7: in-call activity of SIP users. 8: see `docs/internals/formats.md`.
 pub const PROTOCOL: u32 = 8;
 
-/// Where a node stands in the eyes of the whole cluster.
+/// A node's status as agreed by the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
 pub enum Liveness {
-    /// It takes part.
+    /// An active member.
     Up,
-    /// It takes part, but owns no shard any more and takes no new calls.
+    /// An active member that gives up its shards and accepts no new calls.
     Draining,
-    /// Its lease has run out and its shards were given to others. It takes part again with a new incarnation.
+    /// Its lease expired and its shards were reassigned. It can rejoin with a new incarnation.
     Fenced,
 }
 
 /// One node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// Its number.
+    /// The node ID.
     pub id: NodeId,
     /// Its name, unique among the members.
     pub name: Name,
     /// Its failure domain.
     pub site: Name,
-    /// Host and port of its gRPC.
+    /// Host and port of its gRPC server.
     pub mesh: Name,
-    /// Host and port of its HTTP.
+    /// Host and port of its HTTP server.
     pub http: Name,
-    /// Host and port of each of its SIP addresses on UDP: who doubts that it is dead asks there.
+    /// Host and port of each of its UDP SIP addresses, which other nodes probe to confirm that it has failed.
     pub sip: Vec<Name>,
-    /// It votes and carries no calls.
+    /// Whether it only votes and carries no calls.
     pub witness: bool,
-    /// Rises with every start of its process and after each fencing.
+    /// Incremented on every process start and after each fencing.
     pub incarnation: u64,
-    /// Where it stands.
+    /// Its status.
     pub liveness: Liveness,
-    /// The newest protocol between nodes that it speaks.
+    /// The newest inter-node protocol version that it supports.
     pub protocol: u32,
 }
 
@@ -65,10 +65,10 @@ impl Member {
         !self.witness && self.liveness == Liveness::Up
     }
 
-    /// Whether what a peer says of itself is within bounds; if not, why.
+    /// Checks that the fields supplied by a peer are within bounds.
     ///
     /// # Errors
-    /// A sentence that names the field.
+    /// Returns a message that names the field.
     pub(super) fn check(&self) -> Result<(), String> {
         for (what, name) in [("name", &self.name), ("site", &self.site)] {
             if name.is_empty() || name.len() > MAX_NAME_BYTES || name.chars().any(char::is_control) {

@@ -1,17 +1,18 @@
-//! Who may be asked whether a node is dead.
+//! Selects the observers that are asked to confirm a node failure.
 //!
-//! An observer counts only if it looks along another way than we do. Where the link between two sites is cut, everybody
-//! here agrees that the other site is dead, so our own site is asked only where nobody else is left.
+//! An observer is only useful if it has a different network path. When the link between two sites is cut, every local
+//! node sees the other site as down, so our own site is asked only as a last resort.
 
 use super::{Cluster, NodeId};
 use crate::Name;
 use std::collections::BTreeSet;
 
-/// How many are asked at most.
+/// Maximum number of observers.
 pub const OBSERVERS: usize = 3;
 
-/// Whom `me` asks about `about`, the best first: of the nodes that `me` hears (`live`), one of each third site, then one
-/// of the site of `about`, then further ones of those; our own site only if there is nobody else. At most [`OBSERVERS`].
+/// Returns up to [`OBSERVERS`] nodes for `me` to ask about `about`, best first. From the reachable (`live`) nodes: one
+/// per third site, then one from the site of `about`, then more from those sites. Our own site is used only if there
+/// are no others.
 #[must_use]
 pub fn observers(cluster: &Cluster, me: NodeId, about: NodeId, live: &BTreeSet<NodeId>) -> Vec<NodeId> {
     let site = |node: NodeId| cluster.member(node).map(|member| &member.site);

@@ -1,29 +1,29 @@
-//! A shard: a thousandth of everything that is placed.
+//! Shards: the units of placement, each about a thousandth of the total.
 
 use super::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// How many there are, for ever: the number rides in the name of every call.
+/// The number of shards. It can never change, because every call ID contains a shard number.
 pub const SHARDS: u16 = 1024;
 
-/// How many earlier owners of a shard are remembered, so that messages of their calls find them.
+/// The number of previous owners kept per shard, so that messages for their calls can be routed.
 pub const PAST: usize = 8;
 
-/// Who acts for a shard.
+/// A shard's ownership.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Shard {
-    /// Who acts for it.
+    /// The node responsible for the shard.
     pub owner: Option<NodeId>,
-    /// Who takes over: in another site than the owner where there is one.
+    /// The standby that takes over; in a different site from the owner if possible.
     pub backup: Option<NodeId>,
-    /// Rises with every change of the owner.
+    /// Incremented on every change of owner.
     pub epoch: u32,
     /// Earlier owners with their epochs, the newest last.
     pub past: Vec<(u32, NodeId)>,
 }
 
 impl Shard {
-    /// Who owned it in this epoch.
+    /// The owner in the given epoch.
     #[must_use]
     pub fn owner_at(&self, epoch: u32) -> Option<NodeId> {
         if epoch == self.epoch {
@@ -32,14 +32,14 @@ impl Shard {
         self.past.iter().rev().find(|(then, _)| *then == epoch).map(|(_, owner)| *owner)
     }
 
-    /// Who has owned this shard in an epoch and in those since, the first first: a call of that epoch is with one of them, since
-    /// whoever takes it over owns its shard then, and keeps it when the shard moves on.
+    /// The owners from `epoch` onwards, oldest first. A call from that epoch is on one of them, because a node takes a
+    /// call over only while it owns the shard, and keeps the call when the shard moves on.
     pub fn owners_since(&self, epoch: u32) -> impl Iterator<Item = NodeId> + '_ {
         let all = self.past.iter().copied().chain(self.owner.map(|owner| (self.epoch, owner)));
         all.filter(move |(then, _)| *then >= epoch).map(|(_, owner)| owner)
     }
 
-    /// A new owner in a new epoch; the former one is remembered.
+    /// Sets a new owner, starts a new epoch and records the previous owner.
     pub(super) fn give(&mut self, owner: Option<NodeId>) {
         if let Some(former) = self.owner {
             if self.past.len() == PAST {
@@ -52,7 +52,7 @@ impl Shard {
     }
 }
 
-/// The shard of a name. The same in every version: nodes of different releases must agree.
+/// Hashes a name to its shard. This must never change, because nodes on different releases must agree.
 #[must_use]
 pub fn shard_of(name: &str) -> u16 {
     // FNV-1a, then a finaliser, since names differ mostly in their last characters.

@@ -1,4 +1,4 @@
-//! Clusters for the tests of this folder.
+//! Cluster fixtures for this crate's tests.
 
 use super::{Cluster, ClusterChange, Liveness, Member, Outcome, balance};
 
@@ -18,13 +18,13 @@ pub(super) fn member(name: &str, site: &str, witness: bool) -> Member {
     }
 }
 
-/// Applies a change that must be made.
+/// Applies a change that must succeed.
 pub(super) fn make(cluster: &mut Cluster, change: &ClusterChange) {
     let outcome = cluster.apply(change);
     assert!(matches!(outcome, Outcome::Done { .. }), "{change:?}: {outcome:?}");
 }
 
-/// Nodes 1, 2, … of these sites; a site that begins with `w` holds a witness. Nothing is balanced yet.
+/// Creates nodes 1, 2, … in the given sites, unbalanced. A site name starting with `w` makes a witness.
 pub(super) fn cluster(sites: &[&str]) -> Cluster {
     let mut cluster = Cluster::default();
     for (at, site) in sites.iter().enumerate() {
@@ -39,7 +39,7 @@ pub(super) fn cluster(sites: &[&str]) -> Cluster {
     cluster
 }
 
-/// Balances until there is nothing left to do; how many steps it took.
+/// Rebalances to completion and returns the number of rounds.
 pub(super) fn settle(cluster: &mut Cluster) -> usize {
     for round in 0..2000 {
         let moves = balance(cluster);

@@ -1,9 +1,8 @@
-//! Who votes in the Raft group: three nodes, or five where five may, spread over the sites so that no site's loss takes the
-//! quorum; all others learn.
+//! Selects the Raft voters: three nodes, or five where possible, spread so that losing one site does not lose the
+//! quorum. All other nodes are learners.
 //!
-//! The number is always odd: a second voter would make one node's loss stop the cluster that stops now only with the other,
-//! and a fourth adds nobody whom it could lose. So two nodes have one voter, and a set grows and shrinks by two.
-//! Otherwise one seat changes at a time.
+//! The count is always odd: with two voters, losing either would stop the cluster, and a fourth adds no fault
+//! tolerance. So two nodes have one voter, and the set grows and shrinks by two. Otherwise, one seat changes at a time.
 
 #[cfg(test)]
 mod tests;
@@ -13,16 +12,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a voter is gone before its seat is given to another.
+/// How long a voter must be gone before it is replaced.
 pub const GONE: Duration = Duration::from_secs(300);
 
-/// The next set of voters, or nothing if the `current` one is right, or if nothing may be changed.
+/// Returns the next voter set, or `None` if `current` is right or cannot be changed safely.
 ///
-/// `live` are the nodes that can be reached and that have the log: a seat is only given to one of them, and neither the
-/// current nor the next set is without a quorum of them. `gone_for` says how long a node has been fenced, if it is. A voter
-/// that is no member any more, or was fenced for [`GONE`], is replaced where somebody fits; two of them without
-/// replacement are dropped from five. A voter that is merely silent keeps its seat. A draining node keeps its seat too,
-/// but is given none.
+/// `live` are the reachable nodes that have the log. Only they are promoted, and they must form a quorum of both the
+/// current and the next set. `gone_for` returns how long a node has been fenced, if it is. A voter that was removed, or
+/// fenced for [`GONE`], is replaced if there is a candidate; two such voters out of five are dropped if there is none.
+/// A merely unreachable voter keeps its seat. A draining node also keeps its seat, but is never promoted.
 #[must_use]
 pub fn voters(
     cluster: &Cluster,
@@ -48,7 +46,7 @@ struct Election<'a> {
     current: &'a BTreeSet<NodeId>,
     live: &'a BTreeSet<NodeId>,
     candidates: BTreeSet<NodeId>,
-    /// Voters whose seats are free for others.
+    /// Voters that may be replaced.
     lost: BTreeSet<NodeId>,
 }
 
@@ -68,7 +66,8 @@ impl Election<'_> {
         self.improved()
     }
 
-    /// How many should vote: five only where that is no step back from three, as it is if one site would hold three of them.
+    /// The desired number of voters. Five only if that is no worse than three, as it would be if one site held three of
+    /// them.
     fn wanted(&self) -> usize {
         let pool: BTreeSet<NodeId> = self.current.difference(&self.lost).chain(&self.candidates).copied().collect();
         let sites = self.sites(&pool);
@@ -88,14 +87,15 @@ impl Election<'_> {
         sites
     }
 
-    /// Less is better: the seats in the fullest site, then more sites, then more witnesses, who are there to vote.
+    /// Ranks a voter set; lower is better. Prefers fewer seats in the fullest site, then more sites, then more
+    /// witnesses, whose only job is to vote.
     fn rank(&self, set: &BTreeSet<NodeId>) -> (usize, Reverse<usize>, Reverse<usize>) {
         let sites = self.sites(set);
         let witnesses = set.iter().filter(|id| self.cluster.member(**id).is_some_and(|member| member.witness)).count();
         (sites.values().copied().max().unwrap_or(0), Reverse(sites.len()), Reverse(witnesses))
     }
 
-    /// The best of some sets; the first of equals.
+    /// The best-ranked set; ties go to the first.
     fn best(&self, sets: impl Iterator<Item = BTreeSet<NodeId>>) -> Option<BTreeSet<NodeId>> {
         sets.min_by_key(|set| self.rank(set))
     }
@@ -119,7 +119,7 @@ impl Election<'_> {
             set = match lost {
                 Some(lost) => Self::without(&set, lost),
                 None => {
-                    // Who is silent leaves before who is heard, since those who stay must be a quorum.
+                    // Remove unreachable voters first, because the remaining ones must form a quorum.
                     let silent = |node: &&NodeId| !self.live.contains(node);
                     let silent: Vec<&NodeId> = set.iter().rev().filter(silent).collect();
                     let leaving = if silent.is_empty() { set.iter().rev().collect() } else { silent };
@@ -130,14 +130,14 @@ impl Election<'_> {
         Some(set)
     }
 
-    /// A free seat given to who fits best; those of removed nodes first.
+    /// Replaces one lost voter with the best candidate, starting with removed nodes.
     fn replaced(&self) -> Option<BTreeSet<NodeId>> {
         let lost = self.lost.iter().min_by_key(|voter| self.cluster.member(**voter).is_some())?;
         let rest = Self::without(self.current, *lost);
         self.best(self.candidates.iter().map(|node| Self::with(&rest, *node)))
     }
 
-    /// One seat changed where that spreads them better; not that of a silent voter, who may be back at any moment.
+    /// Swaps one voter if that improves the spread. Unreachable voters are kept, since they may return at any moment.
     fn improved(&self) -> Option<BTreeSet<NodeId>> {
         let leaving = self.current.iter().rev().filter(|voter| self.live.contains(voter));
         let swaps = leaving.flat_map(|out| {
@@ -148,7 +148,7 @@ impl Election<'_> {
     }
 }
 
-/// How many of so many voters the fullest site holds at least.
+/// The minimum number of voters in the fullest site, for the given total.
 fn crowd(sites: &BTreeMap<&str, usize>, voters: usize) -> usize {
     (1..=voters).find(|most| sites.values().map(|count| count.min(most)).sum::<usize>() >= voters).unwrap_or(voters)
 }
