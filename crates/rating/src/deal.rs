@@ -1,4 +1,4 @@
-//! Both sides of a call: what it is sold for, what it is bought for, and what is left.
+//! Both sides of a call's rating: sell price, buy price and profit.
 
 use crate::tariff::rounded;
 use crate::{Charge, Tariff};
@@ -6,54 +6,54 @@ use model::{Breakout, Currency, Name, Prefix};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-/// The prices of a call, from the moment it begins. What one side has no price for is absent.
+/// A call's tariffs, fixed when it starts. A side without a rate is `None`.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Deal {
     /// The account that pays; empty if there is none.
     pub payer: Name,
-    /// By the price list of that account.
+    /// The tariff from that account's sell deck.
     pub sold: Option<Tariff>,
-    /// By the price list of the trunk that takes the call.
+    /// The tariff from the egress trunk's buy deck.
     pub bought: Option<Tariff>,
-    /// What one unit of the currency that is bought in is worth in the one that is sold in; 1 where nothing is bought, since the call needs no
-    /// carrier, and absent where nobody knows what it costs.
+    /// The exchange rate from the buy currency to the sell currency. 1 if the call needs no carrier; `None` if its cost
+    /// is unknown.
     #[serde(with = "crate::packed::optional")]
     pub exchange: Option<Decimal>,
 }
 
-/// What a call comes to: the columns of its record, with their names.
+/// A rated call. The fields are the CDR columns of the same name.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Bill {
-    /// Sold; where nothing is, the length of the call in begun seconds.
+    /// Billed seconds on the sell side; without a sell tariff, the duration rounded up to whole seconds.
     pub billed_seconds: u64,
-    /// A minute.
+    /// Per minute.
     pub sell_rate: Option<Decimal>,
     /// In `currency`.
     pub sell_amount: Option<Decimal>,
-    /// A minute.
+    /// Per minute.
     pub buy_rate: Option<Decimal>,
     /// In `buy_currency`.
     pub buy_amount: Option<Decimal>,
-    /// Sold in.
+    /// The sell currency.
     pub currency: Option<Currency>,
-    /// Bought.
+    /// Billed seconds on the buy side.
     pub buy_billed_seconds: Option<u64>,
-    /// Bought in.
+    /// The buy currency.
     pub buy_currency: Option<Currency>,
-    /// What one unit of `buy_currency` is worth in `currency`.
+    /// The exchange rate from `buy_currency` to `currency`.
     pub exchange_rate: Option<Decimal>,
-    /// What is sold without what is bought, in `currency`.
+    /// Sell amount minus buy amount, in `currency`.
     pub profit: Option<Decimal>,
-    /// As the price list of the payer has it, else that of the carrier.
+    /// The destination name from the sell deck, or else from the buy deck.
     pub destination: Breakout,
-    /// The code that it is sold by.
+    /// The matched prefix in the sell deck.
     pub sell_prefix: Option<Prefix>,
-    /// The code that it is bought by.
+    /// The matched prefix in the buy deck.
     pub buy_prefix: Option<Prefix>,
 }
 
 impl Deal {
-    /// What is earned by two charges.
+    /// The profit from a sell and a buy charge.
     #[must_use]
     pub fn profit(&self, sold: &Charge, bought: &Charge) -> Option<Decimal> {
         let cost = bought.amount.checked_mul(self.exchange?)?;
@@ -62,7 +62,7 @@ impl Deal {
 }
 
 impl Bill {
-    /// Of an answered call with its length in milliseconds. A call that was not answered has no deal, and no length.
+    /// Rates a call from its duration in milliseconds. An unanswered call has no deal and no duration.
     #[must_use]
     pub fn of(deal: Option<&Deal>, duration_ms: u64) -> Self {
         let begun = duration_ms.div_ceil(1000);

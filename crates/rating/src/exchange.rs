@@ -1,14 +1,15 @@
-//! What one unit of a currency is worth in another.
+//! Exchange rate lookup.
 
 use clock::Wall;
 use model::{Currency, Tables};
 use rust_decimal::{Decimal, RoundingStrategy};
 
-/// Decimal places of a rate that follows from others.
+/// Decimal places of a derived rate.
 pub const PLACES: u32 = 10;
 
-/// What one unit of `from` is worth in `to` at a moment: as `[[exchange]]` has it, else the other way round, else by one currency that
-/// both have a rate with, the first by name. What is not written itself is rounded to [`PLACES`]; nothing where no rate leads there.
+/// The exchange rate from `from` to `to` at a given time. Uses the `[[exchange]]` row, else its inverse, else a cross
+/// rate through the alphabetically first common currency. Derived rates are rounded to [`PLACES`]. Returns `None` if no
+/// rate can be derived.
 #[must_use]
 pub fn rate(tables: &Tables, from: Currency, to: Currency, at: Wall) -> Option<Decimal> {
     if from == to {
@@ -27,7 +28,7 @@ pub fn rate(tables: &Tables, from: Currency, to: Currency, at: Wall) -> Option<D
     derived.map(|rate| rate.round_dp_with_strategy(PLACES, RoundingStrategy::MidpointAwayFromZero))
 }
 
-/// By the rate of these two, whichever way it is written.
+/// The rate for this pair, configured in either direction.
 fn direct(tables: &Tables, from: Currency, to: Currency, at: Wall) -> Option<Decimal> {
     let inverse = || Decimal::ONE.checked_div(tables.exchange(to, from, at)?);
     tables.exchange(from, to, at).or_else(inverse)

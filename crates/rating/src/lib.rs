@@ -1,13 +1,13 @@
-//! What a call costs: a price list, a number and a moment give a [`Tariff`]; a tariff and a duration give a [`Charge`].
+//! Call rating: a rate deck, a number and a time give a [`Tariff`]; a tariff and a duration give a [`Charge`].
 //!
-//! What is sold and what is bought are two charges, each with seconds and a currency of its own; a [`Deal`] holds both tariffs from the
-//! moment the call begins, so that nothing that happens to the tables later changes its price.
+//! Selling and buying are separate charges, each with its own billed seconds and currency. A [`Deal`] fixes both
+//! tariffs when the call starts, so later configuration changes do not affect its price.
 //!
-//! **Rounding.** A begun second counts whole. Seconds become steps: `initial`, then as many `next` as it takes. The amount is computed
-//! exactly and rounded once, at the end, to [`PLACES`] decimal places, a half away from zero. Nothing else is ever rounded, but for
-//! exchange rates that no table has and that follow from others ([`exchange`]).
+//! **Rounding.** Duration is rounded up to whole seconds, then to the billing increments: `initial`, then multiples of
+//! `next`. The amount is computed exactly and rounded once, at the end, to [`PLACES`] decimal places, half away from
+//! zero. The only other values rounded are derived exchange rates ([`exchange`]).
 //!
-//! Pure: no clock, no file. Tables and times come in as values.
+//! Pure: no clock or file access. Tables and times are passed in as values.
 
 mod deal;
 pub mod exchange;

@@ -1,4 +1,4 @@
-//! Decimals between nodes: coefficient and scale, in a few bytes and without a detour by text.
+//! Compact inter-node serialisation of decimals, as coefficient and scale instead of text.
 
 use rust_decimal::Decimal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -12,7 +12,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     Decimal::try_from_i128_with_scale(mantissa, scale).map_err(de::Error::custom)
 }
 
-/// The same where there may be none.
+/// The same for an optional decimal.
 pub(crate) mod optional {
     use super::{Decimal, Deserialize, Deserializer, Serialize, Serializer, de};
 

@@ -1,4 +1,4 @@
-//! The price of calls to one code, and what a call of some length costs by it.
+//! The tariff for one prefix, and the charge for a call of a given duration.
 
 use clock::Wall;
 use model::tables::DeckRows;
@@ -9,62 +9,62 @@ use serde::{Deserialize, Serialize};
 /// Decimal places of every amount.
 pub const PLACES: u32 = 6;
 
-/// The length of a call by which prices are compared, in milliseconds: three minutes.
+/// The call duration used to compare prices, in milliseconds: three minutes.
 pub const USUAL_MS: u64 = 180_000;
 
-/// The fewest digits of a code that a short number is priced by: shorter ones are countries.
+/// Minimum prefix length for rating a short number. Shorter prefixes are country codes.
 const SHORTEST: usize = 3;
 
-/// A price that is in force: one row of a price list, and the currency of that.
+/// A rate in effect: one row of a rate deck, with the deck's currency.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Tariff {
-    /// The code that it is for.
+    /// The matched prefix.
     pub prefix: Prefix,
-    /// What the price list calls it.
+    /// The destination's name in the rate deck.
     pub destination: Breakout,
-    /// Of both amounts.
+    /// The currency of both amounts.
     pub currency: Currency,
-    /// A minute.
+    /// Price per minute.
     #[serde(with = "crate::packed")]
     pub rate: Decimal,
-    /// Once a call.
+    /// Charged once per call.
     #[serde(with = "crate::packed")]
     pub connect_fee: Decimal,
-    /// Seconds billed at least.
+    /// Initial billing increment in seconds.
     pub initial: u32,
-    /// Seconds of each further step.
+    /// Subsequent billing increment in seconds.
     pub next: u32,
 }
 
-/// What one side of a call comes to.
+/// The charge for one side of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Charge {
-    /// Whole steps.
+    /// Billed seconds, in whole increments.
     pub seconds: u64,
     /// With [`PLACES`] decimal places.
     pub amount: Decimal,
 }
 
-/// What a price list says of a number.
+/// The result of looking up a number in a rate deck.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub enum Quote {
-    /// It has a price.
+    /// The number has a rate.
     Price(Tariff),
-    /// It is not sold: the code that says so.
+    /// The number is blocked by this prefix.
     Closed(Prefix),
-    /// No code of the list begins it.
+    /// No prefix matches.
     Unknown,
 }
 
 impl Quote {
-    /// What `deck` charges for a call to `number` that begins at `at`. A short number, which only its country knows, has a price if a
-    /// code of at least three digits begins it.
+    /// Looks up the rate in `deck` for a call to `number` starting at `at`. A short number, valid only within its
+    /// country, must match a prefix of at least three digits.
     #[must_use]
     pub fn of(deck: &DeckRows, number: Prefix, is_short: bool, at: Wall) -> Self {
         Self::of_price(deck, deck.price(number, at), is_short)
     }
 
-    /// As [`Quote::of`], with what the list has for the number.
+    /// Like [`Quote::of`], with the deck lookup already done.
     #[must_use]
     pub fn of_price(deck: &DeckRows, price: Option<Price>, is_short: bool) -> Self {
         match price.filter(|price| !is_short || price.prefix.len() >= SHORTEST) {
@@ -93,8 +93,8 @@ impl Quote {
 }
 
 impl Tariff {
-    /// What an answered call of this length costs. One without any length costs nothing: it was over when it began, or nobody knows when
-    /// it ended.
+    /// The charge for an answered call. A zero duration is free: the call ended immediately, or its end time is
+    /// unknown.
     #[must_use]
     pub fn charge(&self, duration_ms: u64) -> Charge {
         match self.billed(duration_ms) {
@@ -103,7 +103,7 @@ impl Tariff {
         }
     }
 
-    /// Seconds in whole steps.
+    /// Rounds a duration up to the billing increments, in seconds.
     #[must_use]
     pub fn billed(&self, duration_ms: u64) -> u64 {
         let (initial, next) = (u64::from(self.initial), u64::from(self.next.max(1)));
@@ -113,13 +113,13 @@ impl Tariff {
         }
     }
 
-    /// Amounts beyond every currency end at the greatest that there is.
+    /// Saturates at the maximum decimal on overflow.
     fn amount(&self, seconds: u64) -> Decimal {
         if let Some(amount) = self.amount_in_integers(seconds) {
             return amount;
         }
         let minute = Decimal::from(60u32);
-        // One division, of all that it concerns, and one rounding.
+        // Divide and round only once.
         let sixtieths = self.rate.checked_mul(Decimal::from(seconds)).and_then(|rate| {
             let fee = self.connect_fee.checked_mul(minute)?;
             rate.checked_add(fee)
@@ -127,7 +127,8 @@ impl Tariff {
         sixtieths.map_or(Decimal::MAX, |sixtieths| rounded(sixtieths / minute))
     }
 
-    /// The same for prices that have no more places than an amount, as nearly all do: a tenth of the work.
+    /// Integer fast path for the nearly universal case of prices with no more decimal places than an amount. Ten times
+    /// cheaper.
     fn amount_in_integers(&self, seconds: u64) -> Option<Decimal> {
         let units = |money: Decimal| {
             let missing = PLACES.checked_sub(money.scale())?;
@@ -139,7 +140,7 @@ impl Tariff {
     }
 }
 
-/// To the places of an amount, all of them written.
+/// Rounds to the decimal places of an amount, keeping trailing zeros.
 pub(crate) fn rounded(amount: Decimal) -> Decimal {
     let mut amount = amount.round_dp_with_strategy(PLACES, RoundingStrategy::MidpointAwayFromZero);
     amount.rescale(PLACES);
