@@ -1,4 +1,5 @@
-//! What records charge comes into the ledger, in batches: from a place to a place, which the ledger moves together with the sums.
+//! Posts CDR charges to the ledger in batches. Each batch covers a range of rows, and the ledger advances its cursor
+//! atomically with the sums.
 
 use super::outbox::Outbox;
 use super::outbox::booked::Scale;
@@ -15,59 +16,59 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often it is looked whether anything is to be booked, where few accounts call. With so many sums it is as long again: each of them is
-/// written by all nodes.
+/// The posting interval when few accounts are active. It grows by this much for every `SUMS` sums, because all nodes
+/// write each sum.
 pub(crate) const EVERY: Duration = Duration::from_secs(1);
 const SUMS: u32 = 200;
-/// It never takes longer than that.
+/// The maximum posting interval.
 const SELDOM: Duration = Duration::from_secs(10);
-/// How long the ledger may take.
+/// The timeout for ledger requests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 
-/// What the ledger answers.
+/// The ledger's response to a posting.
 pub type Booked<'a> = Pin<Box<dyn Future<Output = Result<Outcome, String>> + Send + 'a>>;
 
-/// Whether something has come to the ledger.
+/// Resolves to whether the ledger has received the information.
 pub type Heard<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
 
-/// The ledger, as records need it.
+/// The ledger interface that this crate needs.
 pub trait Ledger: Cluster {
-    /// This process, as its calls are lent money; nothing as long as that is not known.
+    /// The process identity to which credit is allocated; `None` until known.
     fn run(&self) -> Option<Run>;
 
-    /// Whether the ledger takes anything now.
+    /// Whether the ledger currently accepts postings.
     fn is_open(&self) -> bool;
 
-    /// The number of the first row of an outbox that is not booked; nothing if none ever was.
+    /// The first unposted row of an outbox; `None` if nothing was ever posted.
     fn place(&self, outbox: u64) -> Option<u64>;
 
-    /// Says what rows charge, by the tables as they are now.
+    /// Returns the calculator of row charges for the current tables.
     fn scale(&self) -> Scale;
 
-    /// Whether the ledger knows of all calls that other nodes have taken over: what these runs were lent, of each node those before a number, is not
-    /// free before that.
+    /// Whether the ledger knows about all calls that other nodes have taken over. Until then, the credit allocated to
+    /// these runs (per node, those before the given number) must not be released.
     fn has_heard_of_heirs<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a>;
 
-    /// Books. Whether an error has changed anything is seen by the next place.
+    /// Posts a batch. After an error, the next cursor shows whether it took effect.
     fn book(&self, booking: Booking) -> Booked<'_>;
 }
 
-/// The number of the first row of a node that is not in the ledger. Of one that was removed it never changes.
+/// A node's first unposted row. It never changes once the node is removed.
 pub(crate) fn booked_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
     let outbox = if is_former(node) { node } else { number_of(&ledger.replicated().id, node) };
     ledger.place(outbox).unwrap_or(0)
 }
 
-/// The way of an outbox into the ledger, as far as this process knows it.
+/// This process's view of an outbox's posting progress.
 pub(crate) struct Progress {
     reader: Reader,
-    /// An outbox, and the place that the ledger has told of it last: what is published here may be older.
+    /// An outbox and the cursor that the ledger last returned for it. The locally published state may be older.
     told: (u64, Option<u64>),
-    /// There were members without a ledger: what was written then does not count.
+    /// Some members had no ledger support; rows written during that time are not posted.
     was_closed: bool,
-    /// Nodes of which the ledger knows that everything is booked.
+    /// Nodes that the ledger knows to be fully posted.
     settled: BTreeSet<NodeId>,
-    /// How many sums were booked the last time.
+    /// The number of sums in the last posting round.
     sums: u32,
 }
 
@@ -78,7 +79,8 @@ impl Default for Progress {
 }
 
 impl Handle {
-    /// Books all that there is, unless the ledger is out of reach: then it is tried again. Answers after which time.
+    /// Posts all pending charges; if the ledger is unreachable, they are retried later. Returns the delay until the
+    /// next round.
     pub(crate) async fn book(&self, ledger: Option<&dyn Ledger>) -> Duration {
         let Some(ledger) = ledger else { return SELDOM };
         let mut progress = self.booking.lock().await;
@@ -91,15 +93,15 @@ impl Handle {
         (EVERY * (1 + progress.sums / SUMS)).min(SELDOM)
     }
 
-    /// The same, but nobody waits for long: whoever writes files goes on without.
+    /// Like `book`, with a timeout so that writing CSV files is not held up.
     pub(crate) async fn book_in_time(&self, ledger: Option<&dyn Ledger>) {
-        // What was begun is done by the next one, who finds the ledger where it is.
+        // An interrupted posting is completed by the next round, which resumes from the ledger's cursor.
         let _ = tokio::time::timeout(PATIENCE, self.book(ledger)).await;
     }
 }
 
 impl Progress {
-    /// Whether the ledger has everything then.
+    /// Returns whether everything has been posted.
     pub(crate) async fn book(&mut self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<bool, Error> {
         if !ledger.is_open() {
             self.was_closed = true;
@@ -143,7 +145,7 @@ impl Progress {
                 self.sums = self.sums.saturating_add(u32::try_from(sums.charges.len()).unwrap_or(u32::MAX));
                 let booking = Booking { charges: sums.charges, settled: settled.clone(), ..booking(sums.until) };
                 if !self.enter(outbox, ledger, booking).await? {
-                    // It goes on from where the ledger is.
+                    // Resume from the ledger's cursor.
                     self.reader = Reader::at(0);
                     continue;
                 }
@@ -156,14 +158,14 @@ impl Progress {
         }
     }
 
-    /// From where on this outbox is booked.
+    /// The row at which posting of this outbox starts.
     fn begin(&self, outbox: &Outbox, ledger: &dyn Ledger) -> Result<u64, Error> {
         let formers: Vec<u64> = outbox.state().homes.formers().collect();
         let former = formers.into_iter().filter_map(|former| ledger.place(former)).max().unwrap_or(0);
         outbox.state().begin_booking(former, self.was_closed)
     }
 
-    /// Whether the ledger has taken it. If not, it is somewhere else, which is known then.
+    /// Returns whether the ledger accepted the batch. If not, its cursor differs, and is saved for the retry.
     async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: Booking) -> Result<bool, Error> {
         let (number, until) = (booking.outbox, booking.until);
         let answer = tokio::time::timeout(PATIENCE, ledger.book(booking)).await;
@@ -182,11 +184,11 @@ impl Progress {
         }
     }
 
-    /// The nodes of which everything is booked now, as far as the ledger does not know it: this one's earlier runs, and those that were removed
-    /// and whose rows this one has taken over.
+    /// The fully posted nodes not yet reported to the ledger: this node's earlier runs, and removed nodes whose rows it
+    /// has taken over.
     fn to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: Run) -> Vec<(NodeId, u64)> {
         let (cluster, taken) = (ledger.replicated(), outbox.state().kept.taken_over());
-        // One of a cluster before had its number in this ledger only if it knows its outbox.
+        // A node of a previous cluster had its ID in this ledger only if the ledger knows its outbox.
         let had = |node: &NodeId| !is_former(*node) || ledger.place(*node).is_some();
         let removed = taken.into_iter().filter(had).map(number_there).filter(|node| cluster.was_removed(*node));
         let all = std::iter::once((run.node, run.number)).chain(removed.map(|node| (node, ALL_RUNS)));

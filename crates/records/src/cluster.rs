@@ -1,4 +1,5 @@
-//! What records need of the cluster around them. The switch answers it: nothing here knows of a mesh or of a live call.
+//! The cluster interface that CDR storage needs. `switch` implements it, so this crate does not depend on the mesh or
+//! on live calls.
 
 use bytes::Bytes;
 use call::CallId;
@@ -8,47 +9,47 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// See the module.
+/// Access to cluster membership, other nodes and call state.
 pub trait Cluster: Send + Sync + 'static {
     /// This node.
     fn me(&self) -> NodeId;
 
-    /// The how many-th life of this node it is; 0 as long as that is not known.
+    /// This node's incarnation; 0 until known.
     fn incarnation(&self) -> u64;
 
-    /// Members and shards, as all nodes have them.
+    /// The replicated members and shards.
     fn replicated(&self) -> Arc<placement::Cluster>;
 
-    /// Whether this node has its place.
+    /// Whether this node has finished joining the cluster.
     fn is_settled(&self) -> bool;
 
-    /// The other nodes that can be asked now.
+    /// The other nodes that are currently reachable.
     fn peers(&self) -> Vec<Peer>;
 
-    /// Asks another node's records, which answer by [`Handle::receive`](crate::Handle::receive).
+    /// Sends a query to another node, which responds through [`Handle::receive`](crate::Handle::receive).
     fn ask(&self, node: NodeId, question: Bytes, patience: Duration) -> Answer<'_>;
 
-    /// What this node knows of calls of a removed one.
+    /// This node's knowledge of a removed node's calls.
     fn whereabouts(&self, calls: &[CallId]) -> Whereabouts;
 }
 
-/// Another node that can be asked.
+/// Another reachable node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// Its number.
+    /// The node ID.
     pub id: NodeId,
-    /// The protocol that both speak.
+    /// The protocol version that both nodes support.
     pub protocol: u32,
 }
 
-/// What another node answers; nothing if it does not in time.
+/// Another node's response; `None` on timeout.
 pub type Answer<'a> = Pin<Box<dyn Future<Output = Option<Bytes>> + Send + 'a>>;
 
-/// What a node knows of calls.
+/// A node's knowledge of a set of calls.
 #[derive(PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Whereabouts {
-    /// It has taken them over: it closes their records.
+    /// Calls that the node has taken over; it will close their CDRs.
     pub taken: Vec<CallId>,
-    /// It keeps their state: that is not decided yet.
+    /// Calls whose state the node holds, but whose takeover is undecided.
     pub undecided: Vec<CallId>,
 }

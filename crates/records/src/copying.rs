@@ -1,8 +1,10 @@
-//! Keeps a copy of this node's records on another node, in another site where one is up: first what there is, then each change.
+//! Replicates this node's CDRs to another node, in another site if one is up: first the existing rows, then each
+//! change.
 //!
-//! One part is on its way at a time. The next one leaves at once while more waits than fits into one; else it holds what has come in
-//! [`GATHER`], since each part is forced to the holder's disk. No call waits here, and no record for
-//! longer than [`super::lag::PATIENCE`]. What becomes of the copy when this node is gone is decided where it is.
+//! One batch (`Part`) is in flight at a time. If the backlog exceeds one batch, the next is sent immediately; otherwise
+//! changes are collected for [`GATHER`], because the replica holder syncs each batch to disk. Calls never wait for
+//! replication, and a CDR waits at most [`super::lag::PATIENCE`]. The holder decides what happens to the replica if
+//! this node is lost.
 
 use super::op::{Op, ROWS, ROWS_END, row_key};
 use super::outbox::Outbox;
@@ -20,24 +22,24 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long changes are gathered: about as long as the disk may be behind.
+/// How long changes are batched: about the same as the disk sync interval.
 const GATHER: Duration = Duration::from_millis(50);
-/// Bytes of a part: well below what a parcel holds.
+/// Batch size in bytes, well below the inter-node message limit.
 const PART: usize = 256 << 10;
-/// Parts that are sent before it is looked at who holds the copy.
+/// Maximum batches sent before rechecking which node holds the replica.
 const IN_A_ROW: usize = 16;
-/// A holder that has not answered by then is asked again.
+/// Response timeout, after which the request is resent.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How long nothing is sent to one that could not be reached, or refused.
+/// Backoff after the holder was unreachable or rejected a batch.
 const AGAIN: Duration = Duration::from_millis(500);
-/// How often the holder hears that this node lives: open rows are charged until then.
+/// Heartbeat interval to the holder. Open CDRs are charged up to the last heartbeat.
 const ALIVE: Duration = Duration::from_secs(1);
-/// When all nodes have been up for so long, each copy goes where it belongs.
+/// Once all nodes have been up this long, each replica moves to its preferred holder.
 const REST: Duration = Duration::from_secs(5);
-/// How long the last changes may take when the node ends.
+/// Time allowed for sending the last changes at shutdown.
 const LAST: Duration = Duration::from_secs(1);
 
-/// Starts it.
+/// Starts the replication actor.
 pub(crate) async fn spawn(
     records: Handle,
     cluster: Arc<dyn Ledger>,
@@ -49,36 +51,36 @@ pub(crate) async fn spawn(
 
 struct Copying;
 
-/// It is time.
+/// The periodic timer message.
 struct Look;
 
 struct State {
     records: Handle,
     cluster: Arc<dyn Ledger>,
-    /// Copies begun in this process.
+    /// The number of replicas started by this process.
     term: u64,
     way: Option<Way>,
-    /// Those who may have an older copy: at first everybody.
+    /// Nodes that may hold an outdated replica; initially all.
     former: Option<BTreeSet<NodeId>>,
-    /// Since when all are up that may hold it.
+    /// Since when all possible holders have been up.
     complete: Option<Instant>,
     not_before: Instant,
     last_sent: Instant,
     tidy_at: Instant,
 }
 
-/// The way to the holder.
+/// The replication stream to the holder.
 struct Way {
     node: NodeId,
-    /// What the holder has, as far as is known.
+    /// The holder's last confirmed position.
     mark: Mark,
-    /// The rows that were not sent yet; nothing once all were.
+    /// The initial rows still to send; `None` once all are sent.
     rest: Option<Rest>,
-    /// What is on its way, and must be sent again as it is.
+    /// The batch in flight, which must be resent unchanged.
     sent: Option<Sent>,
 }
 
-/// The rows from a key on.
+/// A cursor over the rows remaining in the initial transfer.
 #[derive(Clone, Debug)]
 pub(crate) struct Rest {
     from: Vec<u8>,
@@ -88,21 +90,21 @@ pub(crate) struct Rest {
 struct Sent {
     mark: Mark,
     bytes: Bytes,
-    /// Entries of the log that are in it.
+    /// The number of log entries in the batch.
     entries: usize,
     rest: Option<Rest>,
-    /// It did not hold all that there was.
+    /// More data was pending than fitted.
     is_cut: bool,
 }
 
-/// How a part went.
+/// The result of sending a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
-    /// There was none to send, or the holder has not taken it.
+    /// There was nothing to send, or the holder did not accept it.
     Nothing,
-    /// The holder has it, and with it all that there was when it left.
+    /// Confirmed, and it contained everything pending when it was sent.
     Done,
-    /// The holder has it, and there was more.
+    /// Confirmed, but more is pending.
     Cut,
 }
 
@@ -124,7 +126,7 @@ impl Actor for Copying {
         Ok(())
     }
 
-    /// What was written to files at the end must not be written once more by others.
+    /// Flushes the last changes, so that other nodes do not export the rows already exported at shutdown.
     async fn post_stop(&self, _: ActorRef<Look>, state: &mut State) -> Result<(), ActorProcessingErr> {
         let deadline = supervise::now().mono + LAST;
         state.not_before = Instant::ORIGIN;
@@ -160,7 +162,7 @@ impl State {
         metrics::gauge!("tandem_cdr_kept").set(count(self.outbox().state().kept.len()));
     }
 
-    /// Sees who holds the copy, and begins a new one where that has changed.
+    /// Selects the holder, and starts a new replica if it has changed.
     fn choose(&mut self) {
         let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
         if replicated.was_removed(me) {
@@ -193,13 +195,13 @@ impl State {
         self.way = Some(Way { node, mark, rest, sent: None });
     }
 
-    /// Sends one part and waits for it to be confirmed.
+    /// Sends one batch and waits for confirmation.
     async fn send(&mut self) -> Step {
         let now = supervise::now().mono;
         if now < self.not_before {
             return Step::Nothing;
         }
-        // What it keeps of an earlier life may be all that there is of it.
+        // Do not overwrite the holder's replica of an earlier incarnation before querying it: it may be the only copy.
         let is_asked = |way: &mut Way| self.records.outbox.has_asked(way.node);
         let Some(mut way) = self.way.take_if(is_asked) else { return Step::Nothing };
         if way.sent.is_none() {
@@ -221,7 +223,7 @@ impl State {
         self.heard(way, kept)
     }
 
-    /// What the holder has said.
+    /// Handles the holder's response.
     fn heard(&mut self, mut way: Way, kept: Option<Option<Mark>>) -> Step {
         let is_kept = way.sent.as_ref().is_some_and(|sent| kept.flatten().is_some_and(|kept| kept.has(sent.mark)));
         if let Some(sent) = way.sent.take_if(|_| is_kept) {
@@ -237,20 +239,20 @@ impl State {
         }
         self.not_before = supervise::now().mono + AGAIN;
         match kept {
-            // It is not what it should be there: it has lost it, or refuses.
+            // The holder lost the replica or rejected the batch, so start over.
             Some(_) => self.begin(Some(way.node), true),
             None => self.way = Some(way),
         }
         Step::Nothing
     }
 
-    /// What is to be sent next; nothing if the holder has everything and knows that this node lives.
+    /// Builds the next batch; `None` if the holder is up to date and no heartbeat is due.
     async fn part(&self, way: &Way, now: Instant) -> Result<Option<Sent>, Error> {
         let (changes, entries, rest, is_cut) = match way.rest.clone() {
             Some(rest) => {
                 let rows = apart(Arc::clone(self.outbox()), move |outbox| outbox.rows_from(rest)).await;
                 let (changes, next) = rows.map_err(failed)??;
-                // Behind the last row comes what was changed meanwhile.
+                // Changes made during the initial transfer follow its last row.
                 (changes, 0, next, true)
             }
             None => {
@@ -267,7 +269,7 @@ impl State {
         Ok(Some(Sent { mark, bytes: Message::Part(part).encode(), entries, rest, is_cut }))
     }
 
-    /// Tells one who may have an older copy that it is not wanted any more, once there is a new one.
+    /// Once the new replica is complete, asks one possible former holder to drop its outdated replica.
     async fn tidy(&mut self) {
         let now = supervise::now().mono;
         let Some(way) = self.way.as_ref().filter(|way| way.mark.is_whole && now >= self.tidy_at) else { return };
@@ -285,15 +287,15 @@ impl State {
     }
 }
 
-/// The nodes that may hold the copy. A witness keeps nothing, and one that drains will be gone.
+/// The nodes that may hold the replica. Witnesses store nothing, and draining nodes are about to leave.
 fn others(replicated: &Replicated, me: NodeId) -> BTreeSet<NodeId> {
     let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
     others.filter(|member| member.liveness != Liveness::Draining).map(|member| member.id).collect()
 }
 
-/// Who of those that are up holds the copy: somebody in another site where there is one; whoever has it keeps it; else the next
-/// one by number, so that the copies of all nodes are spread. From three sites on no two nodes hold each other's then: of any two that are lost
-/// the copy of one is left.
+/// Picks the holder among the nodes that are up. Prefers another site, then the current holder, then the next node by
+/// ID, which spreads the replicas. With three or more sites, no two nodes hold each other's replicas, so one replica
+/// survives the loss of any two.
 fn holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: Option<NodeId>) -> Option<NodeId> {
     let site = |node: NodeId| replicated.member(node).map(|member| &member.site);
     let elsewhere: BTreeSet<NodeId> = up.iter().copied().filter(|node| site(*node) != site(me)).collect();
@@ -303,14 +305,15 @@ fn holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: O
 }
 
 impl Outbox {
-    /// The copy is made anew: of these rows, and of what is changed from now on.
+    /// Starts a new replica: the current rows, followed by all later changes.
     pub(crate) fn begin_copy(&self) -> Rest {
         let mut state = self.state();
         state.begin_copy();
         Rest { from: ROWS.to_vec(), finished: Reader::at(state.passed_by_files()) }
     }
 
-    /// Some of these rows as changes that make a copy hold just them, and the rest.
+    /// Returns the next page of rows as changes that overwrite that key range in the replica, and the cursor for the
+    /// rest.
     pub(crate) fn rows_from(&self, mut rest: Rest) -> Result<(Vec<Op>, Option<Rest>), Error> {
         let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
         let mut take = |key: &[u8], value: &[u8]| {

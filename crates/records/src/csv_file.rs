@@ -1,4 +1,4 @@
-//! One closed file of records: written under another name, synced, then named.
+//! Writes one CDR CSV file: under a temporary name, then synced and renamed.
 
 use super::csv_cell::csv_cell;
 use super::finished::{Finished, Origin};
@@ -65,20 +65,20 @@ pub const COLUMNS: [&str; 49] = [
     "payer",
 ];
 
-/// What a file is called while it is written.
+/// The extension of a file while it is being written.
 const UNFINISHED: &str = "part";
 
-/// `20261121T120000Z` of a time in RFC 3339 in UTC.
+/// Converts an RFC 3339 UTC time to the form `20261121T120000Z`.
 pub(super) fn stamp(time: &str) -> String {
     time.chars().filter(|c| !matches!(c, '-' | ':')).take(15).chain(['Z']).collect()
 }
 
-/// `node-20261121T120000Z-sequence.csv`: no two are alike, and those of a node sort as they were written.
+/// `node-20261121T120000Z-sequence.csv`. Names are unique, and a node's files sort in write order.
 pub(super) fn name(node: &str, stamp: &str, first: u64) -> String {
     format!("{node}-{stamp}-{first:012}.csv")
 }
 
-/// By what the files of a folder sort: the time and the number in their names. Nothing of a file that is none of a node's.
+/// The sort key of a CDR file: the time and sequence number in its name. `None` for any other file.
 pub(super) fn place(path: &Path) -> Option<&str> {
     let stem = path.file_stem()?.to_str()?;
     let (rest, number) = stem.rsplit_once('-')?;
@@ -88,7 +88,8 @@ pub(super) fn place(path: &Path) -> Option<&str> {
     is_ours.then(|| &stem[stem.len() - stamp.len() - 1 - number.len()..])
 }
 
-/// Removes what a crash left half written; its rows are still in the outbox. Answers the time in the name of the newest file.
+/// Removes files left incomplete by a crash; their rows are still in the outbox. Returns the timestamp in the newest
+/// file's name.
 pub(super) fn remove_unfinished(folder: &Path) -> io::Result<String> {
     let mut newest = String::new();
     for entry in fs::read_dir(folder)? {
@@ -104,18 +105,19 @@ pub(super) fn remove_unfinished(folder: &Path) -> io::Result<String> {
     Ok(newest)
 }
 
-/// Writes, syncs, names, and syncs the folder. Rows without an origin are this node's, `own`. If it fails, the file may have its name.
+/// Writes, syncs and renames the file, then syncs the directory. Rows without an origin get `own`. The file may exist
+/// even after an error.
 pub(super) fn write<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a Finished>) -> io::Result<()> {
     let hidden = path.with_extension(UNFINISHED);
     if let Err(error) = fill(&hidden, own, rows).and_then(|()| fs::rename(&hidden, path)) {
-        // The next one has another name, and a full disk needs the room.
+        // The retry uses another name, and a full disk needs the space.
         let _ = fs::remove_file(hidden);
         return Err(error);
     }
     path.parent().map_or(Ok(()), sync_folder)
 }
 
-/// Has the names in a folder outlive the machine.
+/// Makes a directory's entries durable.
 pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
@@ -132,7 +134,7 @@ fn fill<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a Finished>)
     buffer.get_ref().sync_all()
 }
 
-/// The columns of one row after the other: the room for them is the same.
+/// Buffers for formatting a row, reused between rows.
 #[derive(Default)]
 struct Line {
     columns: ByteRecord,
@@ -146,7 +148,7 @@ impl Line {
 
     fn figure(&mut self, figure: fmt::Arguments<'_>) {
         self.written.clear();
-        // Memory takes it.
+        // Writing to memory cannot fail.
         let _ = self.written.write_fmt(figure);
         self.columns.push_field(&self.written);
     }
@@ -205,13 +207,13 @@ impl Line {
         self.text(bill.destination.as_str());
         self.some(bill.sell_prefix);
         self.some(bill.buy_prefix);
-        // Nothing attests a caller yet.
+        // STIR/SHAKEN attestation is not implemented yet.
         self.text("");
         self.text(row.deal.as_deref().map_or("", |deal| &deal.payer));
         &self.columns
     }
 
-    /// What may be absent.
+    /// Appends an optional value.
     fn some(&mut self, value: Option<impl fmt::Display>) {
         match value {
             Some(value) => self.figure(format_args!("{value}")),
@@ -219,7 +221,7 @@ impl Line {
         }
     }
 
-    /// A figure of the media, where there was any.
+    /// Appends a media statistic, or an empty field if it is unknown.
     fn known(&mut self, value: f32, digits: usize, is_known: bool) {
         match is_known {
             true => self.figure(format_args!("{value:.digits$}")),
@@ -228,8 +230,8 @@ impl Line {
     }
 }
 
-/// RFC 3339 in UTC with milliseconds; nothing for a time that has no year of four digits. Written digit by digit: every row has four, and
-/// a format string is read anew each time.
+/// Formats RFC 3339 in UTC with milliseconds; `None` if the year does not have four digits. Written digit by digit,
+/// because every row has four times and a format string would be parsed each time.
 fn time(at: Wall) -> Option<[u8; 24]> {
     let t = Timestamp::from_millisecond(i64::try_from(at.0).ok()?).ok()?;
     let t = Offset::UTC.to_datetime(t);
@@ -253,7 +255,7 @@ fn time(at: Wall) -> Option<[u8; 24]> {
     Some(out)
 }
 
-/// The same as text; empty where there is none.
+/// Like `time`, as a string; empty if the time cannot be formatted.
 pub(super) fn time_text(at: Wall) -> String {
     time(at).map_or_else(String::new, |written| String::from_utf8_lossy(&written).into_owned())
 }

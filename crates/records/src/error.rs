@@ -1,9 +1,9 @@
-//! Why call records cannot be kept.
+//! CDR storage errors.
 
-/// See the variants.
+/// A CDR storage error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// They cannot be read or written.
+    /// CDRs cannot be read or written.
     #[error("call records: {0}")]
     Storage(String),
     /// An actor did not start.

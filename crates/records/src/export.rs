@@ -1,7 +1,7 @@
 //! What an export shows of each CDR, so that its amounts add up to one party's charges.
 //!
-//! The node that answers the request applies this to the rows of all nodes. Nodes of an older release ignore the `payer`
-//! and `carrier` filters, so those are checked here again.
+//! The node that answers the request applies this to the rows of all nodes. Nodes of an older release ignore the
+//! `payer` and `carrier` filters, so those are checked here again.
 
 use crate::csv_file::COLUMNS;
 use crate::read::{Columns, Filter};

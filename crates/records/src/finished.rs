@@ -1,5 +1,5 @@
-//! The stored form of a CDR: the positional row, then a tail of origin node, prices, the "posted to the ledger" flag and
-//! the extension block. Older releases stop reading after the last field they know.
+//! The stored form of a CDR: the positional row, then a tail of origin node, prices, the "posted to the ledger" flag
+//! and the extension block. Older releases stop reading after the last field they know.
 
 use crate::error::{Error, failed};
 use call::record::{Extension, Row};
@@ -8,20 +8,20 @@ use rating::Deal;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Room for most rows.
+/// Initial buffer capacity, enough for most rows.
 const TYPICAL: usize = 320;
 
-/// See the module.
+/// A finished CDR as stored.
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Finished {
     pub(super) row: Row,
-    /// Absent for a row of this node.
+    /// `None` for a row of this node.
     pub(super) origin: Option<Origin>,
-    /// What it charges was booked before it came here. Only a row with prices can say so.
+    /// The charge was posted to the ledger before the row arrived here. Only stored for priced rows.
     pub(super) is_booked: bool,
 }
 
-/// The node whose row it is: the columns `node` and `site`.
+/// The node that produced a row: the `node` and `site` columns.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(super) struct Origin {
     pub(super) node: Box<str>,
@@ -29,7 +29,7 @@ pub(super) struct Origin {
 }
 
 impl Origin {
-    /// Keeps the place of a row that is this node's.
+    /// Placeholder origin for a row of this node.
     fn own() -> Self {
         Self { node: "".into(), site: "".into() }
     }
@@ -88,12 +88,12 @@ fn no_deal() -> Deal {
     Deal { payer: Arc::default(), sold: None, bought: None, exchange: None }
 }
 
-/// A row of this node as it is kept.
+/// Encodes a row of this node for storage.
 pub(super) fn written(row: &Row) -> Result<Vec<u8>, Error> {
     Finished::bytes(row, None)
 }
 
-/// A row that was kept, whosever it is.
+/// Decodes a stored row of any origin.
 pub(super) fn row_of(bytes: &[u8]) -> Result<Row, call::Error> {
     Finished::read(bytes).map(|found| found.row)
 }

@@ -1,4 +1,4 @@
-//! The files of the log: in a folder, or in memory for simulations of crashes. A file grows at its end and is never changed before it.
+//! Storage for the log's append-only segment files: a directory, or memory for crash simulations.
 
 use parking_lot::Mutex;
 use rustix::fs::FallocateFlags;
@@ -9,19 +9,19 @@ use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What a segment is called, behind its number.
+/// The file extension of a segment.
 const SUFFIX: &str = "log";
-/// What the copy of one is called of which a part could not be read.
+/// The file extension of the saved copy of a partly unreadable segment.
 const DAMAGED: &str = "damaged";
 
-/// What stays of the records of a node in memory while it is down. A clone is the same shelf.
+/// An in-memory disk that preserves a node's CDRs while it is down. Clones share the same storage.
 #[derive(Clone, Debug, Default)]
 pub struct Shelf(Arc<Mutex<Content>>);
 
 #[derive(Clone, Debug, Default)]
 struct Content {
     files: BTreeMap<u64, Stored>,
-    /// Bytes that still fit; without a limit if absent.
+    /// Free bytes; `None` is unlimited.
     room: Option<usize>,
     refuses_syncs: bool,
 }
@@ -29,14 +29,14 @@ struct Content {
 #[derive(Clone, Debug, Default)]
 struct Stored {
     bytes: Vec<u8>,
-    /// So many of them outlive the machine.
+    /// The number of bytes that survive a machine crash.
     synced: usize,
-    /// A sync has failed: what it was for is forgotten, whatever later ones say.
+    /// A sync failed, so its data is lost even if later syncs succeed.
     is_lost: bool,
 }
 
 impl Shelf {
-    /// An image of the machine as it would start now. It does not change with the shelf.
+    /// Returns an independent snapshot of the state that a machine would boot with now.
     #[must_use]
     pub fn image(&self) -> Self {
         let image = Self(Arc::new(Mutex::new(self.0.lock().clone())));
@@ -44,13 +44,13 @@ impl Shelf {
         image
     }
 
-    /// The machine has died, and not only its process: what was not synced is gone.
+    /// Simulates a machine crash, not just a process crash: discards unsynced data.
     pub fn lose_unsynced(&self) {
         self.0.lock().files.values_mut().for_each(|file| file.bytes.truncate(file.synced));
     }
 }
 
-/// See the module.
+/// The segment directory, on disk or in memory.
 #[derive(Clone, Debug)]
 pub(crate) enum Folder {
     Disk(PathBuf),
@@ -63,7 +63,7 @@ impl Folder {
         Ok(Self::Disk(path))
     }
 
-    /// Whether its work may block.
+    /// Whether its operations may block.
     pub(crate) const fn blocks(&self) -> bool {
         matches!(self, Self::Disk(_))
     }
@@ -85,14 +85,14 @@ impl Folder {
         Ok(all)
     }
 
-    /// Makes a segment, for which the disk keeps so many bytes. Its name outlives the machine.
+    /// Creates a segment durably and preallocates `room` bytes.
     pub(crate) fn create(&self, number: u64, room: u64) -> io::Result<File> {
         match self {
             Self::Disk(folder) => {
                 let path = path(folder, number);
                 let file = File::Disk(Arc::new(OpenOptions::new().append(true).create_new(true).open(&path)?));
                 if let Err(error) = file.keep_room(0, room).and_then(|()| sync_folder(folder)) {
-                    // An empty one is read past where it cannot be removed.
+                    // If removal fails, the empty segment is skipped on reading.
                     let _ = fs::remove_file(path);
                     return Err(error);
                 }
@@ -107,7 +107,7 @@ impl Folder {
         }
     }
 
-    /// What a segment holds from one byte to before another, or to its end.
+    /// Reads the byte range `from..to` of a segment, or up to its end.
     pub(crate) fn read(&self, number: u64, from: u64, to: u64) -> io::Result<Vec<u8>> {
         match self {
             Self::Disk(folder) => {
@@ -126,7 +126,7 @@ impl Folder {
         }
     }
 
-    /// Removes a segment. When this returns, it does not come back: what it says may be outdated.
+    /// Removes a segment durably. It must not reappear, because its content may be outdated.
     pub(crate) fn remove(&self, number: u64) -> io::Result<()> {
         match self {
             Self::Disk(folder) => match fs::remove_file(path(folder, number)) {
@@ -140,21 +140,21 @@ impl Folder {
         }
     }
 
-    /// Keeps a copy of a segment for whoever wants to look at it.
+    /// Saves a copy of a segment for inspection.
     pub(crate) fn set_aside(&self, number: u64) -> io::Result<()> {
         let Self::Disk(folder) = self else { return Ok(()) };
         let path = path(folder, number);
         fs::copy(&path, path.with_extension(DAMAGED)).map(|_| ())
     }
 
-    /// Bytes that this process can still write.
+    /// Free bytes available to this process.
     pub(crate) fn free(&self) -> io::Result<u64> {
         let folder = match self {
             Self::Disk(folder) => folder,
             Self::Memory(shelf) => return Ok(shelf.0.lock().room.map_or(u64::MAX, |room| room as u64)),
         };
         let disk = rustix::fs::statvfs(folder)?;
-        // Some file systems over a network do not say.
+        // Some network file systems do not report their size.
         if disk.f_blocks == 0 {
             return Ok(u64::MAX);
         }
@@ -171,7 +171,7 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
     fs::File::open(folder)?.sync_all()
 }
 
-/// A segment that is written. A clone is the same file.
+/// A segment open for writing. Clones share the same file.
 #[derive(Clone, Debug)]
 pub(crate) enum File {
     Disk(Arc<fs::File>),
@@ -179,7 +179,7 @@ pub(crate) enum File {
 }
 
 impl File {
-    /// Writes at the end. A part of it may be there after a failure.
+    /// Appends. A failure may leave a partial write.
     pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
         match self {
             Self::Disk(file) => (&**file).write_all(bytes),
@@ -194,7 +194,7 @@ impl File {
         }
     }
 
-    /// Forces what was written to the disk.
+    /// Syncs the written data to disk.
     pub(crate) fn sync(&self) -> io::Result<()> {
         match self {
             Self::Disk(file) => file.sync_data(),
@@ -211,8 +211,8 @@ impl File {
         }
     }
 
-    /// Has the disk keep so many bytes for the file from here on (fallocate(2)). A file system that cannot promise anything
-    /// promises nothing: how much is free is looked at besides.
+    /// Preallocates `bytes` from offset `from` (fallocate(2)). Does nothing if the file system does not support it;
+    /// free space is checked separately.
     pub(crate) fn keep_room(&self, from: u64, bytes: u64) -> io::Result<()> {
         match self {
             _ if bytes == 0 => Ok(()),
@@ -233,7 +233,7 @@ impl File {
 
 #[cfg(test)]
 impl Shelf {
-    /// From now on so many bytes fit; any number without a limit.
+    /// Sets the free space; `None` is unlimited.
     pub(crate) fn set_room(&self, room: Option<usize>) {
         self.0.lock().room = room;
     }
@@ -242,7 +242,8 @@ impl Shelf {
         self.0.lock().refuses_syncs = refuses;
     }
 
-    /// The machine has died: of what was not synced a part is there, by thousandths, and behind it zeros or nothing.
+    /// Simulates a machine crash with a torn write: `thousandths` of the unsynced data survive, and the rest is zeroed
+    /// or truncated.
     pub(crate) fn tear(&self, thousandths: usize, has_zeros: bool) {
         for file in self.0.lock().files.values_mut() {
             let whole = file.synced + (file.bytes.len() - file.synced) * thousandths / 1_000;
@@ -254,7 +255,7 @@ impl Shelf {
         }
     }
 
-    /// The bytes of each segment.
+    /// The length of each segment.
     pub(crate) fn lengths(&self) -> BTreeMap<u64, usize> {
         self.0.lock().files.iter().map(|(number, file)| (*number, file.bytes.len())).collect()
     }

@@ -1,7 +1,7 @@
-//! What the copy of this node's records lacks: each change of rows in its order, until the node that holds the copy has confirmed it; and
-//! from that, which rows may be seen outside.
+//! Replication backlog for this node's CDRs: every row change, in order, until the replica holder confirms it. This
+//! determines which rows may be exported.
 //!
-//! It does not know who holds the copy, and sends nothing. A node alone has no copy, and nothing waits there.
+//! This module neither knows the holder nor sends anything. A standalone node has no replica and no backlog.
 
 use super::log;
 use super::op::Op;
@@ -10,45 +10,45 @@ use clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// A row that has no copy by then is written without one: a site that is left alone must go on writing records.
+/// After this timeout a row is exported without a replica, because an isolated site must keep writing CDRs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
-/// The same where nobody is heard any more. It takes a node three seconds to know that it is left alone, and until then the others may close
-/// once more what it has just closed.
+/// The same timeout when no other node is reachable. A node needs three seconds to detect that it is isolated, and
+/// until then the others may close again the CDRs it has just closed.
 const ALONE: Duration = Duration::from_secs(4);
-/// Changes that may wait, and their bytes. Past that the copy is made anew.
+/// Backlog limits, in changes and bytes. Beyond them the replica is rebuilt.
 const CHANGES: usize = 200_000;
 const BYTES: usize = 64 << 20;
 
-/// See the module.
+/// The changes not yet confirmed by the replica holder.
 #[derive(Debug)]
 pub(crate) struct Lag {
     stage: Stage,
     entries: VecDeque<Entry>,
     bytes: usize,
-    /// Since when there is no whole copy.
+    /// Since when there has been no complete replica.
     since: Option<Instant>,
-    /// There are other nodes, up or down: being without a copy is a lack.
+    /// Whether other nodes exist, up or down, so that a replica is expected.
     has_others: bool,
 }
 
-/// How far the copy is.
+/// The state of the replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Nobody is there who could hold it.
+    /// No node is available to hold it.
     Nobody,
-    /// It has to be made anew: changes that it lacks are not known any more, or its holder is new.
+    /// It must be rebuilt, because the backlog was dropped or the holder is new.
     Torn,
-    /// It is being made; changes since its beginning are here.
+    /// The initial transfer is in progress; the backlog holds the changes since it began.
     Copying,
-    /// It is whole but for the changes that are here.
+    /// It is complete except for the backlog.
     Following,
 }
 
-/// An entry of the log that changes rows.
+/// A log entry that changes rows.
 #[derive(Debug)]
 struct Entry {
     entry: Bytes,
-    /// The finished rows in it: the number of the first, and how many.
+    /// The entry's finished rows: first row number and count.
     rows: Option<(u64, u64)>,
     at: Instant,
 }
@@ -60,13 +60,13 @@ impl Entry {
 }
 
 impl Lag {
-    /// Of a node that has just started: whatever an earlier process left, its copy is made anew.
+    /// The state at startup. The replica is always rebuilt, regardless of what an earlier process left.
     pub(crate) fn new(is_alone: bool) -> Self {
         let (stage, since) = if is_alone { (Stage::Nobody, None) } else { (Stage::Torn, Some(supervise::now().mono)) };
         Self { stage, entries: VecDeque::new(), bytes: 0, since, has_others: !is_alone }
     }
 
-    /// Notes an entry of the log with its changes.
+    /// Adds a log entry to the backlog if it changes rows.
     pub(crate) fn note(&mut self, entry: &Bytes, changes: &[Op]) {
         if matches!(self.stage, Stage::Nobody | Stage::Torn) || !changes.iter().any(Op::is_of_rows) {
             return;
@@ -94,33 +94,33 @@ impl Lag {
         self.since.is_none_or(|since| now.since(since) >= patience)
     }
 
-    /// The copy is made anew from here on.
+    /// Starts rebuilding the replica from this point.
     pub(crate) fn begin(&mut self) {
         self.empty(Stage::Copying);
         self.since.get_or_insert(supervise::now().mono);
         self.has_others = true;
     }
 
-    /// The copy is whole but for what waits here.
+    /// Marks the initial transfer as complete.
     pub(crate) fn follow(&mut self) {
         if self.stage == Stage::Copying {
             (self.stage, self.since) = (Stage::Following, None);
         }
     }
 
-    /// Nobody is there to hold it.
+    /// Records that no holder is available.
     pub(crate) fn stop(&mut self, has_others: bool) {
         self.empty(Stage::Nobody);
         self.has_others = has_others;
         self.since = has_others.then(|| self.since.unwrap_or_else(|| supervise::now().mono));
     }
 
-    /// Whether the copy has to be made anew.
+    /// Whether the replica must be rebuilt.
     pub(crate) fn is_torn(&self) -> bool {
         self.stage == Stage::Torn
     }
 
-    /// The oldest changes, of about so many bytes, how many entries these are, and whether there are more.
+    /// Returns about `limit` bytes of the oldest changes, their entry count, and whether more remain.
     pub(crate) fn batch(&self, limit: usize) -> (Vec<Op>, usize, bool) {
         let (mut changes, mut bytes, mut count) = (Vec::new(), 0, 0);
         for entry in self.entries.iter().take_while(|_| self.stage == Stage::Following) {
@@ -133,20 +133,20 @@ impl Lag {
         (changes, count, bytes >= limit && count < self.entries.len())
     }
 
-    /// The copy has the oldest entries.
+    /// Drops the oldest `count` entries, which the replica has confirmed.
     pub(crate) fn confirm(&mut self, count: usize) {
-        // Whatever was given up meanwhile is not confirmed by this.
+        // The confirmation does not apply if the backlog was reset meanwhile.
         if self.stage == Stage::Following {
             self.bytes -= self.entries.drain(..count).map(|entry| entry.entry.len()).sum::<usize>();
         }
     }
 
-    /// Whether another node has all rows as they are.
+    /// Whether the replica is fully up to date.
     pub(crate) fn is_complete(&self) -> bool {
         self.stage == Stage::Following && self.entries.is_empty()
     }
 
-    /// Rows from this number on may not be seen outside yet: their copy may still come.
+    /// The first row that may not be exported yet, because it is still waiting for replication.
     pub(crate) fn bound(&self, now: Instant) -> u64 {
         if self.stage != Stage::Following && !self.is_lacking_for_long(now) {
             return 0;
@@ -155,7 +155,7 @@ impl Lag {
         young.map_or(u64::MAX, |(first, _)| first)
     }
 
-    /// Rows from this number on are not known to be in a copy.
+    /// The first row not known to be replicated.
     pub(crate) fn confirmed(&self) -> u64 {
         match self.stage {
             Stage::Nobody if !self.has_others => u64::MAX,
@@ -164,11 +164,12 @@ impl Lag {
         }
     }
 
-    /// Rows without a copy, of `pending`, and for how long there has been none.
+    /// Returns how many of the `pending` rows are unreplicated, and for how long.
     pub(crate) fn lack(&self, pending: u64, now: Instant) -> (u64, Duration) {
         if self.stage != Stage::Following {
             let lacking = if self.has_others { pending } else { 0 };
-            // Also while all are in files: whoever looks now and then would always meet that moment.
+            // Report the duration even when all rows are exported; a periodic scrape could otherwise always hit that
+            // moment.
             return (lacking, self.since.map_or(Duration::ZERO, |since| now.since(since)));
         }
         let mut rows = self.entries.iter().filter_map(|entry| Some((entry.rows?.1, entry.at))).peekable();

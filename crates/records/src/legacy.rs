@@ -1,8 +1,9 @@
-//! The records of a node that was removed for good: whoever holds their last copy writes them, under the name of that node.
+//! Takes over the CDRs of a permanently removed node. The holder of the latest replica exports them under that node's
+//! name.
 //!
-//! Rows that were finished become rows of this node's outbox as they are, open ones end when their node was last known to
-//! live, by the same rule as those of a process that died: nobody else may have the call, and as long as any member cannot
-//! be asked they wait. Each row leaves the copy in the change that makes it this node's, so no crash writes it twice.
+//! Finished rows move into this node's outbox unchanged. Open rows end when their node was last known to be alive, by
+//! the same rule as after a process crash: no other node may have the call, and they wait while any member is
+//! unreachable. Each row leaves the replica atomically with entering the outbox, so a crash cannot duplicate it.
 
 use super::op::{Batch, copied_key, row_number};
 use super::outbox::home::is_former;
@@ -23,47 +24,47 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Bytes of rows that are decided on together.
+/// Bytes of rows processed per page.
 const PAGE: usize = 128 << 10;
-/// How long a node may take to answer.
+/// The query timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How often it is tried.
+/// The retry interval.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Nodes that speak this tell nodes of several clusters before apart.
+/// The first protocol version that distinguishes nodes of different previous clusters.
 const FORMERS: u32 = 5;
 
 /// One row of a removed node.
 pub(crate) struct Legacy {
     key: Vec<u8>,
-    /// Of a finished one, in the outbox of that node.
+    /// For a finished row, its number in the removed node's outbox.
     number: Option<u64>,
     pub(crate) found: Finished,
     is_open: bool,
 }
 
 impl Legacy {
-    /// The ledger has what its node had finished before this number.
+    /// Marks the row as posted if its number is below the removed node's ledger cursor, `booked`.
     pub(crate) fn note_booked(&mut self, booked: u64) {
         self.found.is_booked |= self.number.is_some_and(|number| number < booked);
     }
 }
 
-/// Where the open rows of a removed node are.
+/// The keys of a removed node's open rows.
 pub(crate) type OpenRows = FxHashMap<RowName, Vec<u8>>;
 
-/// What becomes of a row.
+/// Which node is responsible for a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// It is this node's to write.
+    /// This node exports it.
     Ours,
-    /// Another node has the call, and writes its end.
+    /// Another node has the call and writes its final CDR.
     Theirs,
     /// It is not known yet.
     Undecided,
 }
 
-/// Looks for nodes that were removed, and sees to their records in the background.
+/// Finds removed nodes and takes over their CDRs in the background.
 pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     let left = records.outbox.state().kept.left(&cluster.replicated());
     metrics::gauge!("tandem_cdr_legacies").set(count(left.len() as u64));
@@ -84,14 +85,14 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     });
 }
 
-/// Takes over what can be decided now; the copy is gone when nothing is left.
+/// Takes over the rows that can be decided now, and drops the replica once it is empty.
 async fn inherit(
     outbox: &Arc<Outbox>,
     cluster: &dyn Cluster,
     (node, booked): (NodeId, u64),
     copy: Copy,
 ) -> Result<(), Error> {
-    // A node of a cluster before may still come with its own rows. As soon as it has, the copy can go.
+    // A node of a previous cluster may still join with its own rows. Once it has, the replica can be dropped.
     let (waits, is_looked_into) = {
         let state = outbox.state();
         (is_former(node) && !state.homes.is_over(node), state.kept.is_looked_into(node))
@@ -109,7 +110,7 @@ async fn inherit(
         Some(true) | None => return Ok(()),
     }
     let (mut is_left, mut rows, open) = (false, 0, Arc::new(open));
-    // The finished ones first: an open row of the same call goes with them.
+    // Finished rows first, because each also removes the open row of the same call.
     for kind in [b"r", b"o"] {
         let mut from = kind.to_vec();
         loop {
@@ -140,10 +141,10 @@ async fn on_disk<T: Send + 'static>(
     apart(Arc::clone(outbox), work).await.map_err(failed)?
 }
 
-/// Whether no other node has a later copy of the rows of a removed node; nothing as long as one does not say.
+/// Whether no other node has a newer replica of a removed node's rows; `None` if any node does not respond.
 async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> Option<bool> {
     let (mut is_last, is_former) = (true, is_former(node));
-    // An older release would take the number for that of another node: until it is upgraded, it cannot say.
+    // An older release would mistake the ID for another node's, so it cannot answer until upgraded.
     let knows = |member: &Member| !is_former || member.protocol >= FORMERS;
     if !cluster.replicated().members().values().all(|member| member.witness || knows(member)) {
         return None;
@@ -157,10 +158,10 @@ async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> O
     Some(is_last)
 }
 
-/// What becomes of each row. Only of those that may have another node anybody is asked.
+/// Decides each row. Members are queried only about calls that another node may have.
 async fn decide(cluster: &dyn Cluster, copy: &Copy, page: &[Legacy]) -> Vec<Verdict> {
     let since = copy.alive.saturating_sub(u64::try_from(LAST_MOMENTS.as_millis()).unwrap_or(0));
-    // What is booked stands, as what is in a file does.
+    // A posted row is final, like an exported one.
     let is_young = |found: &Finished| found.row.is_final && found.row.ended.0 >= since && !found.is_booked;
     let doubtful = |legacy: &Legacy| legacy.is_open || is_young(&legacy.found);
     let calls: Vec<CallId> =
@@ -174,7 +175,7 @@ async fn decide(cluster: &dyn Cluster, copy: &Copy, page: &[Legacy]) -> Vec<Verd
     page.iter().map(verdict).collect()
 }
 
-/// What all members know of these calls, where it is anything; nothing at all if one of them does not say.
+/// Queries all members about these calls and returns those that any of them knows. `None` if a member does not respond.
 async fn ask_all(cluster: &dyn Cluster, calls: &[CallId]) -> Option<FxHashMap<CallId, Verdict>> {
     let mut all = vec![cluster.whereabouts(calls)];
     for member in others(cluster) {
@@ -195,8 +196,8 @@ fn others(cluster: &dyn Cluster) -> Vec<NodeId> {
 }
 
 impl Outbox {
-    /// The open rows of a removed node by their names. Calls among them or among the finished ones that it had taken over itself
-    /// are noted: whoever lost them asks for them.
+    /// Indexes a removed node's open rows by name. Also records the calls, open or finished, that it had itself taken
+    /// over, because their previous owners will ask about them.
     pub(crate) fn open_rows_of(&self, node: NodeId) -> Result<OpenRows, Error> {
         let (mut open, mut limbo) = (OpenRows::default(), FxHashSet::default());
         for kind in [b"o", b"r"] {
@@ -220,7 +221,8 @@ impl Outbox {
 }
 
 impl State {
-    /// Rows of a removed node from a key on that begin like `kind`, and where the next ones begin.
+    /// Reads a page of a removed node's rows with key prefix `kind`, starting at `from`. Also returns the key of the
+    /// next page.
     pub(crate) fn page_of(
         &mut self,
         node: NodeId,
@@ -246,7 +248,7 @@ impl State {
         Ok((page, next))
     }
 
-    /// Makes rows of a removed node this node's own, or drops them; answers how many it took. All of it is one change.
+    /// Atomically adopts or drops a removed node's rows, and returns the number adopted.
     pub(crate) fn take_over(
         &mut self,
         copy: &Copy,
@@ -256,7 +258,7 @@ impl State {
     ) -> Result<u64, Error> {
         let (mut batch, mut ours) = (Batch::default(), Vec::new());
         for (mut legacy, verdict) in page.into_iter().zip(verdicts) {
-            // It has been taken over by an answer to the same question.
+            // A missing row was already taken over by a response to the same query.
             if *verdict == Verdict::Undecided || self.log.get(&legacy.key).is_none() {
                 continue;
             }

@@ -1,10 +1,11 @@
-//! Call records: one final row a call, over any crash. It knows no SIP and no actor of a call: rows come in, and what it must know of other
-//! nodes it asks by [`Cluster`].
+//! CDR storage: exactly one final row per call, despite any crash. This crate does not depend on SIP or call actors: it
+//! receives rows, and queries other nodes through [`Cluster`].
 //!
-//! A row is in the [log] before the message that it accounts for is sent: written at once, which survives the death of the process, and
-//! synced to the disk in groups every [`GROUP`], which survives the machine. Another node keeps a copy of the rows ([`copying`]), which
-//! survives the disk; a row is in no file before it is in that copy, or has waited for it in vain. The files are the first
-//! [reader](outbox::reader) of the log: they have passed a row when the file that holds it is closed, synced and named.
+//! A row is in the [log] before the message it accounts for is sent. It is written immediately, which survives a
+//! process crash, and synced in groups every [`GROUP`], which survives a machine crash. Another node holds a replica
+//! ([`copying`]), which survives disk loss; a row is exported only once it is replicated or the wait has timed out. The
+//! CSV export is the log's first [reader](outbox::reader), and its cursor passes a row when the file containing it is
+//! closed, synced and renamed.
 
 mod booking;
 mod cluster;
@@ -45,52 +46,53 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use supervise::Door;
 
-/// How long the disk may be behind the log.
+/// The group sync interval: how far the disk may lag behind the log.
 const GROUP: Duration = Duration::from_millis(50);
-/// How often rows become a file, unless `node.toml` says otherwise.
+/// The default CSV export interval; `node.toml` can override it.
 pub const FILE_EVERY: Duration = Duration::from_secs(5);
-/// For how long no file is written once this node is about to be removed.
+/// How long export pauses when this node is about to be removed.
 const HELD: Duration = Duration::from_secs(10);
-/// How long the copy may take to be complete then.
+/// How long to wait for the replica to catch up before removal.
 const COMPLETE: Duration = Duration::from_secs(3);
-/// How often it is looked at whether the last rows have their copy.
+/// The polling interval while waiting for the last rows to be replicated.
 const GLANCE: Duration = Duration::from_millis(20);
 
-/// Where records go, and under which names.
+/// CDR storage settings.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// `<data_dir>/outbox` holds the outbox and `<data_dir>/cdr` the files.
     pub data_dir: PathBuf,
-    /// The column `node`.
+    /// The value of the `node` column.
     pub node: String,
-    /// The column `site`.
+    /// The value of the `site` column.
     pub site: String,
-    /// No other node can have taken a call of an earlier process over.
+    /// Standalone node: no other node can have taken over an earlier process's calls.
     pub alone: bool,
-    /// How often rows become a file.
+    /// The CSV export interval.
     pub file_every: Duration,
-    /// The log is here and not in a folder: for simulations.
+    /// In-memory storage for the log instead of a directory, for simulations.
     pub shelf: Option<Shelf>,
 }
 
-/// What calls hold of it.
+/// The handle through which calls write CDRs.
 #[derive(Clone)]
 pub struct Handle {
     outbox: Arc<Outbox>,
     file_every: Duration,
     door: Door<Tick>,
-    /// Records of a removed node are being taken over.
+    /// Whether a removed node's CDRs are being taken over.
     is_inheriting: Arc<AtomicBool>,
-    /// The way into the ledger.
+    /// Progress of posting to the ledger.
     booking: Arc<tokio::sync::Mutex<Progress>>,
 }
 
 impl Handle {
-    /// Opens the outbox. What an earlier process left open ended with it, `ended_by = switch`, unless another node has taken it
-    /// over: a node alone closes it at once, any other one when it has asked, by [`Handle::waiting`].
+    /// Opens the outbox. Calls left open by an earlier process ended with it (`ended_by = switch`), unless another node
+    /// took them over. A standalone node closes them immediately; a cluster node first queries the others, see
+    /// [`Handle::waiting`].
     ///
     /// # Errors
-    /// [`Error::Storage`] if the folder cannot be opened.
+    /// [`Error::Storage`] if the directory cannot be opened.
     pub fn open(options: Options) -> Result<Self, Error> {
         let (alone, file_every) = (options.alone, options.file_every);
         let outbox = Arc::new(Outbox::open(options)?);
@@ -104,7 +106,7 @@ impl Handle {
         } else {
             outbox.find_closed(last_beat)?;
         }
-        // The first heartbeat, before the first record.
+        // Write the first heartbeat before any CDR.
         outbox.sync()?;
         if orphans > 0 {
             tracing::warn!(
@@ -115,11 +117,11 @@ impl Handle {
         Ok(Self { outbox, file_every, door: Door::default(), is_inheriting: Arc::default(), booking: Arc::default() })
     }
 
-    /// Takes a record. When this returns, it survives the process; where the disk refuses it, it is kept until the disk takes it, and
-    /// [`Handle::stores`] says so.
+    /// Stores a CDR, which survives a process crash once this returns. If the disk write fails, the CDR is buffered
+    /// until it succeeds, and [`Handle::stores`] returns false.
     ///
     /// # Errors
-    /// [`Error::Storage`]: it is lost, for too much is kept already.
+    /// [`Error::Storage`] if the buffer is full; the CDR is lost.
     pub fn put(&self, record: &Record) -> Result<(), Error> {
         match record {
             Record::Open(row) => self.outbox.put_open(row),
@@ -128,8 +130,8 @@ impl Handle {
         }
     }
 
-    /// Keeps a finished row that another node may write as well. It stays open until it is closed by [`Handle::put`] or its
-    /// call is abandoned.
+    /// Keeps a finished row that another node may write as well. It stays open until it is closed by [`Handle::put`] or
+    /// its call is abandoned.
     ///
     /// # Errors
     /// As [`Handle::put`].
@@ -137,7 +139,7 @@ impl Handle {
         self.outbox.put_held(row)
     }
 
-    /// Another node may have this call: its open rows wait until that is known.
+    /// Gives up a call that another node may have taken over. Its open rows wait until that is known.
     pub fn abandon(&self, call: call::CallId) {
         self.outbox.abandon(call);
     }
@@ -148,28 +150,30 @@ impl Handle {
         self.outbox.next_row()
     }
 
-    /// This node has lost the others: they may not have heard how the calls ended that were closed from this row on, and close them as well. So
-    /// their rows wait like those of a call that is given up. Answers how many.
+    /// Reopens the CDRs closed from row `first` on, after this node lost contact with the cluster. Other nodes may have
+    /// missed the end of those calls and close them too, so the rows wait like those of an abandoned call. Returns
+    /// their count.
     ///
     /// # Errors
-    /// [`Error::Storage`]: some stay closed.
+    /// [`Error::Storage`]; some rows then stay closed.
     pub async fn reopen(&self, first: u64) -> Result<usize, Error> {
         apart(Arc::clone(&self.outbox), move |outbox| outbox.reopen(first)).await.map_err(error::failed)?
     }
 
-    /// Whether these nodes were asked what they keep of earlier lives of this one: before that no row of those may be closed.
+    /// Whether these nodes have been queried for replicas of this node's earlier incarnations. No row of those
+    /// incarnations may be closed before that.
     #[must_use]
     pub fn knows_its_past(&self, nodes: impl IntoIterator<Item = placement::NodeId>) -> bool {
         nodes.into_iter().all(|node| self.outbox.has_asked(node))
     }
 
-    /// Calls whose open rows wait for that, up to so many.
+    /// Up to `limit` calls whose open rows are waiting for a decision on which node closes them.
     #[must_use]
     pub fn waiting(&self, limit: usize) -> Vec<call::CallId> {
         self.outbox.state().orphans.keys().copied().take(limit).collect()
     }
 
-    /// How many calls wait.
+    /// The number of waiting calls.
     #[must_use]
     pub fn waiting_len(&self) -> usize {
         self.outbox.state().orphans.len()
@@ -181,55 +185,57 @@ impl Handle {
         self.outbox.state().waiting_takeovers(call)
     }
 
-    /// It is known: another node closes the rows, or nobody does and they are closed here.
+    /// Resolves a waiting call: another node closes its rows if `is_taken`, otherwise they are closed here.
     ///
     /// # Errors
-    /// [`Error::Storage`]; they wait then as before.
+    /// [`Error::Storage`]; the rows then keep waiting.
     pub fn resolve(&self, call: call::CallId, is_taken: bool) -> Result<(), Error> {
         self.outbox.state().resolve(call, !is_taken).map(|_| ())
     }
 
-    /// Whether this node has taken a call over, now or in the last days, and no other one has taken it from this one since.
+    /// Whether this node took the call over in the last few days and has not lost it to another node since.
     #[must_use]
     pub fn has_taken(&self, call: call::CallId) -> bool {
         self.outbox.state().has_taken(call)
     }
 
-    /// Whether this node has left the records of a call to another one, in the last days.
+    /// Whether this node left the call's CDRs to another node in the last few days.
     #[must_use]
     pub fn has_passed_on(&self, call: call::CallId) -> bool {
         self.outbox.state().has_passed_on(call)
     }
 
-    /// Whether another node has taken a call from this one a moment ago, so that whoever asks all of them may have asked that node too early.
+    /// Whether another node has only just taken the call from this one, so that a node querying all members may have
+    /// asked it too early.
     #[must_use]
     pub fn has_just_passed_on(&self, call: call::CallId) -> bool {
         self.outbox.state().has_just_passed_on(call, supervise::now().wall)
     }
 
-    /// Whether this node has taken a call over in this process, and not given it away since: only then its own rows of an earlier
-    /// life are superfluous. Others go by [`Self::has_taken`], so a node that took a call over and died must close them itself.
+    /// Whether this process took the call over and still has it. Only then are this node's rows from an earlier
+    /// incarnation redundant. Other nodes rely on [`Self::has_taken`], so a node that took a call over and crashed must
+    /// close those rows itself.
     #[must_use]
     pub fn has_retaken(&self, call: call::CallId) -> bool {
         self.outbox.state().retaken.has(call)
     }
 
-    /// Whether it is not certain yet who closes the records of this call: this node, out of the copy of a removed one that had taken it over; or
-    /// another one, which has taken it from this one a moment ago.
+    /// Whether it is still undecided which node closes this call's CDRs: this one, from the replica of a removed node
+    /// that had taken the call over, or another that has only just taken it from this one.
     #[must_use]
     pub fn is_in_limbo(&self, replicated: &placement::Cluster, call: call::CallId) -> bool {
         let state = self.outbox.state();
         state.kept.is_in_limbo(replicated, call) || state.has_just_passed_on(call, supervise::now().wall)
     }
 
-    /// Whether the ledger has all that earlier processes of this node, and removed nodes, have left here.
+    /// Whether all rows left here by earlier processes and removed nodes are posted to the ledger.
     #[must_use]
     pub fn has_booked_its_past(&self) -> bool {
         self.outbox.state().has_booked_its_past()
     }
 
-    /// This node is about to be removed: no file is written for [`HELD`], so that what another node has a copy of is in no file
-    /// here. Whether that copy is complete; it is waited for, but not for long.
+    /// Prepares this node for removal: pauses export for [`HELD`], so that rows in the replica are not also exported
+    /// here. Waits briefly for the replica to catch up, and returns whether it did.
     pub async fn hand_over(&self) -> bool {
         let (reply, held) = tokio::sync::oneshot::channel();
         if !self.door.tell(Tick::Hold(reply)) || held.await.is_err() {
@@ -243,30 +249,30 @@ impl Handle {
         tokio::time::timeout(COMPLETE, complete).await.is_ok()
     }
 
-    /// This node was removed from its cluster for good: rows that another node has a copy of are left to that.
+    /// Marks this node as permanently removed. Replicated rows are left for the replica holder to export.
     pub fn disown(&self) {
         self.outbox.state().is_disowned = true;
     }
 
-    /// Whether records are stored, and there is room for that of a new call. Costs nothing: it is asked for each call.
+    /// Whether CDRs are being stored and there is space for a new call's. Cheap, because it is checked for every call.
     #[must_use]
     pub fn stores(&self) -> bool {
         self.outbox.stores()
     }
 
-    /// Rows that no closed file holds yet.
+    /// The number of rows not yet exported.
     #[must_use]
     pub fn pending(&self) -> u64 {
         self.outbox.pending()
     }
 
-    /// Where the closed files are.
+    /// The directory of the CSV files.
     #[must_use]
     pub fn folder(&self) -> PathBuf {
         self.outbox.folder()
     }
 
-    /// From before which time files were taken away, if any were. Looks into their folder.
+    /// The time before which files have been removed, if any were. Reads the directory.
     #[must_use]
     pub fn collected_before(&self) -> Option<String> {
         let has_written = self.outbox.state().passed_by_files() > 0;
@@ -276,7 +282,7 @@ impl Handle {
         }
     }
 
-    /// Starts the actor that syncs, books what calls have cost, and exports.
+    /// Starts the actor that syncs the log, posts charges and exports CSV files.
     ///
     /// # Errors
     /// [`Error::Spawn`].
@@ -285,13 +291,13 @@ impl Handle {
         ledger: Option<Arc<dyn Ledger>>,
         supervisor: ractor::ActorCell,
     ) -> Result<ractor::ActorCell, Error> {
-        // Calls come next, and whatever was opened beside the log has taken room as well.
+        // Recheck before calls start, because other stores opened since the log have used space too.
         self.outbox.look_for_room();
         let (actor, _) = Actor::spawn_linked(None, Cdrs, (self.clone(), ledger), supervisor).await?;
         Ok(actor.get_cell())
     }
 
-    /// Starts the actor that sends each change to the node that keeps a copy.
+    /// Starts the actor that replicates each change to another node.
     ///
     /// # Errors
     /// [`Error::Spawn`].
@@ -304,17 +310,17 @@ impl Handle {
     }
 }
 
-/// Syncs in groups, and exports.
+/// The actor for group syncs and CSV export.
 struct Cdrs;
 
-/// What wakes it.
+/// Messages to the `Cdrs` actor.
 enum Tick {
     Sync,
     Book,
     Export,
-    /// No file for a while; answered when none is being written.
+    /// Pause export; acknowledged once no file is being written.
     Hold(tokio::sync::oneshot::Sender<()>),
-    /// Files were written, or not.
+    /// An export finished or failed.
     Exported(Result<Result<u64, Error>, tokio::task::JoinError>),
 }
 
@@ -322,14 +328,15 @@ struct State {
     handle: Handle,
     ledger: Option<Arc<dyn Ledger>>,
     held_until: Option<Instant>,
-    /// Files are being written.
+    /// Whether an export is running.
     exports: bool,
-    /// Who waits for the end of that.
+    /// Pause requests waiting for the export to finish.
     holders: Vec<tokio::sync::oneshot::Sender<()>>,
 }
 
 impl State {
-    /// Nothing is being written, and nothing will be for a while. Whoever has asked may be gone: the hold ends by itself.
+    /// Starts the requested pause, with no export running. The pause expires by itself, because the requester may be
+    /// gone.
     fn hold(&mut self) {
         if !self.holders.is_empty() {
             self.held_until = Some(supervise::now().mono + HELD);
@@ -367,12 +374,12 @@ impl Actor for Cdrs {
                 }
             }
             Tick::Sync => {
-                // A disk that refuses must not take the live calls with it: it is told, and tried again.
+                // A disk error must not end live calls, so log it and retry.
                 if let Err(error) = apart(outbox, |outbox| outbox.tick()).await? {
                     tracing::error!(%error, "cdr: failed to sync CDRs to disk");
                     metrics::counter!("tandem_cdr_sync_failed_total").increment(1);
                 }
-                // In this order: whoever sees rows in the second has seen in the first whether they have a copy.
+                // Order matters: a scrape that sees pending rows must already see whether they are replicated.
                 let (rows, oldest) = {
                     let state = state.handle.outbox.state();
                     state.lag.lack(state.log.pending(), supervise::now().mono)
@@ -387,28 +394,28 @@ impl Actor for Cdrs {
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
                 tokio::spawn(async move {
                     let next = handle.book(ledger.as_deref()).await;
-                    // An actor that has ended books by itself.
+                    // If the actor has stopped, it posts at shutdown.
                     myself.send_after(next, || Tick::Book);
                 });
             }
             Tick::Export if state.held_until.is_some_and(|until| supervise::now().mono < until) => {
                 myself.send_after(state.handle.file_every, || Tick::Export);
             }
-            // Beside the syncs, which many calls' records wait for meanwhile.
+            // Export in a separate task so that syncs continue; many calls' CDRs depend on them.
             Tick::Export => {
                 state.exports = true;
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
                 tokio::spawn(async move {
-                    // A file has no row that the ledger lacks, if that can be helped.
+                    // Where possible, post rows to the ledger before exporting them.
                     handle.book_in_time(ledger.as_deref()).await;
                     let exported = apart(outbox, |outbox| {
                         let written = outbox.export(Pace::steady());
-                        // Behind the export, which has passed the rows.
+                        // After the export, which advanced its cursor past the rows.
                         outbox.settle(&mut Pace::steady());
                         written
                     });
                     let exported = exported.await;
-                    // An actor that has ended exports by itself.
+                    // If the actor has stopped, it exports at shutdown.
                     let _ = myself.send_message(Tick::Exported(exported));
                 });
             }
@@ -417,7 +424,8 @@ impl Actor for Cdrs {
                 state.hold();
                 match exported? {
                     Ok(rows) => metrics::counter!("tandem_cdr_written_total").increment(rows),
-                    // The rows stay in the outbox; a full disk is told once a second and mended from outside.
+                    // The rows stay in the outbox. A full disk is logged at each export and must be fixed by the
+                    // operator.
                     Err(error) => tracing::error!(%error, "cdr: failed to export CDRs to CSV"),
                 }
                 myself.send_after(state.handle.file_every, || Tick::Export);
@@ -446,7 +454,7 @@ impl Actor for Cdrs {
     }
 }
 
-/// Works where it may block; in memory, where nothing does, at once.
+/// Runs `work` on a blocking thread, or inline for in-memory storage.
 async fn apart<T: Send + 'static>(
     outbox: Arc<Outbox>,
     work: impl FnOnce(&Outbox) -> T + Send + 'static,

@@ -1,15 +1,18 @@
-//! The log: entries behind each other in segments, which survive the process once they are written and the machine once they are synced.
+//! The append-only CDR log, in segments. An entry survives a process crash once written, and a machine crash once
+//! synced.
 //!
-//! What its changes come to is a table in memory, but for the finished rows: those are read from the segments by readers, each of which has a
-//! place of its own (`outbox/reader.rs`). Behind the beginning of a segment the table is written once more, so that the segments before it can
-//! go as soon as all readers have passed them.
+//! Changes are applied to an in-memory table, except for finished rows, which readers fetch from the segments, each
+//! with its own cursor (`outbox/reader.rs`). The table is rewritten after the start of each segment, so older segments
+//! can be deleted once all readers have passed them.
 //!
-//! What is not known to be on the disk is in memory too, and each segment begins with it. So a write or a sync that fails costs that segment
-//! and nothing else: Linux has let go of what it could not write, and says so once (fsync(2), "Errors"). Until another segment can be begun
-//! nothing is written at all: a row that was closed never comes back as an open one, whose call would be charged until the next start.
+//! Unsynced entries are also kept in memory, and each new segment starts with them. A failed write or sync therefore
+//! costs only that segment: Linux discards the data it could not write and reports this only once (fsync(2), "Errors").
+//! Nothing is written until a new segment can be created, so a closed row never reappears as open, which would charge
+//! its call until the next start.
 //!
-//! A segment is [`HEADER`] and its entries. An entry is its length and its CRC-32, four bytes each, little-endian, and by postcard its number,
-//! the number before which all were on the disk by then, and its changes. One that comes twice counts once.
+//! A segment is [`HEADER`] followed by entries. An entry is its length and CRC-32, four little-endian bytes each, then,
+//! in postcard: its number, the number below which all entries were synced at that time, and its changes. Duplicate
+//! entries are applied once.
 
 use super::folder::{File, Folder};
 use super::op::{Batch, Op, row_number};
@@ -21,86 +24,87 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// What a segment begins with: what it is, and the version of its format.
+/// The segment header: magic bytes and format version.
 pub(crate) const HEADER: &[u8; 8] = b"tandemr\x01";
-/// Length and checksum.
+/// The size of an entry's length and checksum.
 const HEAD: usize = 8;
-/// Room for most entries.
+/// Initial buffer capacity, enough for most entries.
 const TYPICAL: usize = 512;
-/// Bytes of changes that are taken while the disk takes none.
+/// Maximum bytes of changes buffered while disk writes fail.
 const RECENT: usize = 256 << 20;
-/// With so many no new call is taken, whatever the disk says: the rest is for the ends of those that are up.
+/// Above this many buffered bytes, new calls are rejected even without a disk error. The rest is reserved for ending
+/// established calls.
 #[cfg(not(test))]
 const WAITING: usize = RECENT / 2;
 #[cfg(test)]
 const WAITING: usize = 32 << 20;
-/// A segment is ended at this length, or at twice what its table takes.
+/// A segment is rotated at this length or at twice the table size, whichever is larger.
 #[cfg(not(test))]
 const SEGMENT: u64 = 32 << 20;
 #[cfg(test)]
 const SEGMENT: u64 = 16 << 10;
-/// Bytes of the table that are written together.
+/// Bytes of the table written per page.
 const PAGE: usize = 64 << 10;
-/// The reader that the CSV files are.
+/// The reader name of the CSV export.
 pub(crate) const FILES: &str = "files";
-/// With a log of this length only the files hold segments: any other reader can have the older rows from them.
+/// Beyond this log size, only the CSV export retains segments. Other readers can get older rows from the files.
 #[cfg(not(test))]
 const LONGEST: u64 = 8 << 30;
 #[cfg(test)]
 const LONGEST: u64 = 1 << 20;
 
-/// See the module.
+/// The CDR log and its in-memory table.
 #[derive(Default)]
 pub(crate) struct Log {
     /// Everything but finished rows.
     table: BTreeMap<Vec<u8>, Box<[u8]>>,
     table_bytes: u64,
-    /// By their numbers. The last one is written to.
+    /// Segments by number. The last is the active one.
     segments: BTreeMap<u64, Segment>,
-    /// Where entries are written; nothing while the disk refuses them.
+    /// The active segment's file; `None` while disk writes fail.
     file: Option<File>,
-    /// The highest number that a segment was given.
+    /// The highest segment number used.
     last_number: u64,
-    /// Segments that could not be begun, and whose files are there still.
+    /// Segments whose creation failed and whose files still exist.
     left_over: Vec<u64>,
     refuses: Arc<AtomicBool>,
     /// The number of the next entry.
     next: u64,
-    /// Entries before this number are on the disk.
+    /// Entries below this number are synced.
     synced: u64,
-    /// The entries that may not be, from that one on.
+    /// The entries from `synced` on, which may not be on disk.
     recent: VecDeque<Bytes>,
     recent_bytes: usize,
     /// The number of the next finished row.
     next_row: u64,
-    /// Finished rows that were taken back before any reader had them.
+    /// Finished rows withdrawn before any reader consumed them.
     withdrawn: BTreeSet<u64>,
-    /// From which key on the table has still to be written behind the beginning of the last segment.
+    /// The key from which the table still has to be rewritten into the active segment.
     carrying: Option<Vec<u8>>,
-    /// The table is whole in the segments from this one on.
+    /// The segments from this one on contain the complete table.
     whole_from: u64,
 }
 
-/// What is known of a segment.
+/// Segment metadata.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Segment {
-    /// Bytes that are whole entries, and the header.
+    /// The length of the header and all complete entries.
     pub(crate) bytes: u64,
-    /// The disk keeps room for it up to here, however full it becomes.
+    /// Disk space is preallocated up to this offset.
     pub(crate) room: u64,
-    /// Once it has ended: all finished rows in it have lower numbers.
+    /// For a closed segment, the exclusive upper bound of its finished row numbers.
     rows: u64,
 }
 
 impl Segment {
-    /// One with so many bytes, for which the disk keeps room.
+    /// A segment with the given length and preallocation.
     pub(crate) const fn new(bytes: u64, room: u64) -> Self {
         Self { bytes, room, rows: 0 }
     }
 }
 
 impl Log {
-    /// Reads what earlier processes have written. Nothing can be written before a segment is [begun](Self::begin).
+    /// Replays the segments of earlier processes. Nothing can be written until a segment is [started](Self::begin).
     pub(crate) fn open(folder: &Folder, refuses: Arc<AtomicBool>) -> Result<Self, Error> {
         let mut log = Self { refuses, ..Self::default() };
         let (mut former, mut torn, mut lost) = (None, None, Vec::new());
@@ -109,7 +113,8 @@ impl Log {
             let mut entries = Entries::of_segment(&bytes, number)?;
             let (mut at, mut is_first) = (entries.at(), true);
             while let Some(entry) = entries.next() {
-                // What the segment before it has lost, this one begins with; unless a disk has broken its word.
+                // A segment starts with the entries its predecessor lost, so a gap means that the disk lost synced
+                // data.
                 if std::mem::take(&mut is_first) {
                     let damaged = torn.take().or(former);
                     lost.extend(damaged.filter(|_| entry.number > log.next));
@@ -138,14 +143,14 @@ impl Log {
         Ok(log)
     }
 
-    /// Takes an entry of an earlier process. What that did not know to be on the disk may be in the memory of the machine alone, even
-    /// though it can be read: it is written once more.
+    /// Replays an entry of an earlier process. Entries not known to be synced may exist only in the page cache despite
+    /// being readable, so they are written again.
     fn replay(&mut self, entry: Entry, bytes: &[u8]) {
         if entry.number < self.next {
             return;
         }
         if entry.number > self.next {
-            // The first of all, or behind something that is lost.
+            // The very first entry, or the first after a gap.
             self.recent.clear();
             (self.synced, self.recent_bytes) = (entry.number, 0);
         }
@@ -156,8 +161,8 @@ impl Log {
         entry.changes.into_iter().for_each(|op| self.apply(op));
     }
 
-    /// Makes changes together. When this returns they survive the process, unless the disk [refuses](Self::is_behind) them. `note` is
-    /// shown the entry.
+    /// Appends changes atomically and passes the entry to `note`. On return they survive a process crash, unless disk
+    /// writes are [failing](Self::is_behind).
     pub(crate) fn append(&mut self, batch: Batch, note: impl FnOnce(&Bytes, &[Op])) -> Result<(), Error> {
         let entry = self.write(&batch.0)?;
         note(&entry, &batch.0);
@@ -183,7 +188,7 @@ impl Log {
         self.recent_bytes += entry.len();
         self.recent.push_back(entry.clone());
         if self.recent_bytes > WAITING && !self.refuses.swap(true, Ordering::AcqRel) {
-            // Whoever forces the disk may wait for it, and would say so late.
+            // Set the gauge here, because the syncing task may be blocked on the disk and would report it late.
             metrics::gauge!("tandem_cdr_storing").set(0.0);
             tracing::error!("cdr: the disk is too slow; rejecting new calls until it catches up");
         }
@@ -224,11 +229,11 @@ impl Log {
         }
     }
 
-    /// The disk has refused an entry, or to force one.
+    /// Handles a failed write or sync.
     pub(crate) fn refuse(&mut self, error: &std::io::Error) {
         if self.file.take().is_some() {
             metrics::counter!("tandem_cdr_failed_total").increment(1);
-            // It is tried again many times before the disk takes them.
+            // Log only once; there are many retries before the disk recovers.
             if !self.refuses.swap(true, Ordering::AcqRel) {
                 tracing::error!(
                     %error,
@@ -238,22 +243,22 @@ impl Log {
         }
     }
 
-    /// Whether something is in memory alone.
+    /// Whether some entries exist only in memory.
     pub(crate) const fn is_behind(&self) -> bool {
         self.file.is_none()
     }
 
-    /// Where entries are written, and the number of the next one.
+    /// The active file and the number of the next entry.
     pub(crate) fn present(&self) -> (Option<File>, u64) {
         (self.file.clone(), self.next)
     }
 
-    /// Entries before this number are on the disk.
+    /// Entries below this number are synced.
     pub(crate) const fn synced(&self) -> u64 {
         self.synced
     }
 
-    /// Entries before this number are on the disk from now on.
+    /// Marks the entries below `next` as synced.
     pub(crate) fn note_synced(&mut self, next: u64) {
         while self.synced < next
             && let Some(entry) = self.recent.pop_front()
@@ -266,7 +271,7 @@ impl Log {
         }
     }
 
-    /// Entries that may not be on the disk, from a number on, of about so many bytes; and the number behind them.
+    /// Returns about `limit` bytes of unsynced entries starting at `from`, and the next entry number.
     pub(crate) fn recent(&self, from: u64, limit: usize) -> (Vec<u8>, u64) {
         let (mut bytes, mut next) = (Vec::new(), from);
         let skipped = usize::try_from(from.saturating_sub(self.synced)).unwrap_or(usize::MAX);
@@ -280,18 +285,18 @@ impl Log {
         (bytes, next)
     }
 
-    /// The entries that no segment has, while the disk refuses them.
+    /// The entries held only in memory while disk writes fail.
     pub(crate) fn unwritten(&self) -> impl Iterator<Item = &Bytes> {
         self.recent.iter().filter(|_| self.is_behind())
     }
 
-    /// The number of a segment that is to be begun, and the bytes that it will hold soon.
+    /// Allocates the next segment number, and estimates the segment's initial size.
     pub(crate) fn next_segment(&mut self) -> (u64, u64) {
         self.last_number += 1;
         (self.last_number, self.recent_bytes as u64 + self.table_bytes)
     }
 
-    /// From now on entries are written to this segment, which has all that may not be on the disk.
+    /// Makes this the active segment. It must already contain all unsynced entries.
     pub(crate) fn begin(&mut self, number: u64, file: File, segment: Segment) {
         if let Some(mut former) = self.segments.last_entry() {
             former.get_mut().rows = self.next_row;
@@ -301,7 +306,7 @@ impl Log {
         self.carrying = Some(Vec::new());
     }
 
-    /// A segment could not be begun: all that is in it is in memory as well.
+    /// Abandons a segment whose creation failed. All its content is also in memory.
     pub(crate) fn give_up(&mut self, number: u64) {
         self.segments.remove(&number);
         self.left_over.push(number);
@@ -313,7 +318,7 @@ impl Log {
         self.left_over.retain(|left| *left != number);
     }
 
-    /// The segment that is written, and its number.
+    /// The active segment and its number.
     pub(crate) fn last_segment(&self) -> Option<(u64, Segment)> {
         self.segments.last_key_value().map(|(number, segment)| (*number, *segment))
     }
@@ -323,25 +328,25 @@ impl Log {
         self.segments.range(number..).next().map(|(number, segment)| (*number, *segment))
     }
 
-    /// The disk keeps room for a segment up to here.
+    /// Records that a segment is preallocated up to `room`.
     pub(crate) fn has_room_to(&mut self, number: u64, room: u64) {
         if let Some(segment) = self.segments.get_mut(&number) {
             segment.room = segment.room.max(room);
         }
     }
 
-    /// Whether another segment is to be begun.
+    /// Whether the active segment is due for rotation.
     pub(crate) fn is_long(&self) -> bool {
         !self.is_behind() && self.last_segment().is_some_and(|(_, last)| last.bytes > SEGMENT.max(2 * self.table_bytes))
     }
 
-    /// Bytes of the table that have still to be written behind the beginning of the segment; at most.
+    /// An upper bound on the table bytes still to be rewritten into the active segment.
     pub(crate) fn to_carry(&self) -> u64 {
         self.carrying.as_ref().map_or(0, |_| self.table_bytes)
     }
 
-    /// Writes a page of the table once more behind the beginning of the segment; whether there is more. It says what is not there, too: where a
-    /// disk has lost a part of the segments before, no open row comes back whose call has ended.
+    /// Rewrites one page of the table into the active segment, and returns whether more remain. The page also deletes
+    /// absent keys, so that data loss in earlier segments cannot resurrect the open row of an ended call.
     pub(crate) fn carry(&mut self) -> Result<bool, Error> {
         let Some(from) = self.carrying.clone().filter(|_| !self.is_behind()) else { return Ok(false) };
         let (mut page, mut bytes, mut next) = (Vec::new(), 0, None);
@@ -360,8 +365,8 @@ impl Log {
         Ok(self.carrying.is_some())
     }
 
-    /// The segments that nobody needs any more, to be removed in this order: a later one may take back what an earlier one says. To be
-    /// asked when all that was written so far is synced.
+    /// The segments no longer needed. Remove them in this order, because a later one may undo an earlier one's changes.
+    /// Call this only when everything written so far is synced.
     pub(crate) fn passed_segments(&mut self) -> Vec<u64> {
         self.forget_withdrawn();
         if let (None, Some((last, _))) = (&self.carrying, self.last_segment()) {
@@ -383,18 +388,18 @@ impl Log {
         self.withdrawn = self.withdrawn.split_off(&self.passed());
     }
 
-    /// All readers have the finished rows before this number.
+    /// All readers have consumed the finished rows below this number.
     fn passed(&self) -> u64 {
         let readers = self.from(b"c").take_while(|(key, _)| key.starts_with(b"c"));
         readers.map(|(_, value)| number_of(value)).fold(self.cursor(FILES), u64::min)
     }
 
-    /// A reader has the finished rows before this number.
+    /// A reader's cursor: its first unconsumed finished row.
     pub(crate) fn cursor(&self, reader: &str) -> u64 {
         self.get(&cursor_key(reader)).map_or(0, number_of)
     }
 
-    /// Bytes of all segments.
+    /// The total size of all segments.
     pub(crate) fn bytes(&self) -> u64 {
         self.segments.values().map(|segment| segment.bytes).sum()
     }
@@ -404,13 +409,13 @@ impl Log {
         self.next_row
     }
 
-    /// Finished rows that no file has.
+    /// The number of finished rows not yet exported.
     pub(crate) fn pending(&self) -> u64 {
         let passed = self.cursor(FILES);
         self.next_row.saturating_sub(passed).saturating_sub(self.withdrawn.range(passed..).count() as u64)
     }
 
-    /// Finished rows that were taken back.
+    /// The withdrawn finished rows.
     pub(crate) const fn withdrawn(&self) -> &BTreeSet<u64> {
         &self.withdrawn
     }
@@ -419,7 +424,7 @@ impl Log {
         self.table.get(key).map(|value| &**value)
     }
 
-    /// Everything but finished rows from a key on, in order.
+    /// Iterates over the table in order from `key`. Excludes finished rows.
     pub(crate) fn from<'l>(&'l self, key: &[u8]) -> impl Iterator<Item = (&'l [u8], &'l [u8])> + use<'l> {
         let there = self.table.range::<[u8], _>((Bound::Included(key), Bound::Unbounded));
         there.map(|(key, value)| (key.as_slice(), &**value))
@@ -433,13 +438,13 @@ impl Log {
 
 #[cfg(test)]
 impl Log {
-    /// From now on entries are written there.
+    /// Redirects writes to `file`.
     pub(crate) fn write_to(&mut self, file: File) {
         self.file = Some(file);
     }
 }
 
-/// Where it stands how far a reader is.
+/// The key of a reader's cursor.
 pub(crate) fn cursor_key(reader: &str) -> Vec<u8> {
     [b"c", reader.as_bytes()].concat()
 }
@@ -459,16 +464,16 @@ fn encode(number: u64, synced: u64, changes: &[Op]) -> Result<Bytes, Error> {
     Ok(entry.into())
 }
 
-/// What stands in an entry.
+/// A decoded log entry.
 #[derive(Deserialize)]
 pub(crate) struct Entry {
     number: u64,
-    /// Those before this number were on the disk when it was written.
+    /// Entries below this number were synced when this one was written.
     synced: u64,
     pub(crate) changes: Vec<Op>,
 }
 
-/// Entries behind each other, up to the first that is not whole.
+/// Iterates over entries up to the first incomplete one.
 pub(crate) struct Entries<'b> {
     bytes: &'b [u8],
     at: usize,
@@ -479,7 +484,7 @@ impl<'b> Entries<'b> {
         Self { bytes, at: 0 }
     }
 
-    /// Of a whole segment.
+    /// Iterates over a whole segment, after checking its header.
     fn of_segment(bytes: &'b [u8], number: u64) -> Result<Self, Error> {
         let (kind, version) = HEADER.split_at(HEADER.len() - 1);
         match bytes.strip_prefix(kind).and_then(|rest| rest.first()) {
@@ -487,12 +492,12 @@ impl<'b> Entries<'b> {
                 "segment {number} of the CDR log was written by a later version of Tandem (format {found}): run that version"
             ))),
             Some(found) if *found == version[0] => Ok(Self { bytes, at: HEADER.len() }),
-            // It was being begun, or is damaged.
+            // The segment was only partly created, or is damaged.
             _ => Ok(Self::new(bytes)),
         }
     }
 
-    /// Bytes that were whole entries so far.
+    /// The offset after the last complete entry read.
     pub(crate) const fn at(&self) -> usize {
         self.at
     }

@@ -1,39 +1,39 @@
-//! Changes of the outbox, and the keys that they change.
+//! Outbox changes and the key layout.
 //!
 //! | key | value |
 //! |---|---|
-//! | `o` + number | what a call comes to if nobody closes it: its answered row, or the row after its failed attempts; beside it, not final, each further answered row of it: a leg that a transfer has left standing. One with a reason has ended, and only who may say so is not known yet |
-//! | `r` + number | a finished row |
-//! | `c` + reader | the number of the first row that this reader has not passed |
-//! | `f` | the rows whose file is being written, and its name: a crash between naming it and passing them writes none twice |
-//! | `h` | when this process was last alive, to the second |
-//! | `i` | whose outbox it is, see `outbox/home.rs` |
-//! | `t` + call | a call that this node has taken over, and when; or one that it has left to another node, when, and until when others hear that it is not decided who closes it |
-//! | `k` + node (+ key) | the copy of another node's rows, see `outbox/kept.rs` |
-//! | `m` | how far the outbox of an earlier release is taken over, see `outbox/former.rs` |
-//! | `x` + key | what could not be read, kept for whoever mends it: one bad row never holds up the others |
+//! | `o` + number | An open row: the CDR to use if the call is never closed, either its answered row or the row after its failed attempts. Each further answered leg left by a transfer has a non-final one. An open row with a reason has ended, but it is undecided which node closes it |
+//! | `r` + number | A finished row |
+//! | `c` + reader | The reader's cursor: its first unconsumed row |
+//! | `f` | The row range and name of the file being written, so that a crash between the rename and the cursor update duplicates nothing |
+//! | `h` | This process's last heartbeat, to the second |
+//! | `i` | The node that owns the outbox, see `outbox/home.rs` |
+//! | `t` + call | When this node took the call over; or when it left the call to another node, and until when it reports the call as undecided |
+//! | `k` + node (+ key) | The replica of another node's rows, see `outbox/kept.rs` |
+//! | `m` | Progress of migrating an earlier release's outbox, see `outbox/former.rs` |
+//! | `x` + key | An unreadable value, kept for repair so that one bad row never blocks the others |
 
 use placement::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// One change. Those of rows are on the wire as well, to whoever holds a copy.
+/// One change. Row changes are also sent in this form to the replica holder.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Op {
     Put(#[serde(with = "serde_bytes")] Vec<u8>, #[serde(with = "serde_bytes")] Vec<u8>),
     Delete(#[serde(with = "serde_bytes")] Vec<u8>),
-    /// From the first to before the second.
+    /// Deletes a half-open key range.
     DeleteRange(#[serde(with = "serde_bytes")] Vec<u8>, #[serde(with = "serde_bytes")] Vec<u8>),
 }
 
-/// Open and finished rows are from here to before the other.
+/// Open and finished rows have keys in `ROWS..ROWS_END`.
 pub(crate) const ROWS: &[u8] = b"o";
 /// See [`ROWS`].
 pub(crate) const ROWS_END: &[u8] = b"s";
-/// The longest key of a row, and one byte more: the end of a range.
+/// The longest row key, plus one byte for the end of a range.
 const ROW_KEY: usize = 10;
 
 impl Op {
-    /// Whether it changes open and finished rows, and nothing else.
+    /// Whether the change affects only open and finished rows.
     pub(crate) fn is_of_rows(&self) -> bool {
         let is_row = |key: &[u8]| matches!(key, [b'o' | b'r', ..]) && key.len() <= ROW_KEY;
         match self {
@@ -42,7 +42,7 @@ impl Op {
         }
     }
 
-    /// The same with a prefix before its keys.
+    /// Prepends `prefix` to the change's keys.
     pub(crate) fn under(self, prefix: &[u8]) -> Self {
         match self {
             Self::Put(key, value) => Self::Put([prefix, &key].concat(), value),
@@ -51,7 +51,7 @@ impl Op {
         }
     }
 
-    /// The number and the value of a finished row that it adds.
+    /// The number and value of the finished row that the change adds, if any.
     pub(crate) fn finished(&self) -> Option<(u64, &[u8])> {
         match self {
             Self::Put(key, value) => Some((row_number(key)?, value)),
@@ -60,7 +60,7 @@ impl Op {
     }
 }
 
-/// Changes that are made together.
+/// Changes applied atomically.
 #[derive(Default)]
 pub(crate) struct Batch(pub(crate) Vec<Op>);
 
@@ -73,7 +73,7 @@ impl Batch {
         self.0.push(Op::Delete(key.as_ref().to_vec()));
     }
 
-    /// From the first to before the second.
+    /// Deletes the keys in `from..to`.
     pub(crate) fn delete_range(&mut self, from: impl AsRef<[u8]>, to: impl AsRef<[u8]>) {
         self.0.push(Op::DeleteRange(from.as_ref().to_vec(), to.as_ref().to_vec()));
     }
@@ -89,24 +89,24 @@ pub(crate) fn row_key(number: u64) -> [u8; 9] {
     key(b'r', number)
 }
 
-/// The number of a finished row; nothing for any other key.
+/// The number of a finished row; `None` for any other key.
 pub(crate) fn row_number(key: &[u8]) -> Option<u64> {
     number(b'r', key)
 }
 
-/// The number of an open row; nothing for any other key.
+/// The number of an open row; `None` for any other key.
 pub(crate) fn open_number(key: &[u8]) -> Option<u64> {
     number(b'o', key)
 }
 
-/// The key of the copy of a node.
+/// The key of a node's replica.
 pub(crate) fn copy_key(node: NodeId) -> [u8; 9] {
     let mut key = [b'k'; 9];
     key[1..].copy_from_slice(&node.to_be_bytes());
     key
 }
 
-/// The key of a row of another node.
+/// The key of a row in another node's replica.
 pub(crate) fn copied_key(node: NodeId, key: &[u8]) -> Vec<u8> {
     [&copy_key(node)[..], key].concat()
 }

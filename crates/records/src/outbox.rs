@@ -1,7 +1,7 @@
-//! The outbox: what becomes of the rows of calls, under one lock.
+//! The outbox: the lifecycle of CDR rows, under one lock.
 //!
-//! An open row is there before the call's 200 goes out, and a finished one takes its place in the same change. Which open row has which
-//! number is known in memory only.
+//! An open row is written before the call's 200 is sent, and is replaced atomically by a finished row. The mapping from
+//! calls to open row numbers exists only in memory.
 
 pub(crate) mod booked;
 mod disk;
@@ -37,70 +37,70 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Milliseconds by which the calendar may differ from [`Outbox::steady`] unnoticed.
+/// Tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds.
 const DRIFT: u64 = 1_000;
 const HEARTBEAT_KEY: &[u8] = b"h";
-/// Room on the disk for the end of one call, and for all else that is written while those that are up end.
+/// Disk space reserved for one call's final CDR, and for all other writes while established calls end.
 const END: u64 = 1 << 10;
 const REST_OF_ALL: u64 = 1 << 20;
 
-/// See the module.
+/// A node's store of CDRs that are not yet exported.
 pub(crate) struct Outbox {
     pub(crate) options: Options,
     disk: Folder,
     state: Mutex<State>,
-    /// Held while the disk is forced or a segment begun: one at a time, and never by whoever has the state.
+    /// Serialises syncs and segment creation. Never acquire it while holding `state`.
     pub(super) forcing: Mutex<()>,
     /// Held while files are written.
     pub(super) files: Mutex<Files>,
-    /// There is room for the end of each call that is up, and for files.
+    /// Whether there is space for every established call's final CDR and for CSV files.
     pub(super) has_room: AtomicBool,
-    /// Something is in memory alone.
+    /// Whether some entries exist only in memory.
     refuses: Arc<AtomicBool>,
     opened: Now,
     /// When the heartbeat was last written, in seconds.
     pub(super) beaten: AtomicU64,
 }
 
-/// What changes with the calls.
+/// The outbox's mutable state.
 pub(crate) struct State {
     pub(crate) log: Log,
-    /// What the copy on another node lacks.
+    /// The replication backlog.
     pub(crate) lag: Lag,
     /// The open rows.
     open: Open,
     /// Open rows of calls that this process does not carry.
     pub(crate) orphans: Orphans,
-    /// Calls that this process has taken over, and has not given away since.
+    /// Calls that this process has taken over and still has.
     pub(crate) retaken: Retaken,
-    /// The copies of other nodes' rows.
+    /// Replicas of other nodes' rows.
     pub(crate) kept: Kept,
-    /// To whom the outbox belongs.
+    /// The node and cluster that own the outbox.
     pub(crate) homes: Homes,
-    /// What is known of earlier lives of this node.
+    /// Knowledge of this node's earlier incarnations.
     pub(crate) past: Past,
-    /// What the ledger has of the finished rows.
+    /// Which finished rows are posted to the ledger.
     pub(crate) booked: Booked,
-    /// This node was removed for good: whoever holds the copy writes what is in it.
+    /// This node was permanently removed, so the replica holder exports the replicated rows.
     pub(crate) is_disowned: bool,
 }
 
-/// Where the open rows of live calls are: one entry a call and one a transfer of it, so bounded by the calls of the node.
+/// Index of the open rows of live calls. One entry per call and per transfer, so it is bounded by the node's calls.
 #[derive(Default)]
 struct Open {
     last: u64,
     rows: FxHashMap<RowName, OpenRow>,
 }
 
-/// An open row: of a call, its last one as [`FINAL`], any other by its attempt.
+/// Identifies an open row: the call, and [`FINAL`] for its last row or the attempt number for any other.
 pub(crate) type RowName = (CallId, u32);
 
 /// Attempts are counted from 1.
 const FINAL: u32 = 0;
-/// Legs of one call that may be open beside its last one: a call is not transferred more often.
+/// Maximum open legs of a call besides its last one; a call is not transferred more often than this.
 const MAX_OPEN: u32 = 64;
 
-/// What is remembered of an open row.
+/// The index entry of an open row.
 #[derive(Clone, Copy)]
 struct OpenRow {
     number: u64,
@@ -109,7 +109,7 @@ struct OpenRow {
 }
 
 impl Open {
-    /// Where this row is, or will be.
+    /// Returns the row's index entry, allocating one if needed.
     fn place(&mut self, name: RowName) -> &mut OpenRow {
         let last = &mut self.last;
         self.rows.entry(name).or_insert_with(|| {
@@ -149,7 +149,7 @@ impl Outbox {
         Ok(outbox)
     }
 
-    /// For as short as can be: every call waits for it. Never twice in one statement.
+    /// Locks the state. Hold it briefly, because every call needs it, and never lock twice in one statement.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
@@ -158,35 +158,35 @@ impl Outbox {
         &self.disk
     }
 
-    /// For how long this process has had the outbox.
+    /// The time since this process opened the outbox.
     pub(crate) fn age(&self) -> Duration {
         supervise::now().mono.since(self.opened.mono)
     }
 
-    /// The time by the calendar as it was when this process began, and since then by the clock that nobody sets: what a call is charged
-    /// whose end nobody saw is the difference of two of these.
+    /// The wall time at startup plus the monotonic time since. A call whose end was not observed is charged for the
+    /// difference between two such values.
     pub(crate) fn steady(&self) -> Wall {
         Wall(self.opened.wall.0 + u64::try_from(self.age().as_millis()).unwrap_or(0))
     }
 
-    /// Whether the end of each call that is up can be stored, and that of a new one.
+    /// Whether the final CDRs of all established calls and of a new call can be stored.
     pub(crate) fn stores(&self) -> bool {
         self.has_room.load(Ordering::Relaxed) && !self.refuses.load(Ordering::Acquire)
     }
 
-    /// Where the closed files are.
+    /// The directory of the CSV files.
     pub(crate) fn folder(&self) -> PathBuf {
         self.options.data_dir.join("cdr")
     }
 
-    /// Finished rows that no closed file holds yet.
+    /// The number of finished rows not yet exported.
     pub(crate) fn pending(&self) -> u64 {
         self.state().log.pending()
     }
 
     pub(crate) fn put_open(&self, row: &Row) -> Result<(), Error> {
         let now = self.steady();
-        // Almost always the calendar says the same.
+        // The wall clock almost always agrees.
         let bytes = match now.0.abs_diff(row.ended.0) {
             0..DRIFT => written(row)?,
             _ => written(&Row { ended: now, ..row.clone() })?,
@@ -201,8 +201,8 @@ impl Outbox {
         state.write(batch)
     }
 
-    /// A call has ended of which it is not known yet whether this node may close it: should it never come to that, the call has
-    /// ended then all the same.
+    /// Stores the end of a call that this node may not be entitled to close yet, so that the end time holds even if it
+    /// never closes the call.
     pub(crate) fn put_ended(&self, row: &Row) -> Result<(), Error> {
         let mut state = self.state();
         let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
@@ -237,7 +237,7 @@ impl Outbox {
             batch.put(open_key(number), written(&open)?);
         }
         state.append_own(batch, row)?;
-        // Not before the row is kept: one that is refused leaves the open row to whoever starts next.
+        // Only after the write succeeds; on failure, the open row remains for the next process.
         if open.is_some() {
             state.open.rows.remove(&name);
         }
@@ -246,8 +246,8 @@ impl Outbox {
 }
 
 impl Open {
-    /// What a call comes to after a failed attempt if the process dies now: a call with a row has a final one. Nothing if
-    /// the call is open as answered, or if this was its last row.
+    /// After a failed attempt, builds the final row to use if the process crashes now, since every call with rows needs
+    /// a final one. `None` if the call has an open answered row or this was its last row.
     fn after_attempt(&mut self, row: &Row) -> Option<(u64, Row)> {
         if row.is_final || row.answered.is_some() {
             return None;
@@ -289,18 +289,18 @@ impl State {
         }
     }
 
-    /// What earlier processes have left beside open rows.
+    /// Loads the state, other than open rows, left by earlier processes.
     fn read_table(&mut self) -> Result<(), Error> {
         self.kept = Kept::read(&self.log)?;
         self.homes = Homes::read(&self.log)?;
         self.past = Past::new(self.known_until()?);
         self.booked = Booked::new(self.log.next_row());
-        // Behind whatever an earlier process left open.
+        // Continue numbering after the open rows of earlier processes.
         self.open.last = self.log.last_before(b"p").and_then(open_number).unwrap_or(0);
         Ok(())
     }
 
-    /// Makes changes together.
+    /// Applies changes atomically.
     pub(crate) fn write(&mut self, batch: Batch) -> Result<(), Error> {
         if batch.0.is_empty() {
             return Ok(());
@@ -308,10 +308,10 @@ impl State {
         self.log.append(batch, |entry, changes| self.lag.note(entry, changes))
     }
 
-    /// The copy is made anew from here on: of rows as they are, and what is changed meanwhile.
+    /// Starts rebuilding the replica from the current rows and all later changes.
     pub(crate) fn begin_copy(&mut self) {
         self.lag.begin();
-        // Rows that the disk has refused are nowhere else.
+        // Rows that failed to be written cannot be read from the segments.
         for entry in self.log.unwritten() {
             self.lag.note(entry, &changes(entry));
         }
@@ -329,18 +329,18 @@ impl State {
         Ok(())
     }
 
-    /// Writes the finished row of a call of this process, and what goes with it.
+    /// Writes a finished row of this process's own call, together with `batch`.
     fn append_own(&mut self, mut batch: Batch, row: &Row) -> Result<(), Error> {
         let number = self.log.next_row();
         batch.put(row_key(number), written(row)?);
-        // One that nobody has answered here had no open row.
+        // A call not answered on this node had no open row.
         self.note_if_taken(&mut batch, row)?;
         self.write(batch)?;
         self.booked.note(number, 1, row.deal.is_some());
         Ok(())
     }
 
-    /// Writes finished rows whose calls are not of this process, and what goes with them.
+    /// Writes finished rows of calls from other processes, together with `batch`.
     pub(crate) fn append(&mut self, mut batch: Batch, rows: &[Finished]) -> Result<(), Error> {
         let first = self.log.next_row();
         for (number, found) in (first..).zip(rows) {
@@ -354,30 +354,30 @@ impl State {
         Ok(())
     }
 
-    /// Bytes that must find room on the disk whatever becomes of it.
+    /// Bytes that must stay writable even if the disk fills up.
     pub(crate) fn wanted_room(&self) -> u64 {
         REST_OF_ALL + self.open.rows.len() as u64 * END + self.log.to_carry()
     }
 
-    /// Rows, open and finished.
+    /// The number of open and finished rows.
     pub(crate) fn size(&self) -> u64 {
         self.log.pending() + self.open.rows.len() as u64
     }
 
-    /// Keys for so many open rows that this process does not carry.
+    /// Allocates keys for `count` open rows of calls that this process does not carry.
     pub(crate) fn open_keys(&mut self, count: usize) -> Vec<[u8; 9]> {
         let first = self.open.last + 1;
         self.open.last += count as u64;
         (first..=self.open.last).map(open_key).collect()
     }
 
-    /// Takes the open rows of a call out of what this process closes; answers their keys.
+    /// Removes a call's open rows from the index, so this process does not close them. Returns their keys.
     pub(crate) fn forget_open(&mut self, call: CallId) -> Vec<[u8; 9]> {
         let rows = (FINAL..=MAX_OPEN).filter_map(|attempt| self.open.rows.remove(&(call, attempt)));
         rows.map(|row| open_key(row.number)).collect()
     }
 
-    /// Takes what cannot be read out of the way, and says so.
+    /// Quarantines an unreadable value and logs the error.
     pub(crate) fn set_aside(&mut self, key: &[u8], value: &[u8], why: &dyn std::fmt::Display) -> Result<(), Error> {
         tracing::error!(error = %why, "cdr: a stored CDR is unreadable; it is set aside in the log under another key");
         metrics::counter!("tandem_cdr_failed_total").increment(1);
@@ -387,8 +387,8 @@ impl State {
         self.write(batch)
     }
 
-    /// Notes that this process was alive then, and until when this disk has all that was. That is later where the clock was set back and others
-    /// have not heard of this life yet: they still go by the one before.
+    /// Writes the heartbeat and the time up to which this disk is complete. The latter is later if the clock was set
+    /// back and other nodes still go by the previous incarnation.
     pub(crate) fn beat(&mut self, wall: Wall) -> Result<(), Error> {
         let known = if self.homes.is_settled() { wall } else { wall.max(self.past.until) };
         let mut batch = Batch::default();
@@ -396,34 +396,35 @@ impl State {
         self.write(batch)
     }
 
-    /// See [`Self::beat`]; earlier releases noted the first time alone.
+    /// See [`Self::beat`]; earlier releases stored only the heartbeat.
     fn known_until(&self) -> Result<Wall, Error> {
         let both = self.log.get(HEARTBEAT_KEY).and_then(|beat| postcard::from_bytes::<(u64, u64)>(beat).ok());
         both.map_or_else(|| self.last_beat(), |(_, known)| Ok(Wall(known)))
     }
 
-    /// When the process before this one was last alive. Calls that it left open ended then; without a sign of that they ended
-    /// at once, since nobody may be charged for the time that it lay dead.
+    /// The previous process's last heartbeat, which is the end time of the calls it left open. Without one they end
+    /// immediately, because downtime must not be charged.
     pub(crate) fn last_beat(&self) -> Result<Wall, Error> {
         self.log.get(HEARTBEAT_KEY).map_or(Ok(Wall(0)), |beat| postcard::from_bytes(beat).map(Wall).map_err(failed))
     }
 
-    /// The number of the first finished row that no file has.
+    /// The first finished row not yet exported.
     pub(crate) fn passed_by_files(&self) -> u64 {
         self.log.cursor(FILES)
     }
 }
 
-/// Why a call ended whose end nobody saw.
+/// The reason for a call whose end was not observed.
 const DIED: &str = "process_died";
 
-/// Makes an open row the final one of a call whose process died; `false` if it had ended before. Until then the row says how long the call
-/// was up when it was written, and when that was: so nobody is charged for the difference of two clocks.
+/// Finalises the open row of a call whose process died; returns `false` if it had already ended. An open row stores its
+/// duration so far and its write time, so that the difference between two clocks is never charged.
 pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
     match row.answered {
         _ if &*row.reason == DIED => return false,
         Some(_) if !row.reason.is_empty() => return false,
-        // A row that was held or reopened has its end; one that [`Open::after_attempt`] wrote has neither a leg nor a length.
+        // A row that was held or reopened has its end; one that [`Open::after_attempt`] wrote has neither a leg nor a
+        // length.
         None if !row.egress_call_id.is_empty() || row.ended != row.started => return false,
         Some(answered) => {
             row.duration_ms += last_alive.0.saturating_sub(row.ended.0);
@@ -431,7 +432,7 @@ pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
         }
         None => {
             row.ended = last_alive.max(row.started);
-            // 41, temporary failure (Q.850): the caller heard nothing final from us.
+            // Q.850 cause 41, temporary failure: the caller got no final response from us.
             (row.duration_ms, row.sip_code, row.q850) = (0, 500, 41);
         }
     }

@@ -1,5 +1,5 @@
-//! Reads closed files back, for `tandem cdr` and the API: in the order in which their rows were written. A reader keeps its [`Place`],
-//! so it misses none and gets none twice, whenever a call has ended of which a row tells.
+//! Reads exported CSV files for `tandem cdr` and the API, in write order. A reader keeps a cursor ([`Place`]), so it
+//! sees every row exactly once, regardless of when the call ended.
 
 use super::csv_file;
 use csv::StringRecord;
@@ -10,24 +10,24 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-/// Rows looked at for one answer at the most: a trunk that had no call for a year is no reason to read the year.
+/// Maximum rows scanned per response, so that a query for an idle trunk does not read a year of files.
 const SCANNED: usize = 500_000;
-/// Bytes that the names of the columns take beside what is in them.
+/// Bytes that the column names add to each row.
 const NAMES: usize = 800;
-/// Digits from which on the end of a number stands for all of it: people leave the country out, or write its zeros.
+/// Minimum digits for a suffix match on a number. Users omit the country code or add leading zeros.
 const DIGITS: usize = 6;
 
-/// One row: column to text.
+/// One row, as a map from column name to value.
 pub type Columns = BTreeMap<String, String>;
 
-/// Which rows. What is absent lets all pass.
+/// A row filter. Unset fields match everything.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// Ended at or after this time: RFC 3339 in UTC with milliseconds, as the column `ended` writes it.
+    /// Ended at or after this time: RFC 3339 in UTC with milliseconds, like the `ended` column.
     pub since: Option<String>,
-    /// Ended before this time, written alike.
+    /// Ended before this time, in the same format.
     pub until: Option<String>,
-    /// Of this ingress or egress trunk.
+    /// Matches the ingress or egress trunk.
     pub trunk: Option<String>,
     /// Of this ingress, egress or paying account.
     pub account: Option<String>,
@@ -37,23 +37,23 @@ pub struct Filter {
     pub carrier: Option<String>,
     /// From or to this number, as received or as sent.
     pub number: Option<String>,
-    /// Only calls that nobody answered.
+    /// Only unanswered calls.
     pub failed: bool,
-    /// At most so many.
+    /// Maximum number of rows.
     pub limit: usize,
 }
 
-/// Behind which row a reader is, among the files of one node.
+/// A reader's cursor in one node's files.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
 pub struct Place {
-    /// What the files sort by: the time and the number in the name.
+    /// The file's sort key: the time and sequence number in its name.
     file: String,
-    /// Where the next row begins; 0 for the first.
+    /// The byte offset of the next row; 0 for the first.
     byte: u64,
 }
 
 impl Place {
-    /// Before all rows that were written at this time or later: RFC 3339 in UTC.
+    /// A cursor before all rows written at or after `time` (RFC 3339 in UTC).
     #[must_use]
     pub fn since(time: &str) -> Self {
         Self { file: csv_file::stamp(time), byte: 0 }
@@ -77,27 +77,27 @@ impl FromStr for Place {
     }
 }
 
-/// Some rows, and where to go on.
+/// A page of rows and the cursor to continue from.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Part {
-    /// In the order of writing, each with the place behind it.
+    /// In write order, each with the cursor after it.
     pub rows: Vec<(Columns, Place)>,
-    /// Behind everything that was looked at.
+    /// The cursor after everything scanned.
     pub end: Place,
-    /// There may be more from there on.
+    /// Whether more rows may follow.
     pub more: bool,
 }
 
-/// The newest rows that fit, in the order of writing.
+/// The newest matching rows, in write order.
 ///
 /// # Errors
-/// The folder cannot be read, or a file in it is damaged.
+/// Fails if the directory cannot be read or a file is damaged.
 pub fn rows(folder: &Path, filter: &Filter) -> io::Result<Vec<Columns>> {
     let part = after(folder, &newest(folder, filter)?, filter, usize::MAX)?;
     Ok(part.rows.into_iter().map(|(row, _)| row).collect())
 }
 
-/// The next rows that fit from a place on, of about so many bytes.
+/// The next matching rows after a cursor, up to about `bytes`.
 ///
 /// # Errors
 /// As [`rows`].
@@ -107,7 +107,7 @@ pub fn after(folder: &Path, from: &Place, filter: &Filter, bytes: usize) -> io::
     for (place, path) in files(folder)?.into_iter().filter(|(place, _)| *place >= from.file) {
         let begin = if place == from.file { from.byte } else { 0 };
         match part.read(&path, &Place { file: place, byte: begin }, filter, &mut room) {
-            // Somebody collected it meanwhile.
+            // The file was collected meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             read => {
                 if !read? {
@@ -120,7 +120,7 @@ pub fn after(folder: &Path, from: &Place, filter: &Filter, bytes: usize) -> io::
     Ok(part)
 }
 
-/// The place before the newest rows that fit, as many as the filter allows; before all of them, if there are fewer.
+/// The cursor before the newest `filter.limit` matching rows, or before all of them if there are fewer.
 ///
 /// # Errors
 /// As [`rows`].
@@ -156,7 +156,7 @@ pub(crate) fn oldest(folder: &Path) -> io::Result<Option<(String, u64)>> {
     }))
 }
 
-/// The closed files in their order, with what they sort by. Where files of several nodes lie together, two may be named alike.
+/// The exported files in order, with their sort keys. Files of different nodes in one directory may have the same key.
 fn files(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     let paths = fs::read_dir(folder)?.filter_map(|entry| entry.ok().map(|entry| entry.path()));
     let mut files: Vec<_> = paths.filter_map(|path| Some((csv_file::place(&path)?.to_owned(), path))).collect();
@@ -173,7 +173,7 @@ fn files(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     Ok(files)
 }
 
-/// What an answer may still take.
+/// The remaining budget of a response.
 struct Room {
     rows: usize,
     bytes: usize,
@@ -181,7 +181,7 @@ struct Room {
 }
 
 impl Part {
-    /// Reads a file from a place on; `false` if the answer is full before its end.
+    /// Reads a file from a cursor; returns `false` if the response fills up before the end.
     fn read(&mut self, path: &Path, from: &Place, filter: &Filter, room: &mut Room) -> io::Result<bool> {
         let (mut reader, wanted) = open(path, from.byte, filter)?;
         let mut row = StringRecord::new();
@@ -205,7 +205,7 @@ impl Part {
     }
 }
 
-/// Where each row of a file begins that fits.
+/// The byte offset of each matching row in a file.
 fn begins(path: &Path, filter: &Filter, scanned: &mut usize) -> io::Result<Vec<u64>> {
     let (mut reader, wanted) = open(path, 0, filter)?;
     let (mut begins, mut row) = (Vec::new(), StringRecord::new());
@@ -229,7 +229,7 @@ fn open<'f>(path: &Path, byte: u64, filter: &'f Filter) -> io::Result<(csv::Read
     Ok((reader, Wanted::new(header, filter)))
 }
 
-/// A filter with the places of its columns in one file.
+/// A filter with its column indices resolved for one file.
 struct Wanted<'f> {
     header: StringRecord,
     filter: &'f Filter,
@@ -287,13 +287,13 @@ impl<'f> Wanted<'f> {
     }
 }
 
-/// The digits of a number without the zeros before it: of those that dial out, and of a country's own.
+/// A number's digits without leading zeros (international or trunk prefix).
 fn digits(number: &str) -> String {
     let digits: String = number.chars().filter(char::is_ascii_digit).collect();
     digits.trim_start_matches('0').to_owned()
 }
 
-/// Whether a column has this number, with whatever stands before it.
+/// Whether a value matches the wanted number, ignoring any prefix.
 fn is_number(value: &str, wanted: &str) -> bool {
     let there = digits(value);
     !wanted.is_empty() && (there == wanted || wanted.len() >= DIGITS && there.ends_with(wanted))

@@ -1,8 +1,8 @@
-//! What others keep of this node's records and its own disk has not: it was put back from an older image, or had refused the last of them
-//! when the process died.
+//! Restores CDRs that exist in other nodes' replicas but not on this node's disk, because the disk was restored from an
+//! older image or was failing when the process died.
 //!
-//! Each other node is asked once in the life of this one: before it is sent anything that would take the place of what it keeps, and before
-//! the record of a call of an earlier life is closed. The latest that any of them knows is what was.
+//! Each other node is queried once per incarnation: before it is sent anything that would overwrite its replica, and
+//! before any CDR of an earlier incarnation is closed. The newest replica is authoritative.
 
 use super::apart;
 use super::op::ROWS;
@@ -16,16 +16,17 @@ use placement::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Nodes that speak this can be asked.
+/// The first protocol version that supports this query.
 const PROTOCOL: u32 = 4;
-/// How long a node may take to answer.
+/// The query timeout.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// A heartbeat is a second old, and so may be what another node has heard: by less than this, in milliseconds, nothing is missing here.
+/// Tolerance in milliseconds. The local heartbeat and the replica's can each be a second old, so a smaller difference
+/// does not mean missing data.
 const SLACK: u64 = 2_500;
 
-/// Asks those who are up and have not been asked.
+/// Queries the reachable nodes that have not been queried yet.
 ///
-/// Of its finished rows those before `booked` are in the ledger.
+/// Finished rows below `booked` are already posted to the ledger.
 pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: u64) {
     let replicated = cluster.replicated();
     for peer in cluster.peers() {
@@ -49,7 +50,7 @@ pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: 
     }
 }
 
-/// Asks one node; `false` if it does not answer.
+/// Queries one node; returns `false` if it does not respond.
 async fn ask(
     outbox: &Arc<Outbox>,
     cluster: &dyn Cluster,
@@ -66,7 +67,7 @@ async fn ask(
         let Some(answer) = cluster.ask(node, message, PATIENCE).await else { return Ok(false) };
         match wire::decode::<Option<Page>>(&answer) {
             None => return Ok(false),
-            // It keeps nothing, or nothing that is later.
+            // The node has no replica, or none newer than our disk.
             Some(None) => return Ok(true),
             Some(Some(page)) => {
                 rows.extend(page.rows);

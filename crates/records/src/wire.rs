@@ -1,6 +1,6 @@
-//! What nodes tell each other about records, and what this one answers. All of it wants an answer.
+//! Inter-node CDR messages and their handlers. Every message expects a response.
 //!
-//! It is written as a version, then postcard. A version that is not known is refused, never guessed.
+//! The encoding is a version byte followed by postcard. Unknown versions are rejected.
 
 use super::op::Op;
 use super::{Handle, apart};
@@ -13,68 +13,71 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// What this release writes. It rises when a message gains or loses a field.
+/// The version that this release writes. Increment it when a message gains or loses a field.
 const VERSION: u8 = 1;
 
 /// One message.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// From a node to the holder of its copy. Answered by what is kept now, an optional [`Mark`].
+    /// A replication batch for the replica holder. The response is the replica's position, an optional [`Mark`].
     Part(Part),
-    /// The node has its copy elsewhere now. Answered by what is kept then.
+    /// Drop the sender's replica, which is now held elsewhere. The response is the position of any replica that
+    /// remains.
     LetGo(Mark),
-    /// What do you keep of this node? It was removed. Answered by an optional [`Mark`].
+    /// Queries the replica of a removed node. The response is an optional [`Mark`].
     Whose {
         /// The node.
         node: NodeId,
     },
-    /// Which of these calls of a removed node have you taken over, or may you still? Answered by [`Whereabouts`](crate::Whereabouts).
+    /// Asks which of a removed node's calls the receiver has taken over or may still take over. The response is
+    /// [`Whereabouts`](crate::Whereabouts).
     Where {
         /// The calls.
         calls: Vec<CallId>,
     },
-    /// What do you keep of me that is later than this? Answered by an optional [`Page`]. Since protocol 4.
+    /// Requests the sender's own replica if it is newer than the sender's disk. The response is an optional [`Page`].
+    /// Since protocol 4.
     Mine {
-        /// The life of the node that wrote last on its own disk.
+        /// The last incarnation that wrote to the sender's disk.
         life: u64,
-        /// When that was, by the calendar, in milliseconds.
+        /// The wall time of that write, in milliseconds.
         after: u64,
         /// From this key on.
         #[serde(with = "serde_bytes")]
         from: Vec<u8>,
     },
-    /// What do you have of this node of a cluster before this one? Answered like `Whose`. Since protocol 5.
+    /// Like `Whose`, for a node of a previous cluster. Since protocol 5.
     WhoseFormer {
-        /// The node, by its number of a cluster before.
+        /// The node's former-cluster ID.
         node: NodeId,
     },
 }
 
-/// Which copy of a node's rows it is, and how far.
+/// The identity and position of a replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Mark {
-    /// The life of the node in which it was begun.
+    /// The source node's incarnation when the replica was started.
     pub(crate) incarnation: u64,
-    /// The how many-th copy of that life.
+    /// The replica's sequence number within that incarnation.
     pub(crate) term: u64,
-    /// The how many-th part of it.
+    /// The batch number within the replica.
     pub(crate) number: u64,
-    /// Whether all rows are in it, and not only the first of them.
+    /// Whether the initial transfer is complete.
     pub(crate) is_whole: bool,
 }
 
 impl Mark {
-    /// A later copy of a node has a higher one.
+    /// Orders a node's replicas; later is higher.
     pub(crate) const fn age(self) -> (u64, u64) {
         (self.incarnation, self.term)
     }
 
-    /// Of two copies of a removed node the one with the higher value is the last that was whole.
+    /// Ranks the replicas of a removed node; the latest complete one is highest.
     pub(crate) const fn worth(self) -> (bool, u64, u64) {
         (self.is_whole, self.incarnation, self.term)
     }
 
-    /// Whether a part goes behind what is there.
+    /// Whether this batch directly follows `known`, or starts a newer replica.
     pub(crate) fn follows(self, known: Option<Self>) -> bool {
         match known {
             Some(known) if known.age() == self.age() => self.number == known.number + 1,
@@ -83,31 +86,31 @@ impl Mark {
         }
     }
 
-    /// Whether `self`, as its holder has it, has this part already.
+    /// Whether a replica at position `self` already contains the batch `part`.
     pub(crate) fn has(self, part: Self) -> bool {
         self.age() == part.age() && self.number >= part.number
     }
 }
 
-/// A part of a copy.
+/// A replication batch.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) mark: Mark,
-    /// When its node sent it, by the calendar, in milliseconds.
+    /// The wall time at which it was sent, in milliseconds.
     pub(crate) alive: u64,
-    /// Rows that the node has.
+    /// The sender's total row count.
     pub(crate) rows: u64,
-    /// In their order.
+    /// In log order.
     pub(crate) changes: Vec<Op>,
 }
 
-/// Rows of a node as another one keeps them.
+/// A page of rows from a replica.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Page {
-    /// When their node last said that it was alive, in milliseconds.
+    /// The source node's last heartbeat, in milliseconds.
     pub(crate) alive: u64,
     pub(crate) rows: Vec<Op>,
-    /// Where the next ones begin.
+    /// The first key of the next page.
     pub(crate) next: Option<Vec<u8>>,
 }
 
@@ -116,7 +119,7 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Bytes {
     postcard::to_extend(value, vec![VERSION]).expect("a message can always be written").into()
 }
 
-/// Reads a message; nothing if it is of another version or damaged.
+/// Decodes a message; `None` if it is damaged or has another version.
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (version, rest) = bytes.split_first()?;
     if *version != VERSION {
@@ -132,7 +135,8 @@ impl Message {
 }
 
 impl Handle {
-    /// What another node says; `false` if it cannot be read. Each message is answered once, or never, and comes again then.
+    /// Handles a message from another node; returns `false` if it cannot be decoded. Each message is answered at most
+    /// once, and is resent if unanswered.
     pub fn receive(
         &self,
         cluster: &dyn Cluster,
@@ -151,7 +155,7 @@ impl Handle {
                         Ok(Err(error)) => {
                             tracing::error!(%error, "cdr: failed to delete the replica of another node's CDRs")
                         }
-                        // As below.
+                        // The task panicked, which is already logged, or the process is exiting.
                         Err(_) => {}
                     }
                 });
@@ -168,7 +172,7 @@ impl Handle {
         true
     }
 
-    /// Writes a part where it may block. Without an answer it comes again.
+    /// Stores a batch on a blocking thread. The sender retries if there is no response.
     fn receive_part(
         &self,
         cluster: &dyn Cluster,
@@ -177,7 +181,7 @@ impl Handle {
         reply: impl FnOnce(Bytes) + Send + 'static,
     ) {
         let replicated = cluster.replicated();
-        // One that was removed has nothing to say any more: its rows may have a new owner.
+        // Ignore removed nodes, whose rows may have a new owner.
         let Some(member) = replicated.member(from) else { return };
         let origin = Origin { node: (*member.name).into(), site: (*member.site).into() };
         let name = origin.node.clone();
@@ -188,7 +192,7 @@ impl Handle {
                 Ok(Err(error)) => {
                     tracing::error!(%error, node = &*name, "cdr: failed to store the replica of another node's CDRs")
                 }
-                // It has panicked, which was said, or the process ends.
+                // The task panicked, which is already logged, or the process is exiting.
                 Err(_) => {}
             }
         });

@@ -1,7 +1,8 @@
-//! What the ledger has of the finished rows: a reader as the files are, which sums up what they charge.
+//! The ledger's log reader, which sums the charges of finished rows.
 //!
-//! Where it stands says the ledger, and not this disk: the sums and the place move there together. So a crash before the cursor here is
-//! written costs nothing but that some rows are read again. The cursor only holds segments, and passes over rows that charge nothing.
+//! The authoritative cursor is in the ledger, where it advances atomically with the sums. A crash before the local
+//! cursor is written therefore only causes some rows to be read again. The local cursor only retains segments and skips
+//! rows without a charge.
 
 use super::files::Pace;
 use super::orphans::Why;
@@ -23,61 +24,61 @@ use std::time::Duration;
 
 /// The name of the reader.
 pub(crate) const LEDGER: &str = "ledger";
-/// Files wait for the ledger as long as it was heard of so lately: a row that is in a file is on no other node any more.
+/// Export waits for the ledger if it was up to date this recently, because an exported row is no longer replicated.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// What an earlier process was lent is free only after this. Members of a release that does not say whether it has told the ledger of the calls
-/// that it has taken over do so meanwhile.
+/// Delay before an earlier process's credit is released. Members on a release that does not report whether it has
+/// notified the ledger of taken-over calls do so within this time.
 const SETTLING: Duration = Duration::from_secs(5);
-/// Sums of one booking, and rows that are looked at for it.
+/// Maximum sums per posting, and maximum rows read for it.
 const CHARGES: usize = 2_000;
 const ROWS: usize = 10_000;
 
-/// What a row has charged, and to whom; nothing if it is free.
+/// Returns a row's account, day and amount; `None` if the call is free.
 pub type Scale = Box<dyn FnMut(&Row) -> Option<(Name, Day, Money)> + Send>;
 
-/// See the module.
+/// Tracks which finished rows are posted to the ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Booked {
-    /// Rows before this number are in the ledger, or on their way to it.
+    /// Rows below this number are posted or being posted.
     place: u64,
     /// The first row of this process.
     first: u64,
-    /// Rows of this process that are not of its own calls, in their order.
+    /// Ordered ranges of rows that this process wrote for calls other than its own.
     others: Vec<Range<u64>>,
-    /// Behind the last row that has prices.
+    /// One past the last priced row.
     priced: u64,
-    /// When the ledger last had all that there was.
+    /// When the ledger was last fully up to date.
     heard: Option<Instant>,
-    /// Since when nothing waits of what others than this process have left.
+    /// Since when no rows left by other processes have been pending.
     clean: Option<Instant>,
 }
 
-/// What some rows have charged.
+/// The summed charges of a range of rows.
 #[derive(Debug, Default)]
 pub(crate) struct Sums {
     pub(crate) charges: Vec<Charge>,
-    /// Behind the last of them.
+    /// One past the last row.
     pub(crate) until: u64,
-    /// There are more.
+    /// More rows remain.
     pub(crate) is_cut: bool,
-    /// All rows that earlier runs of this node, and removed nodes, have left are among these or before them.
+    /// The range covers all remaining rows of this node's earlier runs and of removed nodes.
     pub(crate) settles: bool,
 }
 
 impl Booked {
     pub(super) fn new(first: u64) -> Self {
-        // Whether those of earlier processes have prices is seen when they are read.
+        // Assume that earlier processes' rows are priced until they are read.
         Self { first, priced: first, ..Self::default() }
     }
 
-    /// Rows were written.
+    /// Records newly written rows.
     pub(super) fn note(&mut self, first: u64, count: u64, are_priced: bool) {
         if are_priced {
             self.priced = first + count;
         }
     }
 
-    /// The same of rows that are not of this process' calls.
+    /// Records newly written rows that do not belong to this process's calls.
     pub(super) fn note_others(&mut self, first: u64, count: u64) {
         if count == 0 {
             return;
@@ -89,25 +90,26 @@ impl Booked {
         }
     }
 
-    /// Whether nobody may take a row back any more, since the ledger has it.
+    /// Whether a row is posted and so can no longer be withdrawn.
     pub(super) const fn has(&self, number: u64) -> bool {
         number < self.place
     }
 
-    /// Whose calls a row is of is certain.
+    /// Whether a row certainly belongs to a call of this process.
     fn is_own(&self, number: u64) -> bool {
         number >= self.first && !self.others.iter().any(|others| others.contains(&number))
     }
 }
 
 impl State {
-    /// The number before which files may have rows, of those before `bound`.
+    /// Lowers the export bound to the ledger's cursor, if the ledger was recently up to date.
     pub(super) fn bound_by_ledger(&self, bound: u64, now: Instant) -> u64 {
         let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < PATIENCE);
         if is_near { bound.min(self.log.cursor(LEDGER)) } else { bound }
     }
 
-    /// The ledger has the rows before `place`. An older image of the disk has fewer: new ones get numbers behind them.
+    /// Records that the rows below `place` are posted. An older disk image has fewer rows, so new rows are numbered
+    /// from `place` on.
     pub(crate) fn note_booked(&mut self, place: u64) -> Result<(), Error> {
         self.booked.place = self.booked.place.max(place);
         if self.log.cursor(LEDGER) < place {
@@ -117,9 +119,9 @@ impl State {
         Ok(())
     }
 
-    /// Where the ledger begins that has nothing of this outbox: where it was when the node was another one, or behind all that earlier processes
-    /// have left; behind everything if rows were written `before` there was a ledger. That is noted first: should the process die now, the next
-    /// one begins there too.
+    /// Chooses the first row to post for an outbox unknown to the ledger: the cursor under the node's former identity,
+    /// or after all rows of earlier processes, or after all rows if some were written `before` the ledger existed. It
+    /// is stored first, so the next process starts there too after a crash.
     pub(crate) fn begin_booking(&mut self, former: u64, before: bool) -> Result<u64, Error> {
         let first = match self.log.get(&cursor_key(LEDGER)) {
             Some(_) => self.log.cursor(LEDGER),
@@ -131,17 +133,17 @@ impl State {
         Ok(first)
     }
 
-    /// The ledger has all that there is.
+    /// Records that the ledger is fully up to date.
     pub(crate) fn note_heard(&mut self, now: Instant) {
         self.booked.heard = Some(now);
     }
 
-    /// Whether all that earlier runs and removed nodes have left was in the ledger when it was last looked.
+    /// Whether all rows left by earlier runs and removed nodes were posted at the last check.
     pub(crate) const fn has_booked_its_past(&self) -> bool {
         self.booked.clean.is_some()
     }
 
-    /// Whether all that earlier runs and removed nodes have left is before `until`, and has been for a while.
+    /// Whether all rows left by earlier runs and removed nodes are below `until`, and have been for a while.
     pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
         let waits = |why: Why| matches!(why, Why::Left | Why::Closed);
         let is_clean = until >= self.booked.first
@@ -155,7 +157,8 @@ impl State {
 }
 
 impl Outbox {
-    /// Sums up what rows charge, from the place of the ledger on. `others` are the other members that may know of rows of this node.
+    /// Sums the charges of the rows from the ledger's cursor on. `others` are the members that may hold rows of this
+    /// node.
     pub(crate) fn charges(
         &self,
         reader: &mut Reader,
@@ -168,7 +171,7 @@ impl Outbox {
             let mut state = self.state();
             state.note_booked(place)?;
             let first = place.max(state.log.cursor(LEDGER));
-            // Nothing before the bound is written any more, so what is known of it stays so.
+            // No more rows are written below the bound, so this snapshot stays valid.
             let known = &state.booked;
             let own =
                 Booked { first: known.first, others: known.others.clone(), priced: known.priced, ..Booked::default() };
@@ -176,7 +179,7 @@ impl Outbox {
         };
         reader.skip_to(first);
         if first >= own.first && first >= own.priced {
-            // Where nothing has a price, nothing need be read.
+            // Unpriced rows need not be read.
             reader.skip_to(bound);
         }
         let (mut sums, mut rows, mut pace) = (BTreeMap::<(Name, Option<Run>, Day), Money>::new(), 0, Pace::steady());
@@ -186,7 +189,7 @@ impl Outbox {
             }
             rows += 1;
             pace.step();
-            // What cannot be read is set aside by the files.
+            // The export quarantines unreadable rows.
             let found = Finished::read(value).ok().filter(|found| !found.is_booked);
             if let Some((account, day, amount)) = found.and_then(|found| scale(&found.row)) {
                 let run = own.is_own(number).then_some(run);
@@ -200,7 +203,7 @@ impl Outbox {
         let charge = |((account, run, day), amount)| Charge { account, run, day, amount };
         let (charges, until) = (sums.into_iter().map(charge).collect(), reader.next());
         let mut state = self.state();
-        // From now on they may be in the ledger, whatever is heard of it.
+        // From now on these rows may be posted, whatever response arrives.
         state.booked.place = state.booked.place.max(until);
         let settles = state.settles(until, others, supervise::now().mono);
         Ok(Sums { charges, until, is_cut: until < bound && rows > 0, settles })

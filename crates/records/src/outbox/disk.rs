@@ -1,4 +1,4 @@
-//! How changes reach the disk: synced in groups, with room that is taken before it is needed, and segments that go when nobody needs them.
+//! Disk handling for the log: group syncs, space preallocation and removal of obsolete segments.
 
 use super::Outbox;
 use super::files::Pace;
@@ -7,22 +7,23 @@ use crate::folder::File;
 use crate::log::{HEADER, Segment};
 use std::sync::atomic::Ordering;
 
-/// With less space than this the disk counts as full: files of records could not be written.
+/// With less free space the disk counts as full, because CSV files could not be written.
 const LEAST_FREE: u64 = 8 << 20;
-/// Room that a segment is given beyond what it must have: for a few seconds of a busy node.
+/// Extra preallocation per segment, enough for a few seconds on a busy node.
 const EXTRA: u64 = 4 << 20;
-/// Bytes that are written together to a segment that is being begun: the last of them while every call waits.
+/// Chunk size for filling a new segment. The last chunk is written under the lock that all calls need.
 const PIECE: usize = 256 << 10;
 
 impl Outbox {
-    /// What is due many times a second. A disk that has refused something is asked again once a second.
+    /// The periodic sync, run many times per second. After a disk error, it retries once per second.
     pub(crate) fn tick(&self) -> Result<(), Error> {
         let is_behind = self.state().log.is_behind();
         let is_due = self.beaten.load(Ordering::Relaxed) != self.steady().0 / 1_000;
         if is_due || !is_behind { self.sync() } else { Ok(()) }
     }
 
-    /// Forces everything to the disk, and notes once a second that we live: that is what calls are charged by after the machine died.
+    /// Syncs everything, and writes a heartbeat once per second. After a machine crash, calls are charged up to the
+    /// last heartbeat.
     pub(crate) fn sync(&self) -> Result<(), Error> {
         let now = self.steady();
         let was_behind = self.state().log.is_behind();
@@ -37,10 +38,10 @@ impl Outbox {
         Ok(())
     }
 
-    /// Forces what was written before this was asked for to the disk: one at a time, and for all who have asked meanwhile.
+    /// Syncs everything written before this call. Syncs run one at a time, and each serves all waiting callers.
     ///
-    /// A second sync of the file would wait for the first one with the last page of it locked, which the next change is written to: a call
-    /// would wait for a disk that is busy with something else.
+    /// A second concurrent sync would wait for the first while locking the file's last page, which the next change is
+    /// written to. A call would then be blocked by a disk busy with other work.
     pub(crate) fn force(&self) -> Result<(), Error> {
         let (_, wanted) = self.state().log.present();
         let _one_at_a_time = self.forcing.lock();
@@ -57,7 +58,7 @@ impl Outbox {
         }
     }
 
-    /// Entries before `next` are in this file.
+    /// Syncs `file`, which contains the entries below `next`.
     fn force_file(&self, file: &File, next: u64) -> Result<(), Error> {
         let forced = file.sync();
         let mut state = self.state();
@@ -71,13 +72,13 @@ impl Outbox {
         Ok(())
     }
 
-    /// Begins the first segment of this process. A disk that is almost full lets the node begin; it takes no calls then.
+    /// Creates this process's first segment. With a nearly full disk the node still starts, but rejects calls.
     pub(crate) fn begin_first(&self) -> Result<(), Error> {
         let _one_at_a_time = self.forcing.lock();
         self.begin(true).or_else(|_| self.begin(false))
     }
 
-    /// Begins a segment with all that is not known to be on the disk. Only by whoever has `forcing`.
+    /// Creates a segment that starts with all unsynced entries. The caller must hold `forcing`.
     fn begin(&self, keeps_room: bool) -> Result<(), Error> {
         let (number, room) = {
             let mut state = self.state();
@@ -96,7 +97,7 @@ impl Outbox {
         begun
     }
 
-    /// Writes what is not known to be on the disk, and has what follows written behind it. Answers the number of the next entry.
+    /// Writes the unsynced entries and makes the segment active. Returns the number of the next entry.
     fn fill(&self, number: u64, file: &File, room: u64) -> Result<u64, Error> {
         let (mut bytes, mut next) = (HEADER.len(), self.state().log.synced());
         file.write(HEADER).map_err(failed)?;
@@ -104,7 +105,7 @@ impl Outbox {
             let (piece, behind) = self.state().log.recent(next, PIECE);
             file.write(&piece).map_err(failed)?;
             (bytes, next) = (bytes + piece.len(), behind);
-            // What has come meanwhile: nothing may come between it and what follows.
+            // Write the entries added meanwhile under the lock, so that none is missed before the switch.
             let mut state = self.state();
             let (rest, behind) = state.log.recent(next, PIECE);
             if behind == state.log.present().1 {
@@ -116,7 +117,7 @@ impl Outbox {
         }
     }
 
-    /// Looks whether there is room for the ends of all calls that are up.
+    /// Checks that there is space for the final CDRs of all established calls.
     pub(crate) fn look_for_room(&self) {
         let found = self.make_room();
         let had = self.has_room.swap(found.is_ok(), Ordering::Relaxed);
@@ -130,7 +131,7 @@ impl Outbox {
         }
     }
 
-    /// Sees that what must be written can be written whatever becomes of the disk, and that there is room for files of records.
+    /// Preallocates space for mandatory writes, and checks that there is free space for CSV files.
     fn make_room(&self) -> Result<(), Error> {
         if self.disk().free().map_err(failed)? < LEAST_FREE {
             return Err(failed("the disk is full"));
@@ -143,13 +144,13 @@ impl Outbox {
         if segment.room >= segment.bytes + wanted {
             return Ok(());
         }
-        // Not under the lock, which every change waits for: what is written meanwhile goes into the same room.
+        // Outside the lock, which every change needs. Concurrent writes use the same preallocated space.
         file.keep_room(segment.bytes, wanted + EXTRA).map_err(failed)?;
         self.state().log.has_room_to(number, segment.bytes + wanted + EXTRA);
         Ok(())
     }
 
-    /// Lets go of what nobody needs any more. What cannot be done now is done the next time.
+    /// Removes obsolete segments. Failures are retried next time.
     pub(crate) fn settle(&self, pace: &mut Pace) {
         if let Err(error) = self.shorten(pace) {
             tracing::error!(%error, "cdr: failed to truncate the log; retrying");
@@ -158,7 +159,7 @@ impl Outbox {
 
     fn shorten(&self, pace: &mut Pace) -> Result<(), Error> {
         let is_long = self.state().log.is_long();
-        // A full disk lets none begin, and what goes below may be what fills it.
+        // Continue even if rotation fails on a full disk, because the segments removed below may be what fills it.
         let begun = if is_long { self.begin_next() } else { Ok(()) };
         while self.has_room.load(Ordering::Relaxed) && self.state().log.carry()? {
             pace.rest();
@@ -172,9 +173,9 @@ impl Outbox {
         begun
     }
 
-    /// Begins another segment behind one that is long enough.
+    /// Rotates to a new segment.
     fn begin_next(&self) -> Result<(), Error> {
-        // So what the table holds of the past is bounded as well.
+        // This also bounds the history kept in the table.
         self.forget_taken(supervise::now().wall)?;
         let _one_at_a_time = self.forcing.lock();
         self.begin(true)
@@ -183,7 +184,7 @@ impl Outbox {
 
 #[cfg(test)]
 impl Outbox {
-    /// From now on the disk refuses whatever is written, until the answer is called.
+    /// Makes all disk writes fail until the returned closure is called.
     pub(crate) fn break_disk(&self) -> impl Fn() + use<> {
         use crate::folder::Folder;
         let Folder::Disk(folder) = self.disk() else { panic!("it is in memory") };

@@ -1,4 +1,4 @@
-//! Finished rows become closed files: the first reader of the log.
+//! Exports finished rows to CSV files. This is the log's first reader.
 
 use super::Outbox;
 use super::reader::Reader;
@@ -9,7 +9,7 @@ use crate::log::FILES;
 use crate::op::{Batch, row_key};
 use std::time::{Duration, Instant};
 
-/// Rows of one file at the most.
+/// Maximum rows per file.
 pub(crate) const FILE_ROWS: usize = 50_000;
 const FILE_KEY: &[u8] = b"f";
 /// See [`Pace`].
@@ -17,10 +17,10 @@ const WORK: u32 = 128;
 const REST: u32 = 9;
 const LONGEST_REST: Duration = Duration::from_millis(10);
 
-/// How far the files are.
+/// Export progress.
 pub(crate) struct Files {
     reader: Reader,
-    /// The time in the name of the newest one.
+    /// The timestamp in the newest file's name.
     newest: String,
 }
 
@@ -31,8 +31,8 @@ impl Default for Files {
 }
 
 impl Files {
-    /// The time in the name of the next file: never before that of the last one, though the clock be set back. Who reads them in their
-    /// order would miss it.
+    /// The timestamp for the next file name. It never goes backwards, even if the clock does, because a consumer
+    /// reading files in order would miss that file.
     fn next_stamp(&mut self) -> &str {
         let now = csv_file::stamp(&csv_file::time_text(supervise::now().wall));
         if now > self.newest {
@@ -43,7 +43,7 @@ impl Files {
 }
 
 impl Outbox {
-    /// Goes on behind the last file. One that a crash interrupted is finished, if it has its name.
+    /// Resumes after the last file. A file interrupted by a crash counts as complete if it was already renamed.
     pub(crate) fn resume_files(&self) -> Result<(), Error> {
         let mut files = self.files.lock();
         files.newest = csv_file::remove_unfinished(&self.folder()).map_err(failed)?;
@@ -52,7 +52,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Passes the rows of a file that had just got its name when something went wrong.
+    /// Advances the cursor past a file that was renamed just before a failure.
     fn pass_named(&self) -> Result<(), Error> {
         let intent = self.state().log.get(FILE_KEY).map(<[u8]>::to_vec);
         let Some(intent) = intent else { return Ok(()) };
@@ -64,13 +64,13 @@ impl Outbox {
         Ok(())
     }
 
-    /// Writes every finished row that has a copy, or has waited for one in vain, into closed files at this pace. Answers how
-    /// many rows.
+    /// Exports every finished row that is replicated or whose wait has timed out, at the given pace. Returns the row
+    /// count.
     pub(crate) fn export(&self, pace: Pace) -> Result<u64, Error> {
         self.export_visible(true, pace)
     }
 
-    /// The same with every row, whether it has a copy or not.
+    /// Exports all finished rows, replicated or not.
     pub(crate) fn export_all(&self, pace: Pace) -> Result<u64, Error> {
         self.export_visible(false, pace)
     }
@@ -79,14 +79,14 @@ impl Outbox {
         let mut files = self.files.lock();
         self.pass_named()?;
         files.reader.skip_to(self.state().passed_by_files());
-        // What comes while files are written is the next export's: this one would not end.
+        // Leave rows that arrive during the export to the next one, or this one would never end.
         let mut bound = self.visible(waits)?;
         let (confirmed, is_disowned) = {
             let state = self.state();
             if waits {
                 bound = state.bound_by_ledger(bound, supervise::now().mono);
             }
-            // Looked at once: a row that is confirmed meanwhile is counted all the same.
+            // Read once, so a row confirmed during the export still counts as unreplicated.
             (state.lag.confirmed(), state.is_disowned)
         };
         if is_disowned {
@@ -97,7 +97,7 @@ impl Outbox {
             let mut reader = files.reader.clone();
             let Some(batch) = self.next_file(&mut reader, bound, &mut pace)? else { return Ok(written) };
             if written > 0 {
-                // Behind each file of a long export: the disk may need the room.
+                // Free segments after each file of a long export; the disk may need the space.
                 self.settle(&mut pace);
             }
             let (first, last, rows) = (batch.first, batch.last, batch.rows.len() as u64);
@@ -126,7 +126,7 @@ impl Outbox {
         csv_file::write(&self.folder().join(name), &own, rows).map_err(failed)
     }
 
-    /// The rows of the next file before `bound`; nothing if none waits. What cannot be read is set aside.
+    /// Reads the next file's rows below `bound`; `None` if there are none. Unreadable rows are quarantined.
     fn next_file(&self, reader: &mut Reader, bound: u64, pace: &mut Pace) -> Result<Option<Rows>, Error> {
         let (mut rows, mut strange) = (None::<Rows>, Vec::new());
         self.read(reader, bound, |number, value| {
@@ -149,7 +149,7 @@ impl Outbox {
     }
 }
 
-/// The copy needs these rows no more.
+/// The changes that remove exported rows from the replica.
 fn gone(first: u64, last: u64) -> Batch {
     let mut batch = Batch::default();
     batch.delete_range(row_key(first), row_key(last + 1));
@@ -164,8 +164,7 @@ struct Rows {
     rows: Vec<Finished>,
 }
 
-/// How much of the processor an export may take: thousands of rows in one go would take it from the calls for as long as
-/// a retransmission takes.
+/// Limits the export's CPU use. Thousands of rows at once would delay calls long enough to cause retransmissions.
 pub(crate) struct Pace {
     rests: bool,
     rows: u32,
@@ -173,12 +172,13 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// As fast as it goes: nobody calls any more.
+    /// Unthrottled, for when there are no more calls.
     pub(crate) fn hurried() -> Self {
         Self { rests: false, rows: 0, since: Instant::now() }
     }
 
-    /// [`WORK`] rows, then a rest of [`REST`] times as long: a tenth of a core, which a node at four fifths of its peak still has.
+    /// Processes [`WORK`] rows, then sleeps [`REST`] times as long. This uses a tenth of a core, which a node at 80% of
+    /// peak load can spare.
     pub(crate) fn steady() -> Self {
         Self { rests: true, ..Self::hurried() }
     }
@@ -190,7 +190,7 @@ impl Pace {
         }
     }
 
-    /// Rests for what was done since the last rest.
+    /// Sleeps in proportion to the work done since the last pause.
     pub(crate) fn rest(&mut self) {
         if self.rests {
             std::thread::sleep((self.since.elapsed() * REST).min(LONGEST_REST));
@@ -201,7 +201,7 @@ impl Pace {
 
 #[cfg(test)]
 impl Outbox {
-    /// An export that dies when its file has just got its name.
+    /// Simulates an export that crashes just after renaming its file.
     pub(crate) fn stop_after_naming(&self) -> Result<(), Error> {
         let (mut pace, mut files) = (Pace::hurried(), self.files.lock());
         let mut reader = files.reader.clone();
@@ -209,7 +209,7 @@ impl Outbox {
         self.write_file(&mut files, &batch, &mut pace)
     }
 
-    /// A row that no version can read.
+    /// Appends a row that no version can read.
     pub(crate) fn damage_next(&self) -> Result<(), Error> {
         let (mut state, mut batch) = (self.state(), Batch::default());
         batch.put(row_key(state.log.next_row()), [0xff; 3]);

@@ -1,10 +1,11 @@
-//! The outbox of releases before the log: a RocksDB, and a journal of recent changes before it. It is taken over whole, once.
+//! One-time migration of the outbox from releases before the log: a RocksDB plus a journal of recent changes.
 //!
-//! It is left as it is until all of it is in the log and synced, which `m` says. A start that is killed on the way begins again, and gives each
-//! row the number that it had: whatever is in the log twice counts once.
+//! The old outbox is kept until all of it is in the log and synced, as recorded under `m`. An interrupted migration
+//! restarts and assigns the same row numbers, so duplicates in the log count once.
 //!
-//! A record of the journal is its length and CRC-32, four bytes each, little-endian, then changes: 0 put, 1 delete, 2 delete a range; each key
-//! and value behind its length. A segment whose first change deletes [`ANEW`] takes the place of all before it.
+//! A journal record is its length and CRC-32, four little-endian bytes each, then changes: 0 put, 1 delete, 2 delete
+//! range, with length-prefixed keys and values. A segment whose first change deletes [`ANEW`] supersedes all earlier
+//! ones.
 
 use super::{Outbox, RowName, name_of};
 use crate::error::{Error, failed};
@@ -19,29 +20,29 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The journal's folder, within that of RocksDB.
+/// The journal's directory, inside RocksDB's.
 const JOURNAL: &str = "journal";
 const SUFFIX: &str = "journal";
 const DAMAGED: &str = "damaged";
 const ANEW: &[u8] = b"w";
-/// Families of keys: those that begin with one of these letters have one of their own.
+/// Key prefixes that have their own column family.
 const FAMILIES: [(u8, &str); 2] = [(b'k', "kept"), (b'o', "open")];
-/// Bytes of changes that are written together.
+/// Bytes of changes written per batch.
 const TOGETHER: usize = 256 << 10;
 const MARK_KEY: &[u8] = b"m";
 
-/// How far it is.
+/// Migration progress.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Mark {
-    /// The number of the first finished row that is taken over.
+    /// The number of the first migrated finished row.
     finished: u64,
-    /// The number before the first open one.
+    /// The number preceding the first migrated open row.
     open: u64,
-    /// All of it is in the log: what is left of it can go.
+    /// Everything is in the log, so the old outbox can be deleted.
     is_done: bool,
 }
 
-/// Takes over what an earlier release has left in this folder.
+/// Migrates an earlier release's outbox from this directory.
 pub(crate) fn take_over(outbox: &Outbox, folder: &Path) -> Result<(), Error> {
     let is_there = folder.join("CURRENT").exists() || !segments(&folder.join(JOURNAL)).map_err(failed)?.is_empty();
     let mark = outbox.state().log.get(MARK_KEY).map(postcard::from_bytes::<Mark>).transpose().map_err(failed)?;
@@ -73,7 +74,7 @@ fn note(outbox: &Outbox, mark: Option<Mark>) -> Result<(), Error> {
     outbox.force()
 }
 
-/// Removes everything of it but the log, and what was damaged.
+/// Removes the old outbox, keeping the log and any damaged files.
 fn remove(folder: &Path) -> io::Result<()> {
     for folder in [folder.join(JOURNAL), folder.to_owned()] {
         for entry in fs::read_dir(&folder).into_iter().flatten() {
@@ -83,18 +84,18 @@ fn remove(folder: &Path) -> io::Result<()> {
             }
         }
     }
-    // It stays where something damaged is in it.
+    // The directory stays if it contains damaged files.
     let _ = fs::remove_dir(folder.join(JOURNAL));
     Ok(())
 }
 
 type Pair = (Box<[u8]>, Box<[u8]>);
 
-/// All of it, in RocksDB.
+/// The complete old outbox, in RocksDB.
 pub(crate) struct Former(DB);
 
 impl Former {
-    /// Opens it and makes the changes of the journal, which stays: they come to the same however often they are made.
+    /// Opens the database and replays the journal. The journal is kept, since replay is idempotent.
     pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
         let mut settings = rocksdb::Options::default();
         settings.create_if_missing(true);
@@ -109,7 +110,7 @@ impl Former {
             if begins_anew(&bytes) {
                 lost = 0;
             }
-            // What follows was written later than what is lost.
+            // Skip segments after a loss, because they were written later than the lost data.
             let mut ops = Vec::new();
             let whole = if lost == 0 { decode(&bytes, &mut ops) } else { 0 };
             former.write(ops)?;
@@ -128,7 +129,7 @@ impl Former {
         Ok(former)
     }
 
-    /// The families are opened with it, so each is there.
+    /// Every column family is opened with the database, so it exists.
     fn family(&self, name: &str) -> &rocksdb::ColumnFamily {
         self.0.cf_handle(name).expect("a column family that was opened with the store")
     }
@@ -158,14 +159,15 @@ impl Former {
         self.0.get(key).map_err(failed)
     }
 
-    /// Everything in its families: of each kind of keys in their order.
+    /// Iterates over all column families, in key order within each.
     fn all(&self) -> impl Iterator<Item = Result<Pair, Error>> {
         let names = [rocksdb::DEFAULT_COLUMN_FAMILY_NAME].into_iter().chain(FAMILIES.map(|(_, name)| name));
         let families = names.flat_map(|name| self.0.iterator_cf(self.family(name), IteratorMode::Start));
         families.map(|entry| entry.map_err(failed))
     }
 
-    /// Drops the rows of a file that has got its name, before it is copied: whoever collects files may take that one away meanwhile.
+    /// Before migration, drops the rows of a file that was already renamed, because a collector may remove that file
+    /// meanwhile.
     fn finish_file(&self, files: &Path) -> Result<(), Error> {
         let Some(intent) = self.get(b"f")? else { return Ok(()) };
         let (first, last, name): (u64, u64, String) = postcard::from_bytes(&intent).map_err(failed)?;
@@ -180,10 +182,11 @@ impl Former {
         self.0.write_opt(batch, &synced).map_err(failed)
     }
 
-    /// Chooses the numbers that its rows get: behind all that were ever given, so that no two files are named alike.
+    /// Chooses row numbers above all ever used, so that file names stay unique.
     fn begin(&self, outbox: &Outbox) -> Result<Mark, Error> {
         {
-            // What a process of this release has left open ended with that one, whenever the earlier release was last alive.
+            // Rows left open by a process of this release ended with that process, regardless of the earlier release's
+            // last heartbeat.
             let mut state = outbox.state();
             state.find_orphans()?;
             state.orphans.clear();
@@ -198,7 +201,7 @@ impl Former {
             Mark { finished: state.log.next_row().max(next).max(last), open, is_done: false }
         };
         let mut batch = Batch::default();
-        // What an even earlier life of the log has kept of others is older.
+        // Any replicas already in the log are older than those being migrated.
         batch.delete_range(b"k", b"l");
         let pending = outbox.pending();
         if pending == 0 {
@@ -209,7 +212,7 @@ impl Former {
         Ok(mark)
     }
 
-    /// Copies everything into the log; answers how many rows.
+    /// Copies everything into the log and returns the row count.
     fn copy(&self, outbox: &Outbox, mark: Mark) -> Result<u64, Error> {
         let (mut finished, mut open) = (mark.finished, BTreeMap::new());
         let mut names: FxHashMap<RowName, Box<[u8]>> = FxHashMap::default();
@@ -226,7 +229,7 @@ impl Former {
             let (key, value) = entry?;
             match key.first() {
                 Some(b'r') => {
-                    // An even earlier release left open rows until their finished ones were in a file.
+                    // An even earlier release kept open rows until their finished rows were exported.
                     let row = postcard::from_bytes::<Row>(&value).ok();
                     if let Some(key) = row.and_then(|row| names.get(&name_of(&row))) {
                         open.remove(key);
@@ -235,7 +238,7 @@ impl Former {
                     finished += 1;
                 }
                 Some(b'h' | b'i' | b'k' | b't' | b'x') => copied.put(&key, value)?,
-                // Open rows are here already, and the rest is of the outbox itself.
+                // Open rows were collected above, and the other keys are internal to the old outbox.
                 _ => {}
             }
         }
@@ -248,7 +251,7 @@ impl Former {
     }
 }
 
-/// Changes on their way into the log.
+/// A buffer of changes to write to the log.
 struct Copied<'o> {
     outbox: &'o Outbox,
     batch: Batch,
@@ -265,7 +268,7 @@ impl Copied<'_> {
     fn write(&mut self) -> Result<(), Error> {
         self.bytes = 0;
         self.outbox.state().write(std::mem::take(&mut self.batch))?;
-        // What waits for the disk is in memory: it is not to be all of it.
+        // Unsynced entries stay in memory, so sync to avoid holding the whole outbox there.
         self.outbox.force()
     }
 }
@@ -282,14 +285,14 @@ fn segments(folder: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     Ok(all)
 }
 
-/// Whether a segment holds all that those before it held.
+/// Whether a segment supersedes all earlier ones.
 fn begins_anew(bytes: &[u8]) -> bool {
     let mut ops = Vec::new();
     let content = record(bytes).map(|content| &content[..content.len().min(1 + 4 + ANEW.len())]);
     content.and_then(|first| read(first, &mut ops)).is_some() && ops == [Op::Delete(ANEW.to_vec())]
 }
 
-/// Reads records up to the first that is not whole; how many bytes those are.
+/// Decodes records up to the first incomplete one, and returns the bytes consumed.
 fn decode(bytes: &[u8], ops: &mut Vec<Op>) -> usize {
     let mut whole = 0;
     while let Some(content) = record(&bytes[whole..]) {

@@ -1,8 +1,8 @@
-//! Which node of which cluster writes an outbox.
+//! Tracks which node of which cluster owns an outbox.
 //!
-//! Where most nodes of a cluster are lost for good, those that are left begin another one, each with its outbox. The nodes whose rows they
-//! keep copies of are gone then, unless they come into the new cluster with an outbox of their own: so they are given some time. Until then
-//! those copies go by a number that is made of the former cluster as well: a third one may be begun before that time is over.
+//! If most nodes of a cluster are permanently lost, the survivors form a new cluster and keep their outboxes. The nodes
+//! whose replicas they hold get a grace period to join the new cluster with their own outboxes. Until then, those
+//! replicas use an ID that includes the former cluster, because a third cluster may be formed within the grace period.
 
 use super::State;
 use crate::error::{Error, failed};
@@ -14,61 +14,61 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 const HOME_KEY: &[u8] = b"i";
-/// With this bit a number is that of a node of a cluster before.
+/// This bit marks the ID of a node of a previous cluster.
 const FORMER: NodeId = 1 << 63;
-/// Behind that, so many bits are of the cluster's name, and the others the number that the node had there. Releases before this one left
-/// the name out.
+/// The number of low bits that hold the node's former ID. The bits above come from the cluster's name, which earlier
+/// releases omitted.
 const NUMBER: u32 = 32;
-/// For so long nodes of a cluster before may still come with their own rows.
+/// How long nodes of a previous cluster may still join with their own rows.
 const GRACE: Duration = Duration::from_hours(1);
-/// Clusters before the present one of which it is known what this node was there.
+/// The number of previous clusters for which this node's ID is remembered.
 const CLUSTERS: usize = 16;
 
-/// See the module.
+/// The identity of the outbox's owner.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 struct Home {
     cluster: String,
     node: NodeId,
     /// The incarnation of the node.
     life: u64,
-    /// The oldest first.
+    /// Previous identities, oldest first.
     formers: Vec<Former>,
 }
 
-/// What this node was in a cluster before, and when it came out of that, by the calendar, in milliseconds.
+/// This node's ID in a previous cluster, and the wall time in milliseconds when it left.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Former {
     node: NodeId,
     until: u64,
 }
 
-/// Whose copies are of nodes of a cluster before.
+/// Whether an ID denotes a node of a previous cluster.
 pub(crate) const fn is_former(node: NodeId) -> bool {
     node & FORMER != 0
 }
 
-/// The number of a node of a cluster before.
+/// Builds the ID for a node of a previous cluster.
 fn former(cluster: &str, node: NodeId) -> NodeId {
     let name = u64::from(crc32fast::hash(cluster.as_bytes()) >> 1);
     FORMER | name << NUMBER | node & ((1 << NUMBER) - 1)
 }
 
-/// Names the outbox of a node for ever, also when it is one of a cluster before.
+/// The permanent ID of a node's outbox, which survives a change of cluster.
 pub(crate) fn number_of(cluster: &str, node: NodeId) -> u64 {
     former(cluster, node)
 }
 
-/// The number that a node of a cluster before had there.
+/// The ID that a node had within its previous cluster.
 pub(crate) const fn number_there(node: NodeId) -> NodeId {
     node & ((1 << NUMBER) - 1)
 }
 
-/// The part of a number that says which cluster it was; 0 in those of releases before this one.
+/// The cluster part of an ID; 0 in IDs from earlier releases.
 const fn cluster_of(node: NodeId) -> u64 {
     (node & !FORMER) >> NUMBER
 }
 
-/// The home as an earlier process left it, and as it is now.
+/// The owner as stored by an earlier process, and the current owner.
 #[derive(Default)]
 pub(crate) struct Homes {
     found: Home,
@@ -76,23 +76,23 @@ pub(crate) struct Homes {
 }
 
 impl Homes {
-    /// What an earlier process has noted.
+    /// Loads the owner stored by an earlier process.
     pub(crate) fn read(log: &Log) -> Result<Self, Error> {
         let found = log.get(HOME_KEY).map_or(Ok(Home::default()), postcard::from_bytes).map_err(failed)?;
         Ok(Self { found, now: None })
     }
 
-    /// Whether this process has a life in its cluster.
+    /// Whether this process has an incarnation in its cluster.
     pub(crate) const fn is_settled(&self) -> bool {
         self.now.is_some()
     }
 
-    /// The last life of this node in this cluster that wrote here; 0 if none is known.
+    /// This node's last incarnation in `cluster` that wrote to the outbox; 0 if unknown.
     pub(crate) fn last_life(&self, cluster: &str) -> u64 {
         if self.found.cluster == cluster { self.found.life } else { 0 }
     }
 
-    /// What this outbox may have been called before.
+    /// The IDs that this outbox may have had before.
     pub(crate) fn formers(&self) -> impl Iterator<Item = u64> {
         let homes = self.now.iter().chain(std::iter::once(&self.found));
         homes.flat_map(|home| {
@@ -101,7 +101,7 @@ impl Homes {
         })
     }
 
-    /// Whether this node of a cluster before does not come any more.
+    /// Whether the grace period for a node of a previous cluster has expired.
     pub(crate) fn is_over(&self, node: NodeId) -> bool {
         let formers = self.now.iter().flat_map(|home| &home.formers);
         let since = formers.rev().find(|former| cluster_of(former.node) == cluster_of(node));
@@ -109,7 +109,7 @@ impl Homes {
         passed >= u64::try_from(GRACE.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Whether this node was that one.
+    /// Whether `node` is a former identity of this node.
     fn was(&self, node: NodeId) -> bool {
         let mut formers = self.now.iter().flat_map(|home| &home.formers).rev();
         if cluster_of(node) != 0 {
@@ -121,18 +121,18 @@ impl Homes {
 }
 
 impl State {
-    /// Notes whose outbox this is: once in a process, and again where its node goes on as a cluster of its own.
+    /// Records the outbox's owner: once per process, and again if the node continues as a new cluster.
     pub(crate) fn settle_in(&mut self, cluster: &str, node: NodeId, life: u64) -> Result<(), Error> {
         let found = &self.homes.found;
         let (mut formers, is_rescued) = match &self.homes.now {
             Some(home) if home.cluster == cluster => return Ok(()),
-            // The copies are of nodes that are members still.
+            // The replicas belong to nodes that are still members.
             Some(home) => (home.formers.clone(), true),
             None => (found.formers.clone(), false),
         };
         let (mut batch, mut moved) = (Batch::default(), Vec::new());
         if !is_rescued && !found.cluster.is_empty() && found.cluster != cluster {
-            // Those of clusters before that one are where they belong.
+            // Replicas from even earlier clusters already have their final IDs.
             let copies = self.kept.nodes().into_iter().filter(|node| !is_former(*node));
             moved.extend(copies.map(|node| (node, former(&found.cluster, node))));
             formers.push(Former { node: former(&found.cluster, found.node), until: supervise::now().wall.0 });
@@ -157,7 +157,8 @@ impl State {
         Ok(())
     }
 
-    /// What this node has of the rows of another one: a copy, or, where it was that node itself, the rows.
+    /// The position of this node's replica of `node`. If this node was `node`, it has the original rows, which outrank
+    /// any replica.
     pub(crate) fn mark_of(&self, node: NodeId) -> Option<Mark> {
         if self.homes.was(node) {
             return Some(Mark { incarnation: u64::MAX, term: u64::MAX, number: 0, is_whole: true });

@@ -1,8 +1,8 @@
-//! The copies that this node keeps of other nodes' records.
+//! The replicas that this node holds of other nodes' CDRs.
 //!
-//! `k` + node: which copy it is, how far it is and whose. `k` + node + key: a row under the key that it has in that node's
-//! outbox. A copy takes its parts in their order or not at all, so it is what that outbox was at some moment. Nothing here
-//! decides whether a node is gone, nor what becomes of its rows then.
+//! `k` + node holds a replica's identity, position and origin. `k` + node + key holds a row under its key in that
+//! node's outbox. Batches are applied strictly in order, so a replica always matches that outbox at some moment. This
+//! module decides neither whether a node is gone nor what then happens to its rows.
 
 use super::home::is_former;
 use super::{Outbox, State};
@@ -18,48 +18,48 @@ use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Rows of all other nodes at the most: they are in memory, with some 400 bytes each. Past that the nodes that have more than an equal share of
-/// it are without a copy: those whose files are not written.
+/// Maximum replicated rows for all nodes together; each takes about 400 bytes of memory. Beyond it, nodes with more
+/// than an equal share, which are those failing to export, get no replica.
 pub(crate) const ROWS_KEPT: u64 = 1_000_000;
-/// Rows that are deleted together.
+/// Rows deleted per batch.
 #[cfg(not(test))]
 const PAGE: usize = 2_048;
 #[cfg(test)]
 const PAGE: usize = 64;
 
-/// See the module.
+/// The index of the replicas held by this node.
 #[derive(Default)]
 pub(crate) struct Kept {
     copies: BTreeMap<NodeId, Copy>,
-    /// Calls in the copies of removed nodes which those nodes had taken over themselves, once that was looked at.
+    /// Per removed node, the calls in its replica that it had itself taken over. Filled when the replica is scanned.
     limbo: BTreeMap<NodeId, FxHashSet<CallId>>,
 }
 
-/// One copy.
+/// The metadata of one replica.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Copy {
     pub(crate) mark: Mark,
-    /// When its node last said that it was alive, in milliseconds.
+    /// The source node's last heartbeat, in milliseconds.
     pub(crate) alive: u64,
-    /// Rows that its node then had.
+    /// The source node's row count at that time.
     pub(crate) rows: u64,
     pub(crate) origin: Origin,
-    /// Its node was removed, and this one has taken the rows for its own: only the mark is left, for those who ask later.
+    /// The source node was removed and this node adopted its rows. Only the mark remains, to answer later queries.
     pub(crate) is_taken: bool,
 }
 
 impl Copy {
-    /// When the process of its node was last known to live.
+    /// When the source node's process was last known to be alive.
     pub(crate) const fn last_alive(&self) -> Wall {
         Wall(self.alive)
     }
 }
 
 impl Kept {
-    /// What earlier processes have kept.
+    /// Loads the replicas stored by earlier processes.
     pub(crate) fn read(log: &Log) -> Result<Self, Error> {
         let (mut copies, mut next) = (BTreeMap::new(), 0);
-        // From mark to mark: the rows between them are not walked over.
+        // Seek from mark to mark, skipping the rows between.
         while let Some((node, rest, value)) =
             log.from(&copy_key(next)).next().and_then(|(key, value)| parse(key).map(|(node, rest)| (node, rest, value)))
         {
@@ -72,12 +72,12 @@ impl Kept {
         Ok(Self { copies, ..Self::default() })
     }
 
-    /// One copy.
+    /// The replica of `node`.
     pub(crate) fn copy(&self, node: NodeId) -> Option<&Copy> {
         self.copies.get(&node)
     }
 
-    /// The nodes of which there are copies.
+    /// The nodes with a replica here.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.copies.keys().copied().collect()
     }
@@ -87,14 +87,14 @@ impl Kept {
         self.copies.iter().filter(|(_, copy)| copy.is_taken).map(|(node, _)| *node).collect()
     }
 
-    /// The copy of a node has another number now.
+    /// Moves a replica to a new node ID.
     pub(crate) fn rename(&mut self, node: NodeId, to: NodeId) {
         if let Some(copy) = self.copies.remove(&node) {
             self.copies.insert(to, copy);
         }
     }
 
-    /// Copies of nodes that were removed, or lost with their cluster, and whose rows still have nobody.
+    /// Replicas of nodes that were removed or lost with their cluster, and whose rows are not yet taken over.
     pub(crate) fn left(&self, replicated: &Replicated) -> Vec<(NodeId, Copy)> {
         self.gone(replicated).map(|(node, copy)| (*node, copy.clone())).collect()
     }
@@ -104,28 +104,28 @@ impl Kept {
         self.copies.iter().filter(move |(node, copy)| !copy.is_taken && is_gone(**node))
     }
 
-    /// Rows that are kept for other nodes.
+    /// The number of rows held for other nodes.
     pub(crate) fn len(&self) -> u64 {
         self.copies.values().filter(|copy| !copy.is_taken).map(|copy| copy.rows).sum()
     }
 
     /// Whether rows of this call may still come out of the copy of a removed node that had taken it over.
     pub(crate) fn is_in_limbo(&self, replicated: &Replicated, call: CallId) -> bool {
-        // A copy that nobody has looked into yet may hold any call.
+        // A replica that has not been scanned may contain any call.
         self.gone(replicated).any(|(node, _)| self.limbo.get(node).is_none_or(|calls| calls.contains(&call)))
     }
 
-    /// Whether the copy of a removed node was looked into.
+    /// Whether a removed node's replica has been scanned.
     pub(crate) fn is_looked_into(&self, node: NodeId) -> bool {
         self.limbo.contains_key(&node)
     }
 
-    /// The copy of a removed node was looked into.
+    /// Stores the result of scanning a removed node's replica.
     pub(crate) fn note_limbo(&mut self, node: NodeId, calls: FxHashSet<CallId>) {
         self.limbo.insert(node, calls);
     }
 
-    /// Whether a part is one of rows, and there is room for all of its node.
+    /// Whether a batch changes only rows, and there is room for all of its node's rows.
     fn takes(&self, node: NodeId, part: &Part) -> bool {
         let is_of_rows = part.changes.iter().all(Op::is_of_rows);
         let has_room = self.has_room_for(node, part.rows);
@@ -137,7 +137,7 @@ impl Kept {
         is_of_rows && has_room
     }
 
-    /// Whether there is room for so many rows of a node, beside those of the others.
+    /// Whether there is room for `rows` rows of a node in addition to the other replicas.
     fn has_room_for(&self, node: NodeId, rows: u64) -> bool {
         let others = self.copies.iter().filter(|(other, copy)| **other != node && !copy.is_taken);
         let (nodes, all) = others.fold((1, rows), |(nodes, all), (_, copy)| (nodes + 1, all.saturating_add(copy.rows)));
@@ -146,8 +146,8 @@ impl Kept {
 }
 
 impl Outbox {
-    /// Takes a part of a copy, synced, if it is the next one or the first one of a newer copy; answers what is kept of that node
-    /// now. A part that came before is confirmed again.
+    /// Applies and syncs a batch if it is the next in sequence or starts a newer replica. Returns the replica's current
+    /// position. A duplicate is confirmed again.
     pub(crate) fn keep(&self, node: NodeId, origin: Origin, part: Part) -> Result<Option<Mark>, Error> {
         let is_alive_alone = part.changes.is_empty() && part.mark.number != 1;
         let known = self.state().kept.copy(node).map(|copy| copy.mark);
@@ -162,15 +162,15 @@ impl Outbox {
             }
         }
         let (mark, is_new) = self.state().keep(node, origin, part)?;
-        // One that was there before may have come again because it could not be forced then.
+        // Sync duplicates too: the batch may have been resent because the earlier sync failed.
         if !(is_alive_alone && is_new) {
             self.force()?;
         }
         Ok(mark)
     }
 
-    /// Deletes most of the rows of a copy that the next change of it deletes, some at a time: every call waits while rows go. Not if the copy
-    /// is another one meanwhile.
+    /// Deletes most of a range that the next change will delete, page by page, because deletion blocks all calls. Stops
+    /// if the replica changes meanwhile.
     fn thin(&self, node: NodeId, known: Mark, from: &[u8], to: &[u8]) -> Result<(), Error> {
         loop {
             let mut state = self.state();
@@ -186,7 +186,8 @@ impl Outbox {
         }
     }
 
-    /// Lets a copy go that its node has elsewhere now: this one, or one before it. Answers what is kept then.
+    /// Drops a replica no newer than `mark`, because its node now replicates elsewhere. Returns the position of any
+    /// replica that remains.
     pub(crate) fn let_go(&self, node: NodeId, mark: Mark) -> Result<Option<Mark>, Error> {
         let is_old = |copy: &&Copy| !copy.is_taken && copy.mark.age() <= mark.age();
         let old = self.state().kept.copy(node).filter(is_old).map(|copy| copy.mark);
@@ -198,7 +199,7 @@ impl Outbox {
         Ok(state.kept.copy(node).map(|copy| copy.mark))
     }
 
-    /// The rows of a removed node are this node's now: only the mark stays.
+    /// Records that a removed node's rows were adopted. Only the mark remains.
     pub(crate) fn note_taken_over(&self, node: NodeId, copy: Copy) -> Result<(), Error> {
         self.state().note_taken_over(node, copy)?;
         self.force()
@@ -206,7 +207,7 @@ impl Outbox {
 }
 
 impl State {
-    /// What is kept of the node now, and whether the part is new.
+    /// Returns the replica's current position and whether the batch was new.
     fn keep(&mut self, node: NodeId, origin: Origin, part: Part) -> Result<(Option<Mark>, bool), Error> {
         let known = self.kept.copy(node).map(|copy| copy.mark);
         if !part.mark.follows(known) {
@@ -243,18 +244,18 @@ impl State {
         Ok(())
     }
 
-    /// The rows of another node from a key on, each under the key that it has there.
+    /// Iterates over a replica's rows from `from`, under their original keys.
     pub(crate) fn rows_of(&self, node: NodeId, from: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
         let there = self.log.from(&copied_key(node, from)).map_while(move |(key, value)| {
             let (of, there) = parse(key)?;
             (of == node).then_some((there, value))
         });
-        // The first may be the mark of the copy.
+        // The first entry may be the replica's mark.
         there.filter(|(there, _)| !there.is_empty())
     }
 }
 
-/// The node of a key, and the key that the row has there.
+/// Splits a replica key into the node and the row's original key.
 fn parse(key: &[u8]) -> Option<(NodeId, &[u8])> {
     let (node, rest) = key.strip_prefix(b"k")?.split_first_chunk::<8>()?;
     Some((NodeId::from_be_bytes(*node), rest))

@@ -1,6 +1,6 @@
-//! Rows of calls that this process does not carry: open ones of its former life, or of a call that another node may have taken
-//! over, and those that the former life has closed in its last moments, of which the backup may not have heard. They wait until
-//! it is known who closes them, so that every call gets one final row and never two.
+//! Orphaned rows, of calls that this process does not carry: open rows of an earlier incarnation or of calls that
+//! another node may have taken over, and rows closed just before a crash, which the standby may not know about. They
+//! wait until it is known which node closes them, so that every call gets exactly one final row.
 
 use super::reader::Reader;
 use super::{Outbox, State, close_orphan};
@@ -13,47 +13,48 @@ use clock::Wall;
 use rustc_hash::FxHashMap;
 use std::time::Duration;
 
-/// `t` + call: that this node has taken the call over, and when. Whoever lost it asks within this time.
+/// How long `t` + call, the record of a takeover by this node, is kept. The previous owner asks within this time.
 const REMEMBERED: Duration = Duration::from_hours(7 * 24);
 
-/// What was closed so shortly before the end may be open still for the backup of the call.
+/// A call closed this shortly before a crash may still look open to its standby.
 pub(crate) const LAST_MOMENTS: Duration = Duration::from_secs(3);
-/// For so long it is not decided for others who closes a call that another node has taken from this one: whoever asks all of them, one after the
-/// other, may have asked that node too early.
+/// How long a call that another node took from this one is reported as undecided. A node querying all members in turn
+/// may have asked the new owner too early.
 const PASSED_ON: Duration = Duration::from_secs(5);
-/// Rows that are closed are exported after this in any case: a node that is gone for long must not hold them up.
+/// Closed rows are exported after this timeout regardless, so that a long outage of another node does not block them.
 const HELD_UP: Duration = Duration::from_secs(60);
 
-/// Rows that are looked at together.
+/// Rows processed per batch.
 const PAGE: usize = 1_024;
 
-/// One row. An open one says already when its call was last up here: whoever closes it may be a later process.
+/// An orphaned row. An open one already stores when its call was last active here, because a later process may close
+/// it.
 pub(crate) struct Orphan {
     pub(crate) key: [u8; 9],
     pub(crate) why: Why,
 }
 
-/// What is known of a row.
+/// Why a row is orphaned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Why {
     /// An earlier process left it open.
     Left,
-    /// This process has given its call up.
+    /// This process abandoned the call.
     Abandoned,
-    /// It is finished, but the backup of its call may not have heard so.
+    /// The row is finished, but the call's standby may not know that.
     Closed,
 }
 
-/// All of them: bounded by the calls that one node carries.
+/// All orphaned rows, bounded by the calls that one node carries.
 pub(crate) type Orphans = FxHashMap<CallId, Vec<Orphan>>;
 
-/// Calls that were taken over in this process, and when. What an earlier one took over died with it.
+/// The calls taken over by this process, and when. Those taken over by an earlier process died with it.
 #[derive(Default)]
 pub(crate) struct Retaken(FxHashMap<CallId, Wall>);
 
 impl Retaken {
-    /// As many as a node carries. Older ones than an hour give way; where there are none, a newer one is not noted, which matters
-    /// only if this node carried that call in an earlier life as well.
+    /// As many calls as a node carries. When full, entries older than an hour are evicted. If there are none, the new
+    /// call is not recorded, which matters only if this node also carried it in an earlier incarnation.
     const MOST: usize = 200_000;
 
     pub(crate) fn note(&mut self, call: CallId, now: Wall) {
@@ -66,19 +67,19 @@ impl Retaken {
         }
     }
 
-    /// Whether this process has taken the call over, and not given it away since.
+    /// Whether this process took the call over and still has it.
     pub(crate) fn has(&self, call: CallId) -> bool {
         self.0.contains_key(&call)
     }
 }
 
 impl Outbox {
-    /// Finds the rows that were finished in the last moments of an earlier process, which was last alive then.
+    /// Finds the rows that an earlier process finished shortly before `last_alive`.
     pub(crate) fn find_closed(&self, last_alive: Wall) -> Result<(), Error> {
         let since = last_alive.0.saturating_sub(u64::try_from(LAST_MOMENTS.as_millis()).unwrap_or(0));
         let (passed, mut closed) = (self.state().passed_by_files(), Vec::new());
         self.read(&mut Reader::at(passed), u64::MAX, |number, value| {
-            // What cannot be read is set aside by the export.
+            // The export quarantines unreadable rows.
             let row = row_of(value).ok().filter(|row| row.is_final && row.ended.0 >= since);
             closed.extend(row.map(|row| (row.call, number)));
             true
@@ -102,13 +103,13 @@ impl Outbox {
         Ok(closed)
     }
 
-    /// A live call is somebody else's from now on: its open rows wait like those of a dead process.
+    /// Gives up a live call. Its open rows wait like those of a crashed process.
     pub(crate) fn abandon(&self, call: CallId) {
         let ended = self.steady();
         self.state().abandon(call, ended);
     }
 
-    /// Forgets calls that were taken over long ago, some at a time: every call waits for the state.
+    /// Expires old takeover records page by page, because every call needs the state lock.
     pub(crate) fn forget_taken(&self, now: Wall) -> Result<(), Error> {
         let oldest = now.0.saturating_sub(u64::try_from(REMEMBERED.as_millis()).unwrap_or(0));
         let mut from = b"t".to_vec();
@@ -129,7 +130,7 @@ impl Outbox {
 }
 
 impl State {
-    /// Finds what an earlier process left open; answers how many rows.
+    /// Finds the rows that an earlier process left open, and returns their count.
     pub(crate) fn find_orphans(&mut self) -> Result<usize, Error> {
         let ended = self.last_beat()?;
         let there = self.log.from(b"o").take_while(|(key, _)| key.starts_with(b"o"));
@@ -154,7 +155,7 @@ impl State {
         Ok(found)
     }
 
-    /// Whether rows that are finished wait to be exported, in a process of this age.
+    /// Whether orphaned finished rows are blocking the export, given the process's age.
     pub(crate) fn is_held_up(&self, age: Duration) -> bool {
         age < HELD_UP && self.orphans.values().flatten().any(|orphan| orphan.why == Why::Closed)
     }
@@ -165,8 +166,8 @@ impl State {
         open.map(|row| row.takeovers).max()
     }
 
-    /// This process may not be the one that closes a call any more. What was left of that before it was taken over here is superfluous: other rows
-    /// have come since.
+    /// Records that this process may no longer be the one to close a call. Rows left from before it took the call over
+    /// are dropped, because newer rows supersede them.
     pub(crate) fn doubt(&mut self, call: CallId) -> Result<(), Error> {
         let left = if self.retaken.has(call) { self.resolve(call, false) } else { Ok(0) };
         self.retaken.0.remove(&call);
@@ -199,8 +200,8 @@ impl State {
         self.write(ends)
     }
 
-    /// Who closes the rows of this call is known: another node, or nobody, and they ended with whoever carried it. Answers how many
-    /// there were.
+    /// Resolves a call's orphaned rows: either another node closes them, or none does and the call ended with the
+    /// process that carried it. Returns the row count.
     pub(crate) fn resolve(&mut self, call: CallId, is_ours: bool) -> Result<usize, Error> {
         let Some(rows) = self.orphans.remove(&call) else { return Ok(0) };
         let (count, mut rows) = (rows.iter().filter(|row| row.why != Why::Closed).count(), rows.into_iter());
@@ -216,8 +217,8 @@ impl State {
         Ok(count)
     }
 
-    /// Another node closes this call. Should this one have had it before that, it says so no more: whoever has the call now would leave its
-    /// record to this node.
+    /// Records that another node closes this call. This node must stop claiming any earlier takeover, or the current
+    /// owner would leave the CDR to it.
     fn pass_on(&mut self, call: CallId) -> Result<(), Error> {
         if self.retaken.has(call) {
             return Ok(());
@@ -225,7 +226,7 @@ impl State {
         let now = supervise::now().wall.0;
         let until = now + u64::try_from(PASSED_ON.as_millis()).unwrap_or(0);
         let mut batch = Batch::default();
-        // By the first number `forget_taken` finds what is old, and earlier releases that the call was taken over.
+        // `forget_taken` expires entries by the first number, and earlier releases read it as a takeover.
         batch.put(taken_key(call), postcard::to_allocvec(&(now, until)).map_err(failed)?);
         self.write(batch)
     }
@@ -234,7 +235,7 @@ impl State {
         let mut batch = Batch::default();
         batch.delete(orphan.key);
         if let Some(number) = row_number(&orphan.key) {
-            // Taken back, unless a file or the ledger has it.
+            // Withdraw the row unless it is already exported or posted.
             let is_there = !is_ours && number >= self.passed_by_files() && !self.booked.has(number);
             return if is_there { self.write(batch) } else { Ok(()) };
         }
@@ -246,28 +247,29 @@ impl State {
         }
     }
 
-    /// Whether this node has taken the call over, and no other one since.
+    /// Whether this node took the call over and has not lost it since.
     pub(crate) fn has_taken(&self, call: CallId) -> bool {
         self.log.get(&taken_key(call)).is_some_and(|value| passed_on(value).is_none())
     }
 
-    /// Whether this node has left the records of a call to another one, in the last days.
+    /// Whether this node left the call's CDRs to another node in the last few days.
     pub(crate) fn has_passed_on(&self, call: CallId) -> bool {
         self.log.get(&taken_key(call)).and_then(passed_on).is_some()
     }
 
-    /// Whether another node has taken a call from this one a moment ago.
+    /// Whether another node has only just taken the call from this one.
     pub(crate) fn has_just_passed_on(&self, call: CallId, now: Wall) -> bool {
         self.log.get(&taken_key(call)).and_then(passed_on).is_some_and(|until| now < until)
     }
 }
 
-/// Until when it is not decided for others who closes a call that this node had taken over; nothing if it still has it, or has closed it.
+/// Until when a call passed on to another node is reported as undecided; `None` if this node still has it or has closed
+/// it.
 fn passed_on(value: &[u8]) -> Option<Wall> {
     postcard::from_bytes::<(u64, u64)>(value).ok().map(|(_, until)| Wall(until))
 }
 
-/// Notes in an open row when its call was last up here.
+/// Stores in an open row when its call was last active here.
 fn end(batch: &mut Batch, key: &[u8], mut row: Row, ended: Wall) -> Result<(), Error> {
     if close_orphan(&mut row, ended) {
         batch.put(key, written(&row)?);
@@ -275,7 +277,7 @@ fn end(batch: &mut Batch, key: &[u8], mut row: Row, ended: Wall) -> Result<(), E
     Ok(())
 }
 
-/// Notes with the row of a call that this node has taken it over.
+/// Adds to `batch` a record that this node took the row's call over.
 pub(crate) fn note_taken(batch: &mut Batch, row: &Row, now: Wall) {
     // Writing a number to a vector cannot fail.
     let at = postcard::to_allocvec(&now.0).expect("a number can be written");

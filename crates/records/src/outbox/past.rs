@@ -1,4 +1,5 @@
-//! What is known of earlier lives of this node: from its own disk, and from what others have kept, where that is later.
+//! Recovers the rows of this node's earlier incarnations from its own disk, or from other nodes' replicas where those
+//! are newer.
 
 use super::kept::Copy;
 use super::orphans::{Orphan, Why, note_taken};
@@ -13,13 +14,13 @@ use clock::Wall;
 use placement::NodeId;
 use rustc_hash::FxHashSet;
 
-/// Bytes of rows in one answer.
+/// Bytes of rows per response.
 const PAGE: usize = 256 << 10;
 
-/// See the module.
+/// Recovery progress for earlier incarnations.
 #[derive(Default)]
 pub(crate) struct Past {
-    /// Until when it is known what was.
+    /// The time up to which the local state is complete.
     pub(crate) until: Wall,
     pub(crate) asked: FxHashSet<NodeId>,
 }
@@ -35,15 +36,15 @@ impl Past {
 }
 
 impl Outbox {
-    /// Whether a node was asked what it keeps of earlier lives of this one.
+    /// Whether `node` has been queried for replicas of this node's earlier incarnations.
     pub(crate) fn has_asked(&self, node: NodeId) -> bool {
         self.state().past.has_asked(node)
     }
 
-    /// Takes what another node has kept for what was when this node was last alive: a call that is open here alone had ended since. Answers
-    /// how many rows were open then, and how many were finished that are not here.
+    /// Restores the state at this node's last heartbeat from another node's replica. A call that is open only locally
+    /// had ended by then. Returns the number of open rows and of finished rows that were missing locally.
     ///
-    /// Finished rows before `booked` were booked by an earlier life.
+    /// Finished rows below `booked` were posted by an earlier incarnation.
     pub(crate) fn recall(&self, alive: Wall, rows: Vec<Op>, booked: u64) -> Result<(usize, usize), Error> {
         let here = self.finished_names()?;
         let counts = self.state().recall(alive, rows, (&here, booked))?;
@@ -51,7 +52,7 @@ impl Outbox {
         Ok(counts)
     }
 
-    /// The finished rows that are here, those that a file has among them as far as the log goes back.
+    /// The local finished rows, including exported ones that are still in the log.
     fn finished_names(&self) -> Result<FxHashSet<RowName>, Error> {
         let mut names = FxHashSet::default();
         self.read(&mut Reader::at(0), u64::MAX, |_, value| {
@@ -63,7 +64,8 @@ impl Outbox {
 }
 
 impl State {
-    /// What is kept of a node from a key on, if all of it is, and of this life or a later one that was alive after this time.
+    /// A page of `node`'s replica starting at `from`, if the replica is complete, is of incarnation `life` or later,
+    /// and has a heartbeat after `after`.
     pub(crate) fn kept_of(&self, node: NodeId, life: u64, after: u64, from: &[u8]) -> Option<Page> {
         let is_later = |copy: &&Copy| copy.mark.incarnation >= life && copy.alive > after;
         let copy = self.kept.copy(node).filter(|copy| copy.mark.is_whole && !copy.is_taken).filter(is_later)?;
@@ -85,7 +87,7 @@ impl State {
         rows: Vec<Op>,
         (here, booked): (&FxHashSet<RowName>, u64),
     ) -> Result<(usize, usize), Error> {
-        // What comes now has numbers behind those.
+        // Number the restored rows after the posted ones.
         self.note_booked(booked)?;
         let (mut open, mut finished) = (Vec::new(), Vec::new());
         for op in rows {
@@ -102,7 +104,7 @@ impl State {
         }
         let keys = self.open_keys(open.len());
         let mut batch = Batch::default();
-        // Nobody else changes what an earlier life has left: it waits for this.
+        // Nothing else changes an earlier incarnation's rows; they wait for this recovery.
         let left = self.orphans.values().flatten().filter(|orphan| orphan.why == Why::Left);
         left.for_each(|orphan| batch.delete(orphan.key));
         let (calls, now) = (open.iter().map(|row| row.call).collect::<Vec<_>>(), supervise::now().wall);

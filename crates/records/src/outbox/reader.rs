@@ -1,9 +1,9 @@
-//! Readers of finished rows: the files, and whoever else stores them elsewhere. Each has a place of its own, so one that is down holds up no
-//! other, and finds all that came meanwhile.
+//! Readers of finished rows: the CSV export and any other consumer. Each has its own cursor, so one that is down blocks
+//! no other and catches up later.
 //!
-//! A reader takes what is [visible](Outbox::visible), [reads](Outbox::read) it in its order, stores it, and [says so](State::pass); after a
-//! crash it begins where it last did. So it gets each row at least once. Neither the number of a row nor its `id` ever changes: whoever stores
-//! by one of them has each row once.
+//! A reader takes the [visible](Outbox::visible) rows, [reads](Outbox::read) them in order, stores them and [commits
+//! its cursor](State::pass), from which it resumes after a crash. Delivery is therefore at least once. A row's number
+//! and `id` never change, so either can be used to deduplicate.
 
 use super::{Outbox, State};
 use crate::error::{Error, failed};
@@ -11,24 +11,24 @@ use crate::log::{Entries, HEADER, cursor_key};
 use crate::op::{Batch, Op};
 use std::io;
 
-/// Bytes of a segment that are read together, unless one entry is longer.
+/// Bytes read from a segment at a time, unless one entry is longer.
 #[cfg(not(test))]
 const CHUNK: u64 = 4 << 20;
 #[cfg(test)]
 const CHUNK: u64 = 1 << 10;
 
-/// How far a reader has read.
+/// A reader's cursor.
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
     /// The number of the next row.
     next: u64,
-    /// Where that may be: not before here.
+    /// The earliest position at which that row can be.
     segment: u64,
     byte: u64,
 }
 
 impl Reader {
-    /// Before the row of this number.
+    /// A cursor that starts at row `next`.
     pub(crate) const fn at(next: u64) -> Self {
         Self { next, segment: 0, byte: 0 }
     }
@@ -38,12 +38,12 @@ impl Reader {
         self.next
     }
 
-    /// Passes over rows before this number.
+    /// Skips the rows below `next`.
     pub(crate) fn skip_to(&mut self, next: u64) {
         self.next = self.next.max(next);
     }
 
-    /// Takes the rows of one entry; `false` if the reader has had enough.
+    /// Consumes the rows of one entry; returns `false` if reading should stop.
     fn take(&mut self, changes: &[Op], bound: u64, mut wants: impl FnMut(u64, &[u8]) -> bool) -> bool {
         for (number, value) in changes.iter().filter_map(Op::finished) {
             if number < self.next {
@@ -59,7 +59,7 @@ impl Reader {
 }
 
 impl State {
-    /// A reader has all finished rows before this number: it begins there next time, whatever happens.
+    /// Commits a reader's cursor, from which it resumes even after a crash.
     pub(crate) fn pass(&mut self, reader: &str, next: u64, mut batch: Batch) -> Result<(), Error> {
         batch.put(cursor_key(reader), next.to_be_bytes());
         self.write(batch)
@@ -67,8 +67,8 @@ impl State {
 }
 
 impl Outbox {
-    /// Finished rows before this number may be seen outside, since nothing takes them back any more: they are on the disk, and have a copy
-    /// or, if they are to wait for one, have waited in vain.
+    /// Finished rows below the returned number can no longer be withdrawn and may be exposed. They are synced and, if
+    /// `waits`, either replicated or past the replication timeout.
     pub(crate) fn visible(&self, waits: bool) -> Result<u64, Error> {
         let bound = {
             let state = self.state();
@@ -82,7 +82,7 @@ impl Outbox {
         Ok(bound)
     }
 
-    /// Reads the finished rows before `bound` that a reader has not read, until it does not take one.
+    /// Reads a reader's unread finished rows below `bound`, until `take` declines one.
     pub(crate) fn read(
         &self,
         reader: &mut Reader,
@@ -101,7 +101,7 @@ impl Outbox {
             }
             let end = segment.bytes.min(reader.byte + length);
             let (bytes, is_there) = match self.disk().read(number, reader.byte, end) {
-                // All readers that it is kept for have passed it meanwhile.
+                // The segment was deleted after all readers that retain it passed it.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), false),
                 bytes => (bytes.map_err(failed)?, true),
             };
@@ -114,7 +114,7 @@ impl Outbox {
                 reader.byte = begin + entries.at() as u64;
             }
             if is_there && end < segment.bytes {
-                // The next entry was cut, and is perhaps longer than all that was read.
+                // The next entry was truncated, and may be longer than the whole chunk.
                 length = if reader.byte > begin { CHUNK } else { length * 2 };
                 continue;
             }
@@ -129,7 +129,7 @@ impl Outbox {
             if number == last {
                 return Ok(());
             }
-            // What could not be read of it, if anything, the next one begins with.
+            // The next segment starts with any entries that were unreadable in this one.
             (reader.segment, reader.byte) = (number + 1, 0);
         }
     }

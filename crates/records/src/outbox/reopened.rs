@@ -1,5 +1,5 @@
-//! Calls that were closed so shortly before this node lost the others that their backups may not have heard of it: whoever takes them over
-//! closes them once more. Their rows are open again, ended as they were, until it is known who closes them.
+//! Reopens calls closed so shortly before this node became isolated that their standbys may not know, and would close
+//! them again after a takeover. Their rows keep their end data but stay open until it is known which node closes them.
 
 use super::Outbox;
 use super::orphans::{Orphan, Why};
@@ -9,7 +9,7 @@ use crate::finished::{Finished, written};
 use crate::op::{Batch, row_key};
 use call::record::Row;
 
-/// Rows that are changed together: every call waits for the state.
+/// Rows changed per batch; small because every call needs the state lock.
 const PAGE: usize = 256;
 
 impl Outbox {
@@ -20,11 +20,11 @@ impl Outbox {
 
     /// Opens the final rows from this number on, but for those that a file or the ledger has. Answers how many.
     pub(crate) fn reopen(&self, first: u64) -> Result<usize, Error> {
-        // No file is written meanwhile: a row is in one, or can be taken back.
+        // Block the export, so that each row is either exported or can be withdrawn.
         let _files = self.files.lock();
         let (from, mut closed) = (first.max(self.state().passed_by_files()), Vec::new());
         self.read(&mut Reader::at(from), u64::MAX, |number, value| {
-            // What cannot be read is set aside by the export.
+            // The export quarantines unreadable rows.
             let found = Finished::read(value).ok().filter(|found| found.origin.is_none() && !found.is_booked);
             let ended = found.map(|found| found.row).filter(|row| row.is_final);
             closed.extend(ended.map(|row| (number, row)));
@@ -41,7 +41,8 @@ impl Outbox {
             batch.delete(row_key(*number));
             batch.put(key, written(row)?);
         }
-        // That this process took a call over says nothing of who closes it now, unless it does so once more.
+        // An earlier takeover by this process no longer determines who closes the call, unless it takes the call over
+        // again.
         rows.iter().try_for_each(|(_, row)| state.doubt(row.call))?;
         state.write(batch)?;
         for ((_, row), key) in rows.iter().copied().zip(keys) {
