@@ -1,4 +1,4 @@
-//! One address of record as a machine (RFC 3261 §10.3). It never sends, and never checks a digest.
+//! The state machine for one address of record (RFC 3261 §10.3). It neither sends messages nor verifies digests.
 
 use crate::binding::Binding;
 use crate::request::{Accepted, Contact, Contacts, Register, Reject};
@@ -11,14 +11,14 @@ use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// What has happened to a binding: for metrics, the log and whoever watches registrations.
+/// A binding change, for metrics, logs and registration watchers.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// A contact is bound that was not before.
+    /// A new contact was bound.
     Bound(Box<str>),
-    /// Its owner removed it, or it gave way to a newer one.
+    /// The user removed the binding, or a newer one displaced it.
     Removed(Box<str>),
-    /// Its time ran out, or its connection is gone for good.
+    /// The binding expired, or its connection is permanently gone.
     Expired(Box<str>),
 }
 
@@ -29,13 +29,13 @@ type Bindings = SmallVec<[Binding; 1]>;
 pub struct Aor {
     name: Arc<str>,
     bindings: Bindings,
-    /// A short hash of the secret that let them in; 0 where that is not known.
+    /// A short hash of the credential that authenticated the bindings; 0 if unknown.
     grant: u32,
     effects: VecDeque<Effect>,
 }
 
 impl Aor {
-    /// An address of record without bindings: a URI such as `sip:alice@example.net`, or a bare user's name.
+    /// Creates an AoR without bindings. `name` is a URI such as `sip:alice@example.net`, or a bare username.
     #[must_use]
     pub fn new(name: impl Into<Arc<str>>) -> Self {
         Self { name: name.into(), bindings: Bindings::new(), grant: 0, effects: VecDeque::new() }
@@ -47,27 +47,27 @@ impl Aor {
         &self.name
     }
 
-    /// A short hash of the secret that let its bindings in; 0 where that is not known.
+    /// A short hash of the credential that authenticated the bindings; 0 if unknown.
     #[must_use]
     pub const fn grant(&self) -> u32 {
         self.grant
     }
 
-    /// Ends all its bindings: whoever registered them may no longer.
+    /// Removes all bindings, because their credential is no longer valid.
     pub fn revoke(&mut self) {
         self.commit(Bindings::new());
     }
 
-    /// True if it has no binding, so that nothing is lost if it is forgotten.
+    /// True if there are no bindings, so the AoR can be dropped.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.bindings.is_empty()
     }
 
-    /// Handles a REGISTER: all of it or nothing.
+    /// Handles a REGISTER atomically.
     ///
     /// # Errors
-    /// The refusal to send: 400, 403, 423 or 500.
+    /// The rejection to send: 400, 403, 423 or 500.
     pub fn register(&mut self, now: Now, request: &Register<'_>, limits: &Limits) -> Result<Accepted, Reject> {
         self.handle_timeout(now);
         if request.user != self.owner() {
@@ -88,7 +88,7 @@ impl Aor {
         Ok(Accepted { bindings: self.bindings.iter().map(|binding| binding.listed(now.mono)).collect() })
     }
 
-    /// The contacts to call, those preferred first and equal ones by the latest refresh.
+    /// The contacts to call, by descending `q`, then most recently refreshed first.
     #[must_use]
     pub fn contacts(&self, now: Instant) -> Vec<&Binding> {
         let mut contacts: Vec<_> = self.bindings.iter().filter(|binding| now < binding.expires_at).collect();
@@ -96,8 +96,8 @@ impl Aor {
         contacts
     }
 
-    /// [`Self::contacts`], with each device only once, at its newest Contact. Asterisk registers a new Contact after each
-    /// restart and would answer every INVITE. A flow for which `is_usable` fails does not hide an older one.
+    /// [`Self::contacts`], with each device only once, at its newest Contact. Asterisk registers a new Contact after
+    /// each restart and would answer every INVITE. A flow for which `is_usable` fails does not hide an older one.
     #[must_use]
     pub fn targets(&self, now: Instant, is_usable: impl Fn(&Flow) -> bool) -> Vec<&Binding> {
         let mut targets: Vec<&Binding> = Vec::new();
@@ -120,7 +120,7 @@ impl Aor {
         was_used
     }
 
-    /// A new process has taken the place of the one that held the connections of the node `edge`.
+    /// The node `edge` restarted, so all its connections are closed.
     pub fn handle_restart(&mut self, edge: u64) {
         self.close(|flow| flow.edge == edge || flow.edge == 0);
     }
@@ -140,7 +140,7 @@ impl Aor {
         });
     }
 
-    /// Drops what has run out.
+    /// Drops expired bindings.
     pub fn handle_timeout(&mut self, now: Now) {
         let effects = &mut self.effects;
         self.bindings.retain(|binding| {
@@ -152,26 +152,26 @@ impl Aor {
         });
     }
 
-    /// When the next binding runs out.
+    /// When the next binding expires.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.bindings.iter().map(|binding| binding.expires_at).min()
     }
 
-    /// What has happened, until there is nothing more.
+    /// Returns the next pending effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// Everything that has to outlive this process or a sleep; `None` where there is no binding.
+    /// The state to keep across a restart or while idle; `None` if there are no bindings.
     #[must_use]
     pub fn checkpoint(&self, now: Now) -> Option<Row> {
         let entries: Vec<_> = self.bindings.iter().map(|binding| binding.to_row(now)).collect();
         Row::pack(&entries, self.grant)
     }
 
-    /// Of a row that slept in this process: connections are as they were. Bindings that ran out meanwhile go at the next
-    /// [`Aor::handle_timeout`].
+    /// Restores an AoR that was idle in this process, keeping its connections. Bindings that expired meanwhile are
+    /// dropped at the next [`Aor::handle_timeout`].
     ///
     /// # Errors
     /// [`Error::Row`].
@@ -180,7 +180,7 @@ impl Aor {
         Ok(Self { bindings, grant: row.grant, ..Self::new(name) })
     }
 
-    /// Of a checkpoint of another process, whose connections mean nothing here.
+    /// Restores a checkpoint from another process, whose connections are not valid here.
     ///
     /// # Errors
     /// [`Error::Row`].
@@ -190,7 +190,7 @@ impl Aor {
         Ok(aor)
     }
 
-    /// Who may register here: the user of the URI, or the name itself.
+    /// The user allowed to register this AoR: the URI's user part, or the name itself.
     fn owner(&self) -> &str {
         Uri::parse(&self.name).and_then(|uri| uri.user).unwrap_or(&self.name)
     }
@@ -221,11 +221,11 @@ impl Aor {
         check_lengths(request, contacts)?;
         for contact in contacts {
             let seconds = granted(request, contact, limits)?;
-            // The same request again: its 200 got lost. It has been done, and must not be done once more by whoever has copied it.
+            // A retransmission after a lost 200. It is already applied, and a replayed copy must not apply it again.
             if seconds > 0 && self.bindings.iter().any(|binding| binding.is(contact) && binding.is_of(request)) {
                 continue;
             }
-            // Compared with what held before, so that a request may name one contact twice.
+            // Compare with the bindings before this request, so that it may list a contact twice.
             if !self.bindings.iter().filter(|binding| binding.is(contact)).all(|binding| binding.yields_to(request)) {
                 return Err(out_of_order());
             }
@@ -243,7 +243,7 @@ impl Aor {
         Ok(next)
     }
 
-    /// Puts new bindings in force and tells what differs.
+    /// Applies the new bindings and emits an effect for each difference.
     fn commit(&mut self, next: Bindings) {
         let among =
             |bindings: &Bindings, wanted: &Binding| bindings.iter().any(|other| other.contact == wanted.contact);
@@ -257,7 +257,8 @@ impl Aor {
     }
 }
 
-/// Seconds for one contact: its own wish, else the header's, else the default (RFC 3261 §10.3 step 7).
+/// The expiry granted to a contact, in seconds: its own parameter, else the Expires header, else the default (RFC 3261
+/// §10.3 step 7).
 fn granted(request: &Register<'_>, contact: &Contact<'_>, limits: &Limits) -> Result<u32, Reject> {
     let wished = contact.expires.or(request.expires).unwrap_or(limits.default_expires);
     if wished > 0 && wished < limits.min_expires {

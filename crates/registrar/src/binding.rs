@@ -1,4 +1,4 @@
-//! One contact that stands for an address of record.
+//! A binding of one contact to an address of record.
 
 use crate::request::{Contact, Listed, Register};
 use crate::same::same_uri;
@@ -9,26 +9,26 @@ use sip::uri::Uri;
 use std::fmt;
 use std::time::Duration;
 
-/// A contact, the flow over which it is reached, and until when it holds.
+/// A contact with its flow and expiry.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Binding {
-    /// The Contact URI as it came: the Request-URI of calls to it.
+    /// The Contact URI as received; the Request-URI of calls to it.
     pub contact: Box<str>,
     /// Preference in thousandths, higher first.
     pub q: u16,
-    /// When it ends.
+    /// When the binding expires.
     pub expires_at: Instant,
     /// When it was last registered.
     pub refreshed_at: Instant,
-    /// The way that the REGISTER came: a call goes back over it, whatever the Contact says, to get through NAT.
+    /// The flow on which the REGISTER arrived. Calls use it regardless of the Contact, for NAT traversal.
     pub flow: Flow,
-    /// Path (RFC 3327) as it came: the Route of calls to it.
+    /// The Path (RFC 3327) as received; the Route of calls to the contact.
     pub path: Option<Box<str>>,
     /// `+sip.instance` (RFC 5626).
     pub instance: Option<Box<str>>,
     /// `reg-id` (RFC 5626).
     pub reg_id: Option<u32>,
-    /// What it calls itself.
+    /// The User-Agent header.
     pub user_agent: Option<Box<str>>,
     /// Call-ID of the last REGISTER.
     pub(crate) call_id: Box<str>,
@@ -36,7 +36,7 @@ pub struct Binding {
     pub(crate) cseq: u32,
 }
 
-/// Shows no address and no name: bindings end up in log lines.
+/// Omits the contact and user name, because bindings appear in logs.
 impl fmt::Debug for Binding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Binding")
@@ -63,14 +63,14 @@ impl Binding {
         }
     }
 
-    /// Whole seconds that are left, rounded up.
+    /// Seconds until expiry, rounded up.
     #[must_use]
     pub fn seconds_left(&self, now: Instant) -> u32 {
         u32::try_from(self.expires_at.since(now).as_micros().div_ceil(1_000_000)).unwrap_or(u32::MAX)
     }
 
-    /// True if the contact is this one: the same URI, or the same flow of the same instance, whose port may have changed
-    /// (RFC 5626 §6).
+    /// True if `contact` matches this binding: the same URI, or the same instance and `reg-id`, whose port may have
+    /// changed (RFC 5626 §6).
     pub(crate) fn is(&self, contact: &Contact<'_>) -> bool {
         let outbound = contact.reg_id.is_some()
             && contact.instance.is_some()
@@ -91,12 +91,12 @@ impl Binding {
             && (one.user, one.host, one.port) == (another.user, another.host, another.port)
     }
 
-    /// True if this request has made the binding.
+    /// True if this request created the binding.
     pub(crate) fn is_of(&self, request: &Register<'_>) -> bool {
         *self.call_id == *request.call_id && request.cseq == self.cseq
     }
 
-    /// True if this request may change the binding: within one Call-ID the CSeq has to grow.
+    /// True if this request may change the binding: within one Call-ID, the CSeq must increase.
     pub(crate) fn yields_to(&self, request: &Register<'_>) -> bool {
         *self.call_id != *request.call_id || request.cseq > self.cseq
     }
@@ -131,7 +131,7 @@ impl Binding {
 
     pub(crate) fn of_row(entry: row::Entry, now: Now) -> Self {
         let left = Duration::from_millis(entry.expires.0.saturating_sub(now.wall.0));
-        // The monotonic origin of another node is unknown, so an age may not fit before ours; it only orders bindings.
+        // The age may reach back before our monotonic origin and saturate; it is only used to order bindings.
         let age = now.wall.0.saturating_sub(entry.refreshed.0).saturating_mul(1000);
         Self {
             contact: entry.contact,
@@ -149,7 +149,7 @@ impl Binding {
     }
 }
 
-/// The start of a text, cut between characters.
+/// Truncates text at a character boundary.
 fn start_of(text: &str, bytes: usize) -> &str {
     &text[..text.floor_char_boundary(bytes)]
 }

@@ -1,9 +1,8 @@
-//! The registrar (RFC 3261 §10.3): which contacts stand for an address of record, over which flow each is reached, and
-//! until when.
+//! The registrar (RFC 3261 §10.3): the contacts bound to each address of record, with their flows and expiry.
 //!
-//! [`Aor`] is one address of record as a machine; [`Registrar`] holds those that sleep, as compact [`Row`]s whose expiry
-//! stands in an [`ExpiryWheel`]. Pure: no socket and no clock. Digests are checked elsewhere; who registers comes in as
-//! a user's name that is already believed.
+//! [`Aor`] is the state machine for one address of record. [`Registrar`] stores the idle ones as compact [`Row`]s and
+//! tracks their expiry in an [`ExpiryWheel`]. Pure: no sockets or clock. Digests are verified elsewhere, and requests
+//! carry an already authenticated username.
 
 mod aor;
 mod binding;
@@ -25,30 +24,30 @@ pub use wheel::ExpiryWheel;
 pub const MAX_URI_BYTES: usize = 1024;
 /// Longest Call-ID, in bytes.
 pub const MAX_CALL_ID_BYTES: usize = 256;
-/// How much of a User-Agent is kept, in bytes.
+/// Maximum stored length of a User-Agent, in bytes.
 pub const MAX_USER_AGENT_BYTES: usize = 128;
 
-/// What becomes of a new contact where an address of record has as many as it may.
+/// How a new contact is handled when an AoR is at its contact limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Overflow {
-    /// The request is refused.
+    /// Reject the request.
     Refuse,
-    /// The binding that was refreshed longest ago gives way: a phone that lost its port in a restart still gets in.
+    /// Evict the least recently refreshed binding, so that a phone with a new port after a restart can still register.
     ReplaceOldest,
 }
 
-/// What an address of record may have.
+/// Registration limits per AoR.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Limits {
-    /// Most contacts at a time.
+    /// Maximum number of contacts.
     pub max_contacts: usize,
     /// Shortest expiry granted, in seconds; shorter ones are answered with 423.
     pub min_expires: u32,
     /// Longest expiry granted, in seconds; longer ones are shortened.
     pub max_expires: u32,
-    /// Granted where the request names none, in seconds.
+    /// The expiry granted if the request has none, in seconds.
     pub default_expires: u32,
-    /// What becomes of one contact too many.
+    /// The policy when `max_contacts` is exceeded.
     pub overflow: Overflow,
 }
 
@@ -64,13 +63,13 @@ impl Default for Limits {
     }
 }
 
-/// Why a row cannot be kept or read.
+/// Why a row cannot be stored or read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     /// A row that was not written by this version.
     #[error("registration row cannot be read")]
     Row,
-    /// As many addresses of record sleep as may.
+    /// The limit on idle AoRs is reached.
     #[error("too many registrations")]
     Full,
 }

@@ -1,5 +1,4 @@
-//! The addresses of record that sleep: a million of them as rows, and one wheel that knows when the next binding runs
-//! out. It never holds one that is awake.
+//! Stores idle ("sleeping") AoRs, up to a million, as rows with one expiry wheel. It never holds an active AoR.
 
 use crate::Error;
 use crate::aor::{Aor, Effect};
@@ -11,24 +10,23 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long it is remembered that an address of record has no binding any more: as long as another node may hold one that was
-/// granted before.
+/// How long a tombstone is kept for an AoR without bindings: as long as another node may still hold an earlier binding.
 const GONE: Duration = Duration::from_secs(7200);
 
-/// What is known of one name.
+/// The stored state of one AoR.
 #[derive(Clone, Debug)]
 struct Slot {
-    /// Absent while the address of record is awake, and where it has no binding any more.
+    /// `None` while the AoR is active or has no bindings.
     row: Option<Row>,
-    /// Which writing this is.
+    /// The version of this entry.
     stamp: Stamp,
-    /// When its first binding runs out, or the slot is of no use any more.
+    /// When its first binding expires, or the slot can be dropped.
     due: Instant,
-    /// Where it stands in the wheel, so that a phone which refreshes often stands there once.
+    /// Its scheduled time in the wheel, so that a frequently refreshing phone is queued only once.
     queued: Instant,
 }
 
-/// The sleeping addresses of record of a node.
+/// A node's idle AoRs.
 #[derive(Clone, Debug)]
 pub struct Registrar {
     slots: FxHashMap<Arc<str>, Slot>,
@@ -39,63 +37,63 @@ pub struct Registrar {
 }
 
 impl Registrar {
-    /// With room for `max` that sleep.
+    /// Creates a registrar for up to `max` idle AoRs.
     #[must_use]
     pub fn new(now: Now, max: usize) -> Self {
         let wheel = ExpiryWheel::new(now.mono);
         Self { slots: FxHashMap::default(), wheel, asleep: 0, max, effects: VecDeque::new() }
     }
 
-    /// How many sleep.
+    /// The number of idle AoRs.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.asleep
     }
 
-    /// True if none sleeps.
+    /// True if there are no idle AoRs.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.asleep == 0
     }
 
-    /// True if this one sleeps here.
+    /// True if this AoR is stored here as idle.
     #[must_use]
     pub fn contains(&self, name: &str) -> bool {
         self.slots.get(name).is_some_and(|slot| slot.row.is_some())
     }
 
-    /// The row of one that sleeps here.
+    /// The row of an idle AoR.
     #[must_use]
     pub fn row(&self, name: &str) -> Option<&Row> {
         self.slots.get(name)?.row.as_ref()
     }
 
-    /// Names and rows of all that sleep, in no order: for a listing, or a checkpoint of them all.
+    /// The names and rows of all idle AoRs, unordered; for listings and checkpoints.
     pub fn rows(&self) -> impl Iterator<Item = (&Arc<str>, &Row)> {
         self.slots.iter().filter_map(|(name, slot)| Some((name, slot.row.as_ref()?)))
     }
 
-    /// As [`Registrar::rows`], with those that have no binding any more, and which writing each is: for another node.
+    /// Like [`Registrar::rows`], with tombstones and versions, for replication to another node.
     pub fn writings(&self) -> impl Iterator<Item = (&Arc<str>, Option<&Row>, Stamp)> {
         self.slots.iter().map(|(name, slot)| (name, slot.row.as_ref(), slot.stamp))
     }
 
-    /// Which writing of this one is here.
+    /// The stored version of an AoR.
     #[must_use]
     pub fn stamp(&self, name: &str) -> Stamp {
         self.slots.get(name).map_or_else(Stamp::default, |slot| slot.stamp)
     }
 
-    /// Puts one to sleep. One without bindings is simply forgotten.
+    /// Stores an AoR as idle. One without bindings is dropped.
     ///
     /// # Errors
-    /// [`Error::Full`]; it has to stay awake then.
+    /// [`Error::Full`]; the AoR must then stay active.
     pub fn sleep(&mut self, now: Now, aor: &Aor) -> Result<(), Error> {
         let Some(row) = aor.checkpoint(now) else { return Ok(()) };
         self.keep(now, aor.name(), row)
     }
 
-    /// Takes in a row from elsewhere, such as a checkpoint that is loaded at start.
+    /// Stores a row from elsewhere, such as a checkpoint loaded at startup.
     ///
     /// # Errors
     /// [`Error::Full`].
@@ -104,8 +102,8 @@ impl Registrar {
         self.write(now, name, Some(row), stamp)
     }
 
-    /// Puts this writing in the place of whatever is here. That there is no binding any more is remembered, so that an older
-    /// writing from elsewhere can be told.
+    /// Overwrites the entry with this version. `None` is stored as a tombstone, so that older versions from other nodes
+    /// can be recognised.
     ///
     /// # Errors
     /// [`Error::Full`].
@@ -125,7 +123,7 @@ impl Registrar {
         Ok(())
     }
 
-    /// Wakes one: from here on its caller holds it. `None` if it does not sleep here.
+    /// Activates an idle AoR and transfers it to the caller. `None` if it is not stored here.
     pub fn wake(&mut self, now: Now, name: &str) -> Option<Aor> {
         let (name, _) = self.slots.get_key_value(name)?;
         let name = Arc::clone(name);
@@ -136,14 +134,14 @@ impl Registrar {
         Some(aor)
     }
 
-    /// Looks at one without waking it.
+    /// Reads an idle AoR without activating it.
     #[must_use]
     pub fn peek(&self, now: Now, name: &str) -> Option<Aor> {
         let (name, slot) = self.slots.get_key_value(name)?;
         Aor::wake(Arc::clone(name), slot.row.as_ref()?, now).ok()
     }
 
-    /// Drops the bindings that ran out in their sleep.
+    /// Drops the expired bindings of idle AoRs.
     pub fn handle_timeout(&mut self, now: Now) {
         for (name, at) in self.wheel.expire(now.mono) {
             let Some(slot) = self.slots.get_mut(&name).filter(|slot| slot.queued == at) else { continue };
@@ -165,7 +163,7 @@ impl Registrar {
         self.wheel.poll_timeout()
     }
 
-    /// What has happened to whom, until there is nothing more.
+    /// Returns the next pending effect, with its AoR.
     pub fn poll_effect(&mut self) -> Option<(Arc<str>, Effect)> {
         self.effects.pop_front()
     }
@@ -178,7 +176,7 @@ impl Registrar {
             self.effects.push_back((Arc::clone(name), effect));
         }
         if let Some(row) = aor.checkpoint(now) {
-            // There is room: it has just left.
+            // Cannot be full: this entry was just removed.
             let _ = self.write(now, name, Some(row), stamp);
         }
     }

@@ -1,4 +1,4 @@
-//! What a REGISTER asks and what it is answered. Values come in as text already cut from their headers.
+//! REGISTER request and response types. Values are passed in already extracted from their headers.
 
 use sip::Flow;
 use smallvec::SmallVec;
@@ -6,9 +6,9 @@ use smallvec::SmallVec;
 /// A REGISTER whose sender is authenticated.
 #[derive(Clone, Copy, Debug)]
 pub struct Register<'a> {
-    /// Who sent it, as the digest proved.
+    /// The authenticated username.
     pub user: &'a str,
-    /// A short hash of the secret that proved it; 0 where that is not known. Bindings that another secret let in end with it.
+    /// A short hash of the credential used; 0 if unknown. Bindings made with a different credential are removed.
     pub grant: u32,
     /// Its Contact headers.
     pub contacts: Contacts<'a>,
@@ -18,7 +18,7 @@ pub struct Register<'a> {
     pub call_id: &'a str,
     /// The number of its CSeq.
     pub cseq: u32,
-    /// The way that it came: calls go back over it.
+    /// The flow on which it arrived, which calls will use.
     pub flow: Flow,
     /// Its Path header (RFC 3327), as written.
     pub path: Option<&'a str>,
@@ -29,11 +29,11 @@ pub struct Register<'a> {
 /// The Contact headers of a REGISTER.
 #[derive(Clone, Copy, Debug)]
 pub enum Contacts<'a> {
-    /// None: the sender asks what is registered.
+    /// No Contact: a query for the current bindings.
     None,
-    /// `*`, and nothing else: all bindings go.
+    /// A lone `*`: remove all bindings.
     Wildcard,
-    /// Contacts to bind or to remove. A `*` among others is a malformed request, which the reader refuses.
+    /// Contacts to bind or remove. The parser rejects a `*` among other contacts as malformed.
     List(&'a [Contact<'a>]),
 }
 
@@ -52,10 +52,10 @@ pub struct Contact<'a> {
     pub reg_id: Option<u32>,
 }
 
-/// A 200 to a REGISTER: all bindings that hold now.
+/// A 200 to a REGISTER, listing all current bindings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Accepted {
-    /// For one Contact header each.
+    /// One per Contact header.
     pub bindings: SmallVec<[Listed; 2]>,
 }
 
@@ -66,20 +66,20 @@ pub struct Listed {
     pub uri: Box<str>,
     /// `q` in thousandths.
     pub q: u16,
-    /// Seconds that are left, at least 1.
+    /// Seconds until expiry, at least 1.
     pub expires: u32,
-    /// `+sip.instance`, as it came.
+    /// `+sip.instance`, as received.
     pub instance: Option<Box<str>>,
-    /// `reg-id`, as it came.
+    /// `reg-id`, as received.
     pub reg_id: Option<u32>,
 }
 
-/// A refusal; no binding has changed.
+/// A rejection; no binding has changed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reject {
     /// Status code.
     pub code: u16,
-    /// Why, in a few words: never an address.
+    /// A short reason, which never contains an address.
     pub reason: &'static str,
     /// For a 423: its Min-Expires, in seconds.
     pub min_expires: Option<u32>,

@@ -1,39 +1,40 @@
-//! An address of record asleep or on its way to another node: one small block of bytes.
+//! The compact serialised form of an AoR that is idle or being sent to another node.
 
 use crate::Error;
 use clock::Wall;
 use serde::{Deserialize, Serialize};
 use sip::Flow;
 
-/// The bindings of one address of record, packed.
+/// The serialised bindings of one AoR.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Row {
-    /// When the first of its bindings ends.
+    /// When its first binding expires.
     pub expires: Wall,
-    /// A short hash of the secret that its bindings were let in by; 0 where that is not known. Not in the bytes of a row, which
-    /// nodes of the release before read too: who sends rows sends it beside them.
+    /// A short hash of the credential that authenticated the bindings; 0 if unknown. Sent separately from the row,
+    /// whose encoding must stay readable by the previous release.
     #[serde(skip)]
     pub grant: u32,
     packed: Box<[u8]>,
 }
 
-/// Tells which of two writings of one address of record is the later. Nodes take turns at writing it, each in an epoch of its
-/// own, so what an earlier one still holds never passes for news.
+/// The version of an AoR's state. Each owner writes in its own epoch, so a previous owner's data never looks newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub struct Stamp {
-    /// In which turn it was written; 0 for what was never written.
+    /// The epoch in which it was written; 0 if never written.
     pub epoch: u32,
-    /// Which life of the writer that was: one that has died and begun anew goes on in its epoch without its memory.
+    /// The writer's incarnation. A restarted node continues in the same epoch but has lost its state.
     pub life: u64,
-    /// Counts the writings of that life, by [`Stamp::STEP`]; between two of them there is room for what others write who do not hear it.
+    /// The write counter within that incarnation. It advances by [`Stamp::STEP`], leaving room for writes by nodes that
+    /// cannot reach the owner.
     pub number: u32,
 }
 
 impl Stamp {
-    /// What others may write between two writings of whose turn it is.
+    /// The gap between two of the owner's writes, available to other nodes.
     const STEP: u32 = 4_096;
 
-    /// Of what is written after this. Who writes in the turn of another, having lost sight of it, never gets ahead of what that one writes next.
+    /// The version for the next write. A node that writes in an unreachable owner's epoch never gets ahead of that
+    /// owner's next write.
     #[must_use]
     pub fn next(self, epoch: u32, life: u64) -> Self {
         let first = Self { epoch, life, number: 0 };
@@ -43,7 +44,7 @@ impl Stamp {
         let is_its_turn = (epoch, life) == (self.epoch, self.life);
         let number = match self.number % Self::STEP {
             done if is_its_turn => self.number.saturating_add(Self::STEP - done),
-            // There is no room left: the later ones pass for the same.
+            // The gap is used up, so further writes share one version.
             done if done == Self::STEP - 1 => self.number,
             _ => self.number.saturating_add(1),
         };
@@ -51,7 +52,7 @@ impl Stamp {
     }
 }
 
-/// One binding in a row, its times as calendar time since a monotonic one means nothing elsewhere.
+/// One serialised binding. It uses wall times, because monotonic times are meaningless in another process.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Entry {
     pub(crate) contact: Box<str>,
@@ -68,15 +69,15 @@ pub(crate) struct Entry {
 }
 
 impl Row {
-    /// Packs bindings; `None` where there are none.
+    /// Serialises bindings; `None` if there are none.
     pub(crate) fn pack(entries: &[Entry], grant: u32) -> Option<Self> {
         let expires = entries.iter().map(|entry| entry.expires).min()?;
-        // Writing to a growing vector fails for no type that an entry holds.
+        // Serialising an entry into a `Vec` cannot fail.
         let packed = postcard::to_allocvec(entries).expect("an entry can always be written");
         Some(Self { expires, grant, packed: packed.into() })
     }
 
-    /// Unpacks the bindings.
+    /// Deserialises the bindings.
     pub(crate) fn unpack(&self) -> Result<Vec<Entry>, Error> {
         postcard::from_bytes(&self.packed).map_err(|_| Error::Row)
     }

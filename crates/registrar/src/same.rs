@@ -1,9 +1,9 @@
-//! Whether two contacts are the same by the rules of RFC 3261 §19.1.4. It never normalises what is kept.
+//! Contact URI comparison per RFC 3261 §19.1.4. Stored URIs are never normalised.
 
 use sip::uri::{Uri, unescape};
 use std::borrow::Cow;
 
-/// True if both URIs are equal; what is no URI is equal only to itself.
+/// True if the URIs are equivalent. Unparsable text is equal only to itself.
 #[must_use]
 pub fn same_uri(a: &str, b: &str) -> bool {
     if a == b {
@@ -13,7 +13,7 @@ pub fn same_uri(a: &str, b: &str) -> bool {
     a.scheme == b.scheme
         && same_user(a.user, b.user)
         && a.host.eq_ignore_ascii_case(b.host)
-        // A port that is written differs from one that is left out, though both mean 5060.
+        // An explicit port differs from an omitted one, even if both mean 5060.
         && a.port == b.port
         && a.headers == b.headers
         && covers(&a, &b)
@@ -25,7 +25,7 @@ fn same_user(a: Option<&str>, b: Option<&str>) -> bool {
     a == b || a.zip(b).is_some_and(|(a, b)| plain(a) == plain(b))
 }
 
-/// True if no parameter of `a` speaks against `b`: the named ones count even where one side leaves them out.
+/// True if no parameter of `a` conflicts with `b`. Those in `ALWAYS` must match even if one side omits them.
 fn covers(a: &Uri<'_>, b: &Uri<'_>) -> bool {
     const ALWAYS: [&str; 5] = ["user", "ttl", "method", "maddr", "transport"];
     a.params.iter().all(|(name, value)| {

@@ -1,18 +1,17 @@
-//! A timing wheel for expiries that are many, long and seldom reached. It never ends an entry early, and at most a second
-//! late.
+//! A timing wheel for many long expiries that rarely fire. An entry never fires early, and at most a second late.
 
 use clock::Instant;
 
-/// Microseconds of a slot.
+/// Slot duration in microseconds.
 const TICK: u64 = 1_000_000;
-/// Slots; what lies further ahead than so many ticks goes round once more. Few, since a node has a thousand wheels.
+/// The number of slots; later entries go round the wheel again. Kept small because a node has a thousand wheels.
 const SLOTS: u64 = 256;
 
-/// Keys with the time at which each is due. Putting one in and taking it out costs the same however many there are.
+/// Keys with their due times. Insertion and expiry take constant time per key.
 #[derive(Clone, Debug)]
 pub struct ExpiryWheel<K> {
     slots: Box<[Vec<(K, Instant)>]>,
-    /// The first tick that was not handled yet.
+    /// The first unprocessed tick.
     next: u64,
     len: usize,
 }
@@ -37,18 +36,18 @@ impl<K> ExpiryWheel<K> {
         self.len == 0
     }
 
-    /// Puts a key in. There is no taking out: who no longer wants it ignores it when it is due.
+    /// Schedules a key. There is no cancellation; the caller ignores stale keys when they fire.
     pub fn schedule(&mut self, key: K, at: Instant) {
         let slot = Self::slot(Self::tick(at).max(self.next));
         self.slots[slot].push((key, at));
         self.len += 1;
     }
 
-    /// Takes out what is due, in no order within a second.
+    /// Removes and returns the due keys, unordered within a second.
     pub fn expire(&mut self, now: Instant) -> Vec<(K, Instant)> {
         let last = now.as_micros() / TICK;
         let mut due = Vec::new();
-        // One round sees every slot, however long nobody asked.
+        // One rotation covers every slot, however long ago the last call was.
         let first = self.next.max((last + 1).saturating_sub(SLOTS));
         for tick in first..=last {
             let slot = &mut self.slots[Self::slot(tick)];
@@ -65,7 +64,7 @@ impl<K> ExpiryWheel<K> {
         due
     }
 
-    /// When [`ExpiryWheel::expire`] may next have something; `None` for an empty wheel.
+    /// When [`ExpiryWheel::expire`] may next return keys; `None` for an empty wheel.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         if self.is_empty() {
