@@ -1,5 +1,5 @@
-//! Datagrams on all addresses of a machine: to which of them one came, and from which one leaves (ip(7), IP_PKTINFO). It knows nothing
-//! of media, so sockets for signalling use it too.
+//! UDP on a wildcard address: gets a datagram's destination address and sets its source address (ip(7), IP_PKTINFO).
+//! Not specific to media, so signalling sockets use it too.
 
 use nix::sys::socket::sockopt::{Ipv4PacketInfo, Ipv6RecvPacketInfo};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, SockaddrStorage, recvmsg, sendmsg, setsockopt};
@@ -7,10 +7,10 @@ use std::io::{self, IoSlice, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 use std::os::fd::{AsFd, AsRawFd};
 
-/// Has the kernel say which address was asked; `is_ipv4` is the family of the socket.
+/// Enables reporting of the destination address. `is_ipv4` is the socket's family.
 ///
 /// # Errors
-/// The kernel refuses it.
+/// Fails if the kernel rejects the socket option.
 pub fn prepare(socket: &impl AsFd, is_ipv4: bool) -> io::Result<()> {
     if is_ipv4 {
         setsockopt(socket, Ipv4PacketInfo, &true)?
@@ -20,10 +20,10 @@ pub fn prepare(socket: &impl AsFd, is_ipv4: bool) -> io::Result<()> {
     Ok(())
 }
 
-/// The length of a datagram, who sent it, and to which of our addresses.
+/// Receives a datagram and returns its length, source and local destination address.
 ///
 /// # Errors
-/// Those of recvmsg(2); `WouldBlock` while there is none.
+/// Those of recvmsg(2); `WouldBlock` if there is no datagram.
 pub fn receive(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr, Option<IpAddr>)> {
     let (mut control, mut pieces) = (nix::cmsg_space!(libc::in6_pktinfo), [IoSliceMut::new(buffer)]);
     let message = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut pieces, Some(&mut control), MsgFlags::empty())?;
@@ -32,10 +32,10 @@ pub fn receive(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(usize, S
     Ok((message.bytes, source, asked))
 }
 
-/// Sends from one of our addresses.
+/// Sends from the given local address.
 ///
 /// # Errors
-/// Those of sendmsg(2), also if the machine has that address no more.
+/// Those of sendmsg(2), including when the machine no longer has that address.
 pub fn send(socket: &impl AsRawFd, packet: &[u8], to: SocketAddr, from: IpAddr) -> io::Result<usize> {
     let send = |control: ControlMessage<'_>| {
         let to = SockaddrStorage::from(to);

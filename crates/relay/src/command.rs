@@ -1,4 +1,4 @@
-//! What the switch asks of a worker, and the bounded queue on which it waits.
+//! Commands from the switch to a relay worker, and their bounded queue.
 
 use crate::event::{Events, Tap};
 use crate::port_pool::Pair;
@@ -16,34 +16,34 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 pub(crate) struct Endpoint {
     /// RTP, then RTCP: indexed by [`crate::Component`].
     pub(crate) sockets: [MediaSocket; 2],
-    /// The pair of ports that goes back to the pool when the sockets are closed.
+    /// The port pair, returned to the pool when the sockets are closed.
     pub(crate) pair: Pair,
 }
 
 /// The endpoints of every stream, side A then side B.
 pub(crate) type Endpoints = SmallVec<[[Endpoint; 2]; 1]>;
 
-/// For each stream and side the endpoint that takes the place of the former one, or begins a new stream.
+/// For each stream and side, an optional endpoint that replaces the current one or starts a new stream.
 pub(crate) type Changes = SmallVec<[[Option<Endpoint>; 2]; 1]>;
 
-/// What becomes of a session whose call has changed.
+/// A change to an existing session's endpoints.
 pub(crate) struct Change {
     pub(crate) endpoints: Changes,
     /// As in [`Opening`].
     pub(crate) hosts: [IpAddr; 2],
 }
 
-/// A session that the worker is to take over.
+/// A new session for the worker.
 pub(crate) struct Opening {
     pub(crate) id: SessionId,
     pub(crate) endpoints: Endpoints,
-    /// Where the parties are, as far as that is known without their media.
+    /// The parties' expected hosts, before any media has arrived.
     pub(crate) hosts: [IpAddr; 2],
     pub(crate) events: Events,
     pub(crate) tap: Option<Tap>,
 }
 
-/// A host that a side has named is found.
+/// The DNS result for a host name in a side's SDP.
 pub(crate) struct Found {
     pub(crate) side: Side,
     pub(crate) host: Arc<str>,
@@ -60,7 +60,7 @@ pub(crate) enum Command {
     Release(SessionId),
 }
 
-/// The queue of one worker. It outlives the worker thread, so that a restarted one goes on where the former stopped.
+/// One worker's command queue. It outlives the thread, so a restarted worker resumes where the previous one stopped.
 pub(crate) struct Queue {
     waiting: Mutex<VecDeque<Command>>,
     limit: usize,
@@ -80,8 +80,8 @@ impl Queue {
         })
     }
 
-    /// Queues an opening or an update; a release is always taken, since there is at most one a session. A command that
-    /// is refused comes back.
+    /// Queues a command, or returns it if the queue is full. A release is always accepted, since there is at most one
+    /// per session.
     pub(crate) fn push(&self, command: Command) -> Result<(), Command> {
         let mut waiting = self.waiting.lock();
         let may_refuse = !matches!(command, Command::Release(_));
@@ -92,19 +92,19 @@ impl Queue {
         let was_empty = waiting.is_empty();
         waiting.push_back(command);
         drop(waiting);
-        // The worker takes all that waits, so only the first one after that needs to wake it.
+        // The worker drains the whole queue, so only the first new command needs to wake it.
         if was_empty {
             self.wakeup.wake();
         }
         Ok(())
     }
 
-    /// Moves all that waits into `into`, which is empty.
+    /// Moves all queued commands into `into`, which must be empty.
     pub(crate) fn take(&self, into: &mut VecDeque<Command>) {
         std::mem::swap(&mut *self.waiting.lock(), into);
     }
 
-    /// Commands refused because the queue was full.
+    /// The number of commands rejected because the queue was full.
     pub(crate) fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
@@ -114,7 +114,7 @@ impl Queue {
         self.wakeup.wake();
     }
 
-    /// A thread that starts takes back a stop that was meant for the former one.
+    /// Called by a starting thread to clear a stop request meant for its predecessor.
     pub(crate) fn resume(&self) {
         self.stopped.store(false, Ordering::Release);
     }

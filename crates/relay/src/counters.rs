@@ -1,4 +1,4 @@
-//! What the workers count, written once a round, and the sums that anyone may read.
+//! Worker counters, published once per loop iteration, and their totals.
 
 use crate::Reason;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,24 +6,24 @@ use std::time::Duration;
 
 const REASONS: usize = Reason::ALL.len();
 
-/// The state of the relay at one moment; counters run from its start.
+/// A snapshot of the relay's metrics. Counters are cumulative since startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gauges {
     /// Sessions that hold ports.
     pub sessions: u64,
-    /// Pairs of ports that are free, over all addresses.
+    /// Free port pairs across all addresses.
     pub free_pairs: u64,
     /// RTP and RTCP packets forwarded.
     pub packets: u64,
-    /// Their bytes.
+    /// Bytes forwarded.
     pub bytes: u64,
     /// RTP packets that were missing by sequence number.
     pub lost: u64,
     /// Dropped packets, indexed as [`Reason::ALL`].
     pub drops: [u64; REASONS],
-    /// Allocations refused for want of ports.
+    /// Allocations that failed for lack of ports.
     pub exhausted: u64,
-    /// Commands refused because a worker's queue was full.
+    /// Commands rejected because a worker's queue was full.
     pub refused: u64,
     /// CPU time of the worker threads, up to a second old.
     pub cpu: Duration,
@@ -37,7 +37,7 @@ impl Gauges {
     }
 }
 
-/// What a worker counts by itself before it publishes.
+/// A worker's local counts before they are published.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Tally {
     pub(crate) packets: u64,
@@ -59,7 +59,7 @@ impl Tally {
     }
 }
 
-/// The counters of one shard. Only its worker adds to them, but for `sessions`.
+/// The counters of one shard. Only its worker updates them, except for `sessions`.
 #[derive(Default)]
 pub(crate) struct Counters {
     pub(crate) sessions: AtomicU64,
@@ -67,12 +67,12 @@ pub(crate) struct Counters {
     bytes: AtomicU64,
     lost: AtomicU64,
     drops: [AtomicU64; REASONS],
-    /// Microseconds, of threads that have ended and of the one that runs.
+    /// CPU microseconds of the current and all previous threads.
     cpu_us: AtomicU64,
 }
 
 impl Counters {
-    /// Adds what a round brought and empties the tally.
+    /// Adds one iteration's counts and resets the tally.
     pub(crate) fn publish(&self, tally: &mut Tally) {
         self.packets.fetch_add(tally.packets, Ordering::Relaxed);
         self.bytes.fetch_add(tally.bytes, Ordering::Relaxed);

@@ -1,4 +1,5 @@
-//! Handshakes that cannot wait until all sessions are looked at again: a lost datagram is to be repeated after some hundred milliseconds.
+//! Timers for ICE and DTLS handshakes, which cannot wait for the next sweep of all sessions: a lost datagram must be
+//! retransmitted within a few hundred milliseconds.
 
 use crate::SessionId;
 use clock::Instant;
@@ -6,32 +7,32 @@ use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::time::Duration;
 
-/// However soon something is due in a handshake, it is not looked at oftener.
+/// The minimum delay of a handshake timer.
 const SOONEST: Duration = Duration::from_millis(10);
 
-/// Sessions by when their handshakes go on, the first one first. A session may stand here more than once.
+/// A min-heap of sessions by handshake deadline. A session may appear more than once.
 #[derive(Default)]
 pub(crate) struct Dues(BinaryHeap<Reverse<(Instant, SessionId)>>);
 
 impl Dues {
-    /// Something is due in a session. What comes after `next`, when all are looked at, is not remembered.
+    /// Schedules a session. Deadlines after `next`, the next full sweep, are ignored.
     pub(crate) fn note(&mut self, (now, next): (Instant, Instant), session: SessionId, due: Option<Instant>) {
         let soon = due.map(|due| due.max(now + SOONEST)).filter(|due| *due < next);
         self.0.extend(soon.map(|due| Reverse((due, session))));
     }
 
-    /// When the first one is due.
+    /// The earliest deadline.
     pub(crate) fn first(&self) -> Option<Instant> {
         self.0.peek().map(|Reverse((due, _))| *due)
     }
 
-    /// The next session in which something is due by now.
+    /// Pops the next session whose deadline has passed.
     pub(crate) fn take(&mut self, now: Instant) -> Option<SessionId> {
         self.first().filter(|due| *due <= now)?;
         self.0.pop().map(|Reverse((_, session))| session)
     }
 
-    /// All sessions are looked at.
+    /// Drops all timers when all sessions are swept.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }

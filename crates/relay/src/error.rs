@@ -1,11 +1,11 @@
-//! What can go wrong when the relay starts or reserves ports.
+//! Errors from starting the relay or allocating ports.
 
 use std::io;
 
-/// Why the relay could not do what was asked.
+/// A relay error.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The options make no sense; the text says which and how to mend it.
+    /// Invalid options; the text names the problem and the fix.
     #[error("relay options: {0}")]
     Options(&'static str),
     /// No free pair of ports is left, or none of those tried could be bound.
@@ -14,13 +14,13 @@ pub enum Error {
     /// The process has no file descriptors left: see [`crate::Options::descriptors`].
     #[error("no file descriptors left for media sockets")]
     DescriptorsExhausted,
-    /// A session has between one and [`crate::session::MAX_STREAMS`] streams.
+    /// The stream count is not between one and [`crate::session::MAX_STREAMS`].
     #[error("a media session cannot have {0} streams")]
     Streams(usize),
-    /// The command queue of the worker is full; the worker does not keep up.
+    /// The worker is overloaded and its command queue is full.
     #[error("the relay worker's queue is full")]
     Busy,
-    /// The operating system refused.
+    /// An operating system error.
     #[error("media socket: {0}")]
     Io(#[from] io::Error),
 }

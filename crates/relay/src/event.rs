@@ -1,5 +1,5 @@
-//! What a session tells its call: that media has begun, that it has stopped, and the figures at the end; and the RTCP that it
-//! passes on, where somebody wants to see it.
+//! Events from a session to its call: media started or stopped, and final statistics. Also the optional tap for
+//! forwarded RTCP.
 
 use crate::{Drops, Side};
 use clock::Instant;
@@ -9,53 +9,54 @@ use srtp::{Keys, Progress};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Something that a call should know of its media.
+/// A media event for the call.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
-    /// The first valid packet of media of a side arrived. Once a session, side and stream.
+    /// The first valid media packet from a side arrived. Sent once per session, side and stream.
     FirstPacket {
-        /// Who sent it.
+        /// The sending side.
         side: Side,
         /// The stream.
         stream: u8,
     },
-    /// No side that should send has sent RTP or RTCP for [`crate::Options::silence`]. It comes again after each further
-    /// such period, so that a call that ignored it while ringing hears it later.
+    /// Media timeout: no side that should send has sent RTP or RTCP for [`crate::Options::silence`]. Repeats after each
+    /// further period, in case the call ignored it while ringing.
     Silence {
         /// Time since the last packet, or since the answer or the end of a hold if that was later.
         quiet: Duration,
     },
-    /// Once after [`crate::Handle::watch`]: for [`crate::Options::unheard`] both sides should have sent, and not both have.
+    /// One-way or no audio: both sides should have sent during [`crate::Options::unheard`], but at least one did not.
+    /// Sent once after [`crate::Handle::watch`].
     Unheard {
-        /// The side that was heard, if either was.
+        /// The side that sent media, if either did.
         heard: Option<Side>,
     },
-    /// Instead of [`Event::Unheard`]: a side sends, and none of it can be opened. It encrypts with other keys than it has told, or not
-    /// at all.
+    /// Replaces [`Event::Unheard`] when a side sends packets but none can be decrypted. It uses keys other than those
+    /// it signalled, or no encryption.
     Unreadable {
         /// The side.
         side: Side,
     },
-    /// A handshake has given the keys of a side, and they are in use: see [`crate::Protection::Keys`].
+    /// A DTLS handshake produced a side's keys, which are now in use: see [`crate::Protection::Keys`].
     Secured {
         /// The side.
         side: Side,
         /// The stream.
         stream: u8,
-        /// For what is sent to it.
+        /// The keys for packets sent to the side.
         ours: Keys,
-        /// For what comes from it.
+        /// The keys for packets received from the side.
         theirs: Keys,
     },
-    /// A side whose keys another node has made begins another handshake. It has to be told the certificate of this one; then an update without
-    /// keys lets it. Until that it comes again and again.
+    /// A side whose keys were negotiated by another node started a new handshake. It must be sent this node's
+    /// certificate, after which an update without keys allows the handshake. Repeats until then.
     Renews {
         /// The side.
         side: Side,
         /// The stream.
         stream: u8,
     },
-    /// A side gets no keys by its handshake, or is not to be found by ICE any more: nothing passes between it and us.
+    /// A side's DTLS handshake or ICE connectivity failed, so no media flows to or from it.
     Insecure {
         /// The side.
         side: Side,
@@ -64,51 +65,52 @@ pub enum Event {
         /// Why.
         reason: Failure,
     },
-    /// How far the packets to and from an encrypted side have come: whoever goes on with its keys elsewhere must know. Some seconds
-    /// after its first packet, then every five minutes.
+    /// The SRTP packet indices of an encrypted side, which another node needs to continue with the same keys. Sent a
+    /// few seconds after the first packet, then every five minutes.
     Progress {
-        /// Whose keys they are.
+        /// The encrypted side.
         side: Side,
         /// The stream.
         stream: u8,
-        /// Of what is sent to the side, and of what comes from it.
+        /// For sent and for received packets.
         progress: Box<[Progress; 2]>,
     },
     /// The session is gone and its ports are free. The last event.
     Released(Box<Stats>),
 }
 
-/// Where a session's events go. It is called on the packet thread: it must hand over and return at once.
+/// The receiver of a session's events. It runs on the packet thread, so it must hand off the event and return
+/// immediately.
 pub type Events = Box<dyn Fn(Event) + Send + Sync>;
 
-/// RTCP that was taken from a party and passed on, as it came, or as it was before the party had encrypted it. The lengths of its packets add up (RFC 3550 §6); what they say
-/// is the party's word.
+/// An RTCP packet received from a party and forwarded, decrypted if it was encrypted. Its lengths are validated (RFC
+/// 3550 §6), but its content is not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rtcp<'a> {
-    /// Whom it came from.
+    /// The source address.
     pub from: SocketAddr,
-    /// Our socket that it came to.
+    /// The local address on which it arrived.
     pub to: SocketAddr,
     /// The compound packet, at most 2,047 bytes.
     pub packet: &'a [u8],
 }
 
-/// Where copies of a session's RTCP go. It is called on the packet thread: it must copy what it wants, hand over and return at
-/// once, whether anybody takes it or not.
+/// The receiver of copies of a session's RTCP. It runs on the packet thread, so it must copy what it needs and return
+/// immediately, even if the consumer is not ready.
 pub type Tap = Box<dyn Fn(Rtcp<'_>) + Send + Sync>;
 
-/// The figures of a session at its end.
+/// A session's final statistics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Stats {
     /// For each stream, side A and side B: what was received *from* that side.
     pub streams: SmallVec<[[SideStats; 2]; 1]>,
-    /// The worker died and took the session with it; the figures are the last known, or missing.
+    /// The session was lost in a worker crash; the statistics are the last known, or missing.
     pub failed: bool,
 }
 
 impl Stats {
-    /// The figures of a side in the first stream that was used, which in a voice call is the audio. Some offer it twice, with keys
-    /// and without, and a fax may stand beside it.
+    /// A side's statistics for the first stream that was used, which is the audio in a voice call. Some peers offer
+    /// audio twice, with and without SRTP, and there may also be a fax stream.
     #[must_use]
     pub fn side(&self, side: Side) -> Option<&SideStats> {
         let is_used = |sides: &&[SideStats; 2]| sides.iter().any(|side| side.packets > 0);
@@ -122,10 +124,10 @@ impl Stats {
     }
 }
 
-/// What was received from one side in one stream.
+/// Receive statistics for one side of one stream.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SideStats {
-    /// Valid packets of media taken from it, forwarded or not.
+    /// Valid media packets received, whether forwarded or not.
     pub packets: u64,
     /// Their bytes, headers included.
     pub bytes: u64,
@@ -139,17 +141,17 @@ pub struct SideStats {
     pub mos: f32,
     /// Round trip between the relay and this side by RTCP, in milliseconds; `None` when it sends no reports.
     pub round_trip_ms: Option<f32>,
-    /// What this side says it loses of what it is sent, in percent, from its last report.
+    /// The loss in percent that this side reported for our packets in its last RTCP report.
     pub reported_loss_percent: Option<f32>,
     /// Changes of the SSRC, which restart the sequence.
     pub ssrc_changes: u32,
-    /// RTCP packets taken from it.
+    /// RTCP packets received.
     pub rtcp_packets: u32,
     /// Packets from it that were dropped.
     pub dropped: Drops,
     /// When its last packet of media arrived.
     pub last_media: Option<Instant>,
-    /// The last payload type of speech, for the codec of the call record.
+    /// The last audio payload type, for the CDR's codec.
     pub payload: Option<u8>,
     /// DTMF digits (RFC 4733 events) that it sent.
     pub digits: u32,

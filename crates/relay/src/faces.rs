@@ -1,8 +1,8 @@
-//! Our addresses as parties see them: which of them a party is given, and what it is told in its place.
+//! Media interface selection: which local address a party is given, and which address is advertised to it.
 //!
-//! A node may stand between two networks, such as phones in a LAN or VPN and carriers in the internet. Who is in a local network
-//! is given an address of ours that lies there too, and is told that address itself; all others are given one that does not,
-//! and are told what the NAT in front of it shows. With one address for both, only what is told differs.
+//! A node may sit between two networks, such as phones on a LAN or VPN and carriers on the internet. A party in a local
+//! network gets one of our addresses in a local network, advertised as is. Any other party gets a non-local address,
+//! advertised as its public NAT address. If one address serves both, only the advertised address differs.
 
 use crate::Options;
 use smallvec::SmallVec;
@@ -13,21 +13,21 @@ use std::ops::RangeInclusive;
 /// A block of addresses: the first `bits` bits are those of `address`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
-    /// Any address of it.
+    /// Any address in the block.
     pub address: IpAddr,
-    /// How many leading bits are the same in all of them, up to 32 or 128.
+    /// The prefix length, up to 32 or 128.
     pub bits: u8,
 }
 
 impl Network {
-    /// Whether an address lies in it.
+    /// Whether the block contains `address`.
     #[must_use]
     pub fn holds(&self, address: IpAddr) -> bool {
         common_bits(self.address, address).is_some_and(|common| common >= u32::from(self.bits))
     }
 }
 
-/// The leading bits that two addresses share; `None` for two families.
+/// The common prefix length of two addresses; `None` if their families differ.
 fn common_bits(one: IpAddr, other: IpAddr) -> Option<u32> {
     match (one, other) {
         (IpAddr::V4(one), IpAddr::V4(other)) => Some((u32::from(one) ^ u32::from(other)).leading_zeros()),
@@ -36,17 +36,17 @@ fn common_bits(one: IpAddr, other: IpAddr) -> Option<u32> {
     }
 }
 
-/// One of our addresses.
+/// One local media address.
 #[derive(Clone, Debug)]
 struct Face {
     bound: IpAddr,
-    /// What is told outside the local networks.
+    /// The address advertised outside the local networks.
     shown: IpAddr,
-    /// Whether parties of local networks are given it, and whether all others are.
+    /// Whether it serves local parties, and whether it serves all others.
     serves: [bool; 2],
 }
 
-/// All of them, in the order of [`Options::addresses`].
+/// All local media addresses, in the order of [`Options::addresses`].
 #[derive(Clone, Debug)]
 pub(crate) struct Faces {
     faces: SmallVec<[Face; 2]>,
@@ -62,11 +62,11 @@ impl Faces {
         let faces = options.addresses.iter().enumerate().map(|(index, bound)| {
             let alike = |other: &IpAddr| other.is_ipv4() == bound.is_ipv4();
             let divides = |inside: bool| options.addresses.iter().filter(|o| alike(o)).any(|o| is_local(*o) == inside);
-            // Where all addresses are on one side they serve both.
+            // If all addresses are local, or none is, they serve both kinds of party.
             let inside = !local.is_empty() && (is_local(*bound) || !divides(true));
             let outside = !is_local(*bound) || !divides(false);
-            // A NAT leads each port to one place: of those that are told as the same address only one can be used, itself if it
-            // is among them.
+            // A NAT forwards each port to one host, so only one of the addresses advertised as the same address can be
+            // used. Prefer the one equal to the advertised address.
             let rivals = (0..shown.len()).filter(|other| {
                 shown[*other] == shown[index] && (!is_local(options.addresses[*other]) || !divides(false))
             });
@@ -77,17 +77,17 @@ impl Faces {
         Self { faces: faces.collect(), local, ports: options.ports.clone() }
     }
 
-    /// The addresses that nobody is given.
+    /// The addresses that serve no party.
     pub(crate) fn unused(&self) -> Vec<IpAddr> {
         self.faces.iter().filter(|face| face.serves == [false; 2]).map(|face| face.bound).collect()
     }
 
-    /// The indexes of those that are in use.
+    /// The indices of the addresses in use.
     pub(crate) fn used(&self) -> impl Iterator<Item = u8> + '_ {
         (0_u8..).zip(&self.faces).filter(|(_, face)| face.serves != [false; 2]).map(|(index, _)| index)
     }
 
-    /// The addresses that a party can be given, the nearest first. Where none is of its family, it gets what there is.
+    /// The addresses suitable for a party, nearest first. Falls back to all addresses if none has its family.
     pub(crate) fn suiting(&self, peer: IpAddr) -> SmallVec<[u8; 4]> {
         let side = usize::from(!self.is_local(peer));
         let mut suiting: SmallVec<[u8; 4]> = (0_u8..)
@@ -102,21 +102,21 @@ impl Faces {
         suiting
     }
 
-    /// How many whole bytes an address shares with a party's, if they may be of one network.
+    /// The whole leading bytes that an address shares with a party's, or 0 if they cannot be in one network.
     pub(crate) fn nearness(&self, index: u8, peer: IpAddr) -> u32 {
         let least = if peer.is_ipv4() { 2 } else { 6 };
         let bytes = common_bits(self.faces[usize::from(index)].bound, peer).unwrap_or(0) / 8;
         if bytes < least { 0 } else { bytes.min(least + 1) }
     }
 
-    /// What a party is told in place of an address.
+    /// The address to advertise to `peer` for the local address at `index`.
     pub(crate) fn told(&self, index: u8, peer: IpAddr) -> IpAddr {
         let face = &self.faces[usize::from(index)];
         if self.is_local(peer) && !face.bound.is_unspecified() { face.bound } else { face.shown }
     }
 
-    /// Our own address in place of what others are told of a port of ours: audio that a partner leads back to us need not leave
-    /// the node, and some NATs would not let it return.
+    /// Maps one of our advertised ports back to its bound address. Hairpinned media then stays on the node, which
+    /// matters because some NATs do not loop it back.
     pub(crate) fn own(&self, told: SocketAddr) -> SocketAddr {
         let is_it = |face: &&Face| face.serves[1] && face.shown == told.ip() && !face.bound.is_unspecified();
         let face = self.faces.iter().find(is_it).filter(|_| self.ports.contains(&told.port()));

@@ -1,4 +1,4 @@
-//! What the rest of the switch holds of the relay: it reserves ports and passes on what SDP says.
+//! The switch's handle to the relay: allocates ports and passes on SDP parameters.
 
 use crate::command::{Change, Changes, Command, Endpoint, Endpoints, Found, Opening, Queue};
 use crate::counters::{Counters, Gauges};
@@ -18,13 +18,13 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How many pairs that somebody else has bound are passed over in one allocation.
+/// Maximum bind attempts when port pairs are already in use elsewhere.
 const BIND_ATTEMPTS: usize = 16;
 
 /// A session with its ports bound.
 #[derive(Clone, Debug)]
 pub struct Allocation {
-    /// Its name in later calls.
+    /// The session ID for later requests.
     pub id: SessionId,
     /// Its addresses.
     pub local: Ports,
@@ -33,14 +33,14 @@ pub struct Allocation {
 /// For each stream the RTP address to put into the SDP sent to side A and to side B; RTCP is on the next port.
 pub type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
 
-/// What was taken for each stream and side; `None` where something is held.
+/// The resources allocated per stream and side; `None` where the existing ones are kept.
 type Taken<T> = SmallVec<[[Option<T>; 2]; 1]>;
 
-/// What one worker shares with the rest.
+/// State shared between one worker and the handle.
 pub(crate) struct ShardState {
     pub(crate) queue: Queue,
     pub(crate) counters: Counters,
-    /// What was handed to the metrics recorder so far; it outlives the shard's actor.
+    /// The values already reported to the metrics recorder. They outlive the shard's actor.
     pub(crate) published: Mutex<Gauges>,
 }
 
@@ -51,23 +51,23 @@ pub(crate) struct Shared {
     pub(crate) shards: Vec<ShardState>,
     sequence: AtomicU64,
     exhausted: AtomicU64,
-    /// In place of the shards.
+    /// The null relay, which replaces the shards in simulations.
     still: Option<Still>,
 }
 
-/// A cheap copy for everyone who needs media.
+/// A cheaply cloneable handle to the relay.
 #[derive(Clone)]
 pub struct Handle {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Handle {
-    /// The relay without its threads, for [`crate::spawn_shard`] to start them under supervision. What is asked before
-    /// that waits.
+    /// Creates the relay without its threads, which [`crate::spawn_shard`] starts under supervision. Earlier requests
+    /// are queued.
     ///
     /// # Errors
     ///
-    /// [`Error::Options`] when the options make no sense, [`Error::Io`] when the system refuses descriptors.
+    /// [`Error::Options`] for invalid options, [`Error::Io`] if file descriptors cannot be created.
     pub fn prepare(options: Options) -> Result<Self, Error> {
         options.check()?;
         let shard = |_| {
@@ -97,7 +97,7 @@ impl Handle {
         Ok(Self { shared: Arc::new(Shared { options, faces, pool, shards, sequence, exhausted, still }) })
     }
 
-    /// Reserves ports for parties of whom nothing is known: see [`Self::allocate_for`].
+    /// Allocates ports for parties with unknown addresses: see [`Self::allocate_for`].
     ///
     /// # Errors
     ///
@@ -107,14 +107,14 @@ impl Handle {
         self.allocate_for(&vec![[port; 2]; streams], events, None)
     }
 
-    /// Reserves an even RTP port and the odd RTCP port after it (RFC 3550 §11) for each stream and side, bound when this returns,
-    /// on addresses to which the peers can send. It makes a dozen system calls and waits for nobody. `tap` gets a copy of the
-    /// RTCP of both sides; packets of RTP cost the same with it and without.
+    /// Allocates and binds an even RTP port and the following RTCP port (RFC 3550 §11) for each stream and side, on
+    /// addresses that the peers can reach. It makes about a dozen system calls and never blocks. `tap` gets a copy of
+    /// both sides' RTCP and adds no cost to RTP.
     ///
     /// # Errors
     ///
     /// [`Error::PortsExhausted`], [`Error::DescriptorsExhausted`], [`Error::Streams`], [`Error::Busy`] or
-    /// [`Error::Io`]; nothing stays reserved then, and `events` and `tap` are never called.
+    /// [`Error::Io`]. Nothing stays allocated, and `events` and `tap` are never called.
     pub fn allocate_for(&self, ports: &[[Port; 2]], events: Events, tap: Option<Tap>) -> Result<Allocation, Error> {
         if ports.is_empty() || ports.len() > MAX_STREAMS {
             return Err(Error::Streams(ports.len()));
@@ -142,12 +142,12 @@ impl Handle {
         Ok(Allocation { id, local })
     }
 
-    /// Gives a session further streams, and other ports to sides whose party has gone over to another network or family of
-    /// addresses. What is held and still fits stays. Answers the addresses of all.
+    /// Adds streams to a session, and allocates new ports for sides whose party has moved to another network or address
+    /// family. Existing ports are kept if still suitable. Returns the addresses of all streams.
     ///
     /// # Errors
     ///
-    /// As [`Self::allocate_for`]; the session keeps what it had then.
+    /// As [`Self::allocate_for`]; the session is then unchanged.
     pub fn reallocate(&self, id: SessionId, ports: &[[Port; 2]]) -> Result<Ports, Error> {
         if ports.is_empty() || ports.len() > MAX_STREAMS {
             return Err(Error::Streams(ports.len()));
@@ -169,11 +169,11 @@ impl Handle {
         }
     }
 
-    /// Passes on what one SDP says of one side of one stream.
+    /// Applies the SDP parameters for one side of one stream.
     ///
     /// # Errors
     ///
-    /// [`Error::Busy`] when the worker does not keep up: the update did not happen and may be tried again.
+    /// [`Error::Busy`] if the worker is overloaded; the update was not applied and may be retried.
     pub fn update(&self, id: SessionId, mut update: Update) -> Result<(), Error> {
         if let Some(still) = &self.shared.still {
             still.update(id, &update);
@@ -189,30 +189,30 @@ impl Handle {
         }
     }
 
-    /// Says where a host is that a side named in [`Remote::Unknown`]: its addresses, best first. Who names another one by now is
-    /// left alone.
+    /// Supplies the resolved addresses, best first, of a host named in [`Remote::Unknown`]. Ignored if the side has
+    /// since named another host.
     pub fn locate(&self, id: SessionId, side: Side, host: Arc<str>, addresses: SmallVec<[IpAddr; 2]>) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
-            // Refused, the party is learnt from what it sends, and the refusal is counted.
+            // If rejected, the relay latches onto the party's packets instead. The rejection is counted.
             let _ = shard.queue.push(Command::Locate(id, Box::new(Found { side, host, addresses })));
         }
     }
 
-    /// Looks from now on whether both sides are heard: the call is answered. A worker that is too busy to take it does not look.
+    /// Starts one-way audio detection when the call is answered. Skipped if the worker is overloaded.
     pub fn watch(&self, id: SessionId) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
-            // Refused, it is missing in a figure, and the refusal is counted.
+            // A rejection only affects a statistic, and is counted.
             let _ = shard.queue.push(Command::Watch(id));
         }
     }
 
-    /// Ends a session: its sockets close, its ports go back, and [`crate::Event::Released`] answers. An unknown id is
+    /// Ends a session: closes its sockets, frees its ports and emits [`crate::Event::Released`]. An unknown ID is
     /// ignored.
     pub fn release(&self, id: SessionId) {
         if let Some(still) = &self.shared.still {
             still.release(id, |pairs| self.shared.put_back(pairs));
         } else if let Some(shard) = self.shared.shards.get(id.shard()) {
-            // A release is never refused.
+            // A release is never rejected.
             let _ = shard.queue.push(Command::Release(id));
         }
     }
@@ -230,13 +230,13 @@ impl Handle {
         }
     }
 
-    /// Who we are in handshakes of DTLS, for our descriptions: [`Options::identity`].
+    /// Our DTLS identity, for use in SDP: [`Options::identity`].
     #[must_use]
     pub fn identity(&self) -> Option<&Identity> {
         self.shared.options.identity.as_deref()
     }
 
-    /// The sums over all workers, now.
+    /// The current totals over all workers.
     #[must_use]
     pub fn gauges(&self) -> Gauges {
         let mut sum = Gauges {
@@ -252,13 +252,13 @@ impl Handle {
         sum
     }
 
-    /// How many shards, that is workers, there are: one [`crate::spawn_shard`] each.
+    /// The number of shards (workers), each of which needs one [`crate::spawn_shard`].
     #[must_use]
     pub fn shards(&self) -> usize {
         self.shared.shards.len()
     }
 
-    /// Ports without sockets.
+    /// Allocates ports without binding sockets.
     fn take_pairs(&self, ports: &[[Port; 2]]) -> Result<(Pairs, Ports), Error> {
         let take = |peer| self.shared.take(peer).map(|pair| (pair, pair)).ok_or(Error::PortsExhausted);
         let give_back = |pairs: Taken<Pair>| self.shared.put_back(pairs.into_iter().flatten().flatten());
@@ -271,7 +271,7 @@ impl Handle {
         self.fill(ports, take, |taken| self.shared.give_back(taken.into_iter().flatten().flatten()))
     }
 
-    /// Takes what is not held yet, and all or nothing of it.
+    /// Allocates the ports not already held, all or nothing.
     fn fill<T>(
         &self,
         ports: &[[Port; 2]],
@@ -299,7 +299,7 @@ impl Handle {
         Ok((taken, local))
     }
 
-    /// Takes pairs until one can be bound; one that somebody else holds goes to the end of the pool.
+    /// Tries port pairs until one binds. A pair in use elsewhere goes to the back of the pool.
     fn bind_endpoint(&self, peer: IpAddr) -> Result<Endpoint, Error> {
         let options = &self.shared.options;
         for _ in 0..BIND_ATTEMPTS {
@@ -319,12 +319,12 @@ impl Handle {
     }
 }
 
-/// Where the parties are: the same for all streams.
+/// The parties' hosts, which are the same for all streams.
 fn hosts(ports: &[[Port; 2]]) -> [IpAddr; 2] {
     ports[0].map(|port| port.peer)
 }
 
-/// Somebody else holds the port: another one may do.
+/// Whether the port is already in use, so that another may work.
 fn is_taken(error: &Error) -> bool {
     matches!(error, Error::Io(io) if io.kind() == io::ErrorKind::AddrInUse)
 }
@@ -345,7 +345,7 @@ impl Shared {
         self.pool.lock().take(&self.faces, peer)
     }
 
-    /// Whether a side has what it needs, or as good as there is.
+    /// Whether a side's current port is on a suitable address, or the best available.
     fn keeps(&self, port: &Port) -> bool {
         let is_told = |held: SocketAddr| {
             let mut suiting = self.faces.suiting(port.peer).into_iter();

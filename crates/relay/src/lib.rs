@@ -1,11 +1,12 @@
-//! The media relay: sessions that join the audio, video and fax of two call legs, and the worker threads that move the packets.
+//! The media relay: sessions that connect the audio, video and fax streams of two call legs, and the worker threads
+//! that forward packets.
 //!
-//! [`session`] is pure: it decides where a packet goes, learns addresses and measures quality, and touches no socket
-//! and no clock. The workers own the sockets and only obey it. The switch holds a [`Handle`]: it reserves ports, says
-//! what the SDP of each side negotiated, and gets the statistics back when the call ends.
+//! [`session`] is pure: it routes packets, latches onto addresses and measures quality, without sockets or a clock. The
+//! workers own the sockets and carry out its decisions. The switch uses a [`Handle`] to allocate ports, pass on each
+//! side's negotiated SDP parameters, and get statistics when the call ends.
 //!
-//! A packet never passes an actor, a lock or an allocation; RTCP of a session that is tapped costs what its taker does.
-//! What this crate never does: read SDP, transcode, or know what a call is.
+//! The packet path has no actors, locks or allocations; tapped RTCP adds only the cost of the tap. This crate never
+//! parses SDP, transcodes or depends on calls.
 
 pub mod anywhere;
 mod command;

@@ -1,4 +1,4 @@
-//! The words that the switch and the relay share: sides, components, payloads, and what one SDP says of one side.
+//! Types shared by the switch and the relay: sides, components, payloads and per-side SDP parameters.
 
 use dtls::Terms;
 use smallvec::SmallVec;
@@ -44,16 +44,16 @@ pub enum Component {
     Rtcp,
 }
 
-/// What one side of one stream needs: a pair of ports that its party can send to.
+/// A request for a port pair that one side's party can reach, for one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Port {
-    /// Where the party is; ports are taken on an address that it can send to, if there is one.
+    /// The party's host. Ports are allocated on an address that it can reach, if there is one.
     pub peer: IpAddr,
-    /// The RTP address that it was told before, which it keeps while that has the right family.
+    /// The RTP address previously advertised to it, which is kept while its family is right.
     pub held: Option<SocketAddr>,
 }
 
-/// How the packets of a stream are to be read.
+/// The packet format of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Protocol {
     /// RTP and RTCP (RFC 3550).
@@ -65,21 +65,22 @@ pub enum Protocol {
     Datagrams,
 }
 
-/// What protects the packets of one side.
+/// How one side's packets are encrypted.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Protection {
-    /// Nothing.
+    /// Unencrypted.
     #[default]
     Clear,
-    /// Keys that only the parties have: the packets pass as they are.
+    /// End-to-end keys that only the parties have; packets pass unchanged.
     Passed,
-    /// Keys that are agreed or demanded, and not there yet. Nothing passes, in either direction.
+    /// Encryption is negotiated or required, but there are no keys yet. Packets are dropped in both directions.
     Awaited,
-    /// What is sent to the side is sealed with ours, what comes from it is opened with theirs, and nothing else passes.
+    /// We terminate SRTP: outgoing packets are protected with `ours`, incoming ones are unprotected with `theirs`, and
+    /// anything else is dropped.
     Keys {
-        /// As we have told the side.
+        /// The keys we signalled to the side.
         ours: Keys,
-        /// As the side has told us.
+        /// The keys the side signalled to us.
         theirs: Keys,
     },
 }
@@ -100,7 +101,7 @@ pub enum PayloadKind {
 pub struct Payload {
     /// The RTP payload type with which it arrives, 0–127.
     pub number: u8,
-    /// The one by which the other side knows it: the same, but for senders that use a number of their own.
+    /// The payload type that the other side expects. The same, unless the sender uses its own numbering.
     pub forward_as: u8,
     /// What it carries.
     pub kind: PayloadKind,
@@ -108,7 +109,7 @@ pub struct Payload {
     pub clock_hz: u32,
 }
 
-/// Names a session for as long as it lives; never used again in this process.
+/// A session's ID, never reused within this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SessionId(u64);
 
@@ -124,17 +125,18 @@ impl SessionId {
     }
 }
 
-/// Where a description says that its sender takes media.
+/// Where an SDP's sender receives media.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remote {
     /// At this address.
     At(SocketAddr),
-    /// Nowhere for now: a hold in the old way (RFC 3264 §8.4), or a stream that is refused. The party is where it was, and may go
-    /// on sending.
+    /// No address for now: old-style hold (RFC 3264 §8.4) or a rejected stream. The party has not moved and may keep
+    /// sending.
     Nowhere,
-    /// At this port of a host that nobody has found yet: see [`crate::Handle::locate`]. Until then it is learnt from its packets.
+    /// At this port of an unresolved host: see [`crate::Handle::locate`]. Until it is resolved, the address is learnt
+    /// from incoming packets.
     Unknown {
-        /// Its name; `None` where the description says nothing.
+        /// The host name; `None` if the SDP has none.
         host: Option<Arc<str>>,
         /// The RTP port.
         port: u16,
@@ -147,57 +149,58 @@ impl From<Option<SocketAddr>> for Remote {
     }
 }
 
-/// How far the descriptions of a stream have come.
+/// The offer/answer state of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Stage {
-    /// There is an answer: what is said holds.
+    /// The offer has been answered, so the parameters are final.
     #[default]
     Agreed,
-    /// This side has offered. It takes media from now on (RFC 3264 §5.1), and whoever answers may speak before his answer is here.
+    /// This side has sent an offer and now accepts media (RFC 3264 §5.1). The answerer may send before its answer
+    /// arrives.
     Offered {
-        /// The other side is a party of whom nothing is known; else it was only on hold.
+        /// The other side is a new, unknown party; otherwise it was only on hold.
         to_new: bool,
     },
 }
 
-/// What the last SDP of one side says of one stream. It replaces what was known before.
+/// The parameters from one side's latest SDP for one stream. They replace the previous ones.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Update {
     /// The index of the `m=` line among those allocated, from 0.
     pub stream: u8,
     /// The side whose SDP this is.
     pub side: Side,
-    /// Whether it is agreed.
+    /// The offer/answer state.
     pub stage: Stage,
-    /// Where its SIP comes from now, if that is known: behind a NAT its media does too, as a rule.
+    /// The current source of its SIP messages, if known. Behind a NAT, its media usually comes from there too.
     pub host: Option<IpAddr>,
-    /// Its RTP address from `c=` and `m=`; with ICE it says nothing.
+    /// Its RTP address from `c=` and `m=`; meaningless with ICE.
     pub remote: Remote,
     /// Its RTCP address if `a=rtcp` gave one (RFC 3605); else the port after `remote`.
     pub rtcp: Option<SocketAddr>,
     /// RTP and RTCP share the RTP port (RFC 5761), negotiated with that side.
     pub rtcp_mux: bool,
-    /// That side takes media: false when it is `sendonly` or `inactive`. RTCP goes on (RFC 3264 §5.1).
+    /// Whether the side receives media: false for `sendonly` or `inactive`. RTCP continues (RFC 3264 §5.1).
     pub receives: bool,
-    /// That side gives media: false when it is `recvonly` or `inactive`.
+    /// Whether the side sends media: false for `recvonly` or `inactive`.
     pub sends: bool,
-    /// How its packets are to be read.
+    /// The packet format.
     pub protocol: Protocol,
-    /// What protects them.
+    /// The encryption.
     pub protection: Protection,
-    /// The side finds us by ICE, gets its keys by a handshake, or both. After a takeover these stand beside the keys.
+    /// ICE and DTLS parameters, if the side uses either. After a takeover, these accompany the existing keys.
     pub handshake: Option<Arc<Terms>>,
     /// The call was answered on another node: its party knows what it was told, and is late if it has no keys yet.
     /// From then on all SRTP of the session is sent under new SSRCs.
     pub resumes: bool,
-    /// How far [`Protection::Keys`] were used on another node: what was sent to the side, and what came from it.
+    /// The SRTP indices reached with [`Protection::Keys`] on another node, for sent and for received packets.
     pub progress: Option<Arc<[Progress; 2]>>,
-    /// The negotiated payload types, and what they carry. Others pass too.
+    /// The negotiated payload types and their kinds. Other types are forwarded too.
     pub payloads: SmallVec<[Payload; 8]>,
 }
 
 impl Update {
-    /// A side that sends and receives any payload, at this address or nowhere.
+    /// A side that sends and receives any payload, with an optional address.
     #[must_use]
     pub fn new(stream: u8, side: Side, remote: Option<SocketAddr>) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! What an operator or the composition root may set.
+//! Relay settings, set by the operator or at node assembly.
 
 use crate::faces::Faces;
 use crate::{Error, Network};
@@ -9,47 +9,49 @@ use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-/// How the relay runs.
+/// The relay's configuration.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// Local addresses to bind; each has the whole range of ports.
     pub addresses: Vec<IpAddr>,
-    /// What to put into SDP in place of the bound addresses (behind a NAT): one for all of a family, or one for each in their order.
-    /// Addresses that would all be told as the same one cannot be told apart, so only one of them is used.
+    /// Addresses to put in SDP instead of the bound ones, behind a NAT: one per family, or one per bound address in
+    /// order. Of several bound addresses with the same advertised address, only one is used, because peers cannot
+    /// distinguish them.
     pub advertise: Vec<IpAddr>,
-    /// Networks on the near side of that NAT, or of the node itself where it stands between two: parties there are given an address
-    /// that lies in one of them, if there is any, and are told that address itself.
+    /// Networks inside that NAT, or on the inner side of a dual-homed node. Parties there get a bound address from
+    /// these networks, if there is one, advertised as is.
     pub local: Vec<Network>,
     /// UDP ports; RTP takes the even ones and RTCP the odd one after (RFC 3550 §11).
     pub ports: RangeInclusive<u16>,
-    /// How far into the ports the first session begins, any number. A process that starts again at once must not give the ports of
-    /// its last calls, to which their parties still send, to its first ones.
+    /// The offset into the port range for the first session; any number. A process that restarts quickly must not reuse
+    /// the ports of its last calls, to which parties are still sending.
     pub start: usize,
-    /// For how long it listens at its ports before the first session: those to which parties of a former process still send are given
-    /// last. Longer than from one packet to the next; zero: not at all.
+    /// How long to listen at startup for packets from a previous process's calls. Ports that receive any are allocated
+    /// last. Should exceed the packet interval; zero disables this.
     pub listens: Duration,
-    /// Packet threads, at least one; one a core is right.
+    /// Packet threads: at least one, ideally one per core.
     pub workers: usize,
-    /// Without media for so long, [`crate::Event::Silence`]. The media timeout.
+    /// The media timeout, after which [`crate::Event::Silence`] is emitted.
     pub silence: Duration,
-    /// How long a side that should send may send nothing at all once a session is watched, before [`crate::Event::Unheard`].
+    /// How long a side of a watched session may send nothing, when it should, before [`crate::Event::Unheard`].
     pub unheard: Duration,
-    /// How long a busy worker rests between rounds: it gathers a batch and halves the cost of a packet. Zero: never.
+    /// How long a busy worker sleeps between iterations. This batches packets and halves the cost per packet. Zero
+    /// disables it.
     pub nap: Duration,
     /// The DiffServ code point of every packet sent, 0–63; 46 is expedited forwarding (RFC 3246).
     pub dscp: u8,
-    /// Commands that may wait for one worker before [`Error::Busy`].
+    /// Maximum queued commands per worker before [`Error::Busy`].
     pub queue: usize,
-    /// Who we are in handshakes of DTLS. Without it no side gets its keys by one.
+    /// Our DTLS identity. Without it, DTLS-SRTP is unavailable.
     pub identity: Option<Arc<Identity>>,
-    /// Gives ports out and moves no packet, without a thread or a socket: for simulations.
+    /// Null relay for simulations: allocates ports, but has no threads or sockets and forwards nothing.
     pub still: bool,
-    /// The clock of the process, so that [`crate::SideStats::last_media`] means something to the caller.
+    /// The process's clock, so that [`crate::SideStats::last_media`] is comparable with the caller's times.
     pub clock: fn() -> Instant,
 }
 
 impl Options {
-    /// The usual settings for these addresses and ports: one worker a core, a minute of silence, EF.
+    /// Default settings for these addresses and ports: one worker per core, a one-minute media timeout, DSCP EF.
     #[must_use]
     pub fn new(addresses: Vec<IpAddr>, ports: RangeInclusive<u16>) -> Self {
         Self {
@@ -71,7 +73,7 @@ impl Options {
         }
     }
 
-    /// What parties outside the local networks are told in place of the address at `index`.
+    /// The address advertised outside the local networks for the bound address at `index`.
     pub(crate) fn shown(&self, index: usize) -> IpAddr {
         let bound = self.addresses[index];
         let own = self.advertise.get(index).filter(|_| self.advertises_each());
@@ -84,7 +86,7 @@ impl Options {
         self.advertise.len() == self.addresses.len() && self.advertise.iter().zip(&self.addresses).all(is_alike)
     }
 
-    /// Addresses that are left out, since peers could not tell them from another one: see [`Options::advertise`].
+    /// Addresses that are unused because peers could not distinguish them from another: see [`Options::advertise`].
     #[must_use]
     pub fn unused(&self) -> Vec<IpAddr> {
         Faces::new(self).unused()
@@ -97,7 +99,7 @@ impl Options {
         pairs * 2 * Faces::new(self).used().count() as u64 + self.workers as u64 * 2
     }
 
-    /// File descriptors that so many sessions of one stream need: four sockets each, two a worker.
+    /// File descriptors needed for `sessions` single-stream sessions: four per session and two per worker.
     #[must_use]
     pub const fn descriptors_for(&self, sessions: u64) -> u64 {
         sessions * 4 + self.workers as u64 * 2
@@ -140,7 +142,7 @@ impl Options {
     }
 }
 
-/// Microseconds since the first time anything in this process asked: the clock when none is given.
+/// The default clock: microseconds since its first use in this process.
 #[must_use]
 pub fn monotonic() -> Instant {
     static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);

@@ -1,6 +1,7 @@
-//! The free pairs of media ports of all addresses, given out in the order in which they came back.
+//! The pool of free media port pairs for all addresses.
 //!
-//! First in, first out: a pair rests as long as the pool allows, so a late packet of the former call finds nobody.
+//! Allocation is FIFO, so a pair stays unused as long as possible and late packets from its previous call do not reach
+//! a new one.
 
 use crate::Options;
 use crate::faces::Faces;
@@ -16,13 +17,13 @@ pub(crate) struct Pair {
     pub(crate) port: u16,
 }
 
-/// A row of free pairs for each address.
+/// A queue of free pairs for each address.
 pub(crate) struct PortPool {
     free: Vec<VecDeque<Pair>>,
 }
 
 impl PortPool {
-    /// Every pair of every address that is in use.
+    /// Creates a pool with every pair of every address in use.
     pub(crate) fn new(options: &Options, faces: &Faces) -> Self {
         let mut free = vec![VecDeque::new(); options.addresses.len()];
         for address in faces.used() {
@@ -34,12 +35,13 @@ impl PortPool {
         Self { free }
     }
 
-    /// A pair to which `peer` can send: of the nearest addresses the one that has most, so that they take turns.
+    /// Takes a pair that `peer` can reach. Among the nearest addresses, it picks the one with the most free pairs, to
+    /// spread the load.
     pub(crate) fn take(&mut self, faces: &Faces, peer: IpAddr) -> Option<Pair> {
         let free = |address: u8| self.free[usize::from(address)].len();
         let suiting = faces.suiting(peer);
         let has_some = suiting.iter().copied().filter(|address| free(*address) > 0);
-        // Of several equal ones the first.
+        // Reversed so that the first wins a tie.
         let best = has_some.rev().max_by_key(|address| (faces.nearness(*address, peer), free(*address)))?;
         self.free[usize::from(best)].pop_front()
     }
@@ -50,12 +52,12 @@ impl PortPool {
         }
     }
 
-    /// Every free pair, in the order in which they are given.
+    /// Every free pair, in allocation order.
     pub(crate) fn pairs(&self) -> Vec<Pair> {
         self.free.iter().flatten().copied().collect()
     }
 
-    /// Lets these pairs wait behind all others.
+    /// Moves these pairs to the back of their queues.
     pub(crate) fn put_last(&mut self, pairs: &HashSet<Pair>) {
         for row in &mut self.free {
             let (last, first): (Vec<Pair>, Vec<Pair>) = row.drain(..).partition(|pair| pairs.contains(pair));
@@ -63,7 +65,7 @@ impl PortPool {
         }
     }
 
-    /// Free pairs.
+    /// The number of free pairs.
     pub(crate) fn len(&self) -> usize {
         self.free.iter().map(VecDeque::len).sum()
     }

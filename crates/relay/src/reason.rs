@@ -1,13 +1,13 @@
-//! Why packets are dropped, and how many.
+//! Packet drop reasons and counts.
 
 /// Why a packet was not forwarded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Reason {
-    /// Not RTP or RTCP as RFC 3550 has it.
+    /// Not valid RTP or RTCP (RFC 3550).
     Malformed,
-    /// It came from another address than the one the SDP gave or learning bound.
+    /// The source is neither the signalled nor the latched address.
     Source,
-    /// It is audio that comes late to a stream of another kind.
+    /// Late audio on a stream that now carries another kind of media.
     Payload,
     /// One of the sides is on hold: it may not send, or the other does not receive.
     Held,
@@ -15,13 +15,13 @@ pub enum Reason {
     Early,
     /// No address of the receiving side is known.
     NoRemote,
-    /// The socket did not take it.
+    /// Sending on the socket failed.
     Send,
-    /// Encryption is agreed, and it was sealed with other keys, changed on its way, or not sealed at all.
+    /// SRTP authentication failed: wrong keys, modified in transit, or not encrypted.
     Forged,
-    /// An encrypted one that has come before.
+    /// A replayed SRTP packet.
     Repeated,
-    /// One of the sides is to be encrypted, and there are no keys for it yet, or none that fit what the other sends.
+    /// A side requires encryption, but has no keys yet or none that suit what the other side sends.
     Keyless,
 }
 
@@ -63,13 +63,13 @@ impl Reason {
 pub struct Drops([u32; Reason::ALL.len()]);
 
 impl Drops {
-    /// How many were dropped for that reason.
+    /// The number dropped for this reason.
     #[must_use]
     pub const fn of(&self, reason: Reason) -> u32 {
         self.0[reason as usize]
     }
 
-    /// How many were dropped at all.
+    /// The total number dropped.
     #[must_use]
     pub fn total(&self) -> u64 {
         self.0.iter().map(|&n| u64::from(n)).sum()

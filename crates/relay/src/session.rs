@@ -1,4 +1,5 @@
-//! The pure core of a media session: which packet goes where. No socket, no clock, no allocation on a packet's path.
+//! The pure core of a media session, which decides where each packet goes. No sockets, no clock, and no allocation on
+//! the packet path.
 
 mod dtmf;
 mod guard;
@@ -37,21 +38,21 @@ pub enum Verdict {
         component: Component,
         /// Where to.
         to: SocketAddr,
-        /// And where else: only the party knows which of the two it hears.
+        /// A second destination, when it is unknown which of the two the party listens on.
         also: Option<SocketAddr>,
-        /// It is RTCP that can be read, on whichever port it came.
+        /// Whether it is readable RTCP, regardless of the port it arrived on.
         is_rtcp: bool,
         /// The RTP payload type to write into it first; `None` leaves it as it came.
         payload_type: Option<u8>,
     },
-    /// Do not send it; it is counted already.
+    /// Drop the packet; it is already counted.
     Drop(Reason),
 }
 
 /// A datagram that is no media, to be sent to a side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
-    /// To whose party.
+    /// The destination side.
     pub side: Side,
     /// The stream.
     pub stream: u8,
@@ -63,13 +64,13 @@ pub struct Transmit {
     pub bytes: Vec<u8>,
 }
 
-/// What a session knows of its own node.
+/// Node-level context for a session.
 #[derive(Default)]
 struct Own {
-    /// What the calendar said at the origin of the clock.
+    /// The wall time at the monotonic clock's origin.
     origin: Wall,
     identity: Option<Arc<Identity>>,
-    /// The call is answered, here or elsewhere: both parties have our descriptions, and heed them.
+    /// The call was answered, on this or another node, so both parties have our SDP and act on it.
     is_answered: bool,
     /// The call was taken over: any of its keys may have been used on another node.
     is_resumed: bool,
@@ -85,16 +86,16 @@ impl Own {
 pub struct Session {
     streams: SmallVec<[Stream; 1]>,
     silence: Duration,
-    /// Since when nothing has come; moved on by packets only when the timeout looks, so that a packet costs nothing.
+    /// The start of the current silence. Updated only by the timeout check, to keep it off the packet path.
     quiet_since: Instant,
     /// When [`Event::Silence`] was last reported.
     silence_told: Instant,
     lost_told: u64,
-    /// What both sides have sent since the call was answered, until that is told or there is nothing to tell.
+    /// One-way audio detection since the answer; `None` once it has reached a result.
     hearing: Option<Hearing>,
-    /// Where the parties should be.
+    /// The parties' expected hosts.
     hosts: Option<[IpAddr; 2]>,
-    /// Some side is encrypted between us and its party.
+    /// Whether the relay terminates encryption for any side.
     is_guarded: bool,
     own: Own,
 }
@@ -118,13 +119,14 @@ impl Session {
         }
     }
 
-    /// What encrypted sides need: the calendar, for other nodes have another clock, and who we are in handshakes.
+    /// Supplies the context for encrypted sides: the wall time, because monotonic clocks differ between nodes, and our
+    /// DTLS identity.
     pub fn introduce(&mut self, now: Instant, wall: Wall, identity: Option<Arc<Identity>>) {
         let origin = Wall(wall.0.saturating_sub(now.as_micros() / 1000));
         self.own = Own { origin, identity, ..Own::default() };
     }
 
-    /// Another stream behind the others, of which nothing is known yet. [`MAX_STREAMS`] are not passed.
+    /// Appends an unconfigured stream, unless there are already [`MAX_STREAMS`].
     pub fn add_stream(&mut self) {
         if self.streams.len() < MAX_STREAMS {
             let mut stream = Stream::default();
@@ -133,20 +135,21 @@ impl Session {
         }
     }
 
-    /// The hosts where the parties should be, A first, as long as nothing better is known of them.
+    /// Sets the parties' expected hosts, A first, which apply until better information arrives.
     pub fn expect(&mut self, hosts: [IpAddr; 2]) {
         self.hosts = Some(hosts);
         self.streams.iter_mut().for_each(|stream| stream.expect(hosts));
     }
 
-    /// A host that a side named in [`crate::Remote::Unknown`] is found. Who names another one by now is left alone.
+    /// Supplies the resolved address of a host named in [`crate::Remote::Unknown`]. Ignored if the side has since named
+    /// another host.
     ///
-    /// After it, [`Self::poll_transmit`] may have something.
+    /// Call [`Self::poll_transmit`] afterwards.
     pub fn locate(&mut self, now: Instant, side: Side, name: &str, address: IpAddr) {
         self.streams.iter_mut().for_each(|stream| stream.locate(now, side, name, address));
     }
 
-    /// Takes what an SDP says. A stream that does not exist is ignored.
+    /// Applies SDP parameters. An unknown stream is ignored.
     pub fn handle_update(&mut self, now: Instant, update: Update) {
         let expected = self.is_expecting();
         let (both, audio) = (self.expects_both(), self.audio());
@@ -156,18 +159,18 @@ impl Session {
             stream.update(now, &self.own, update);
             self.is_guarded = self.streams.iter().any(Stream::is_guarded);
         }
-        // Nobody is missed while on hold, nor for what was not sent during it.
+        // Restart one-way audio detection, so that time on hold does not count.
         if self.hearing.is_some() && !(both && self.expects_both() && audio == self.audio()) {
             self.watch(now);
         }
-        // The media timeout counts from the moment at which somebody should send, not from the allocation.
+        // The media timeout counts from when media is first expected, not from allocation.
         if !expected {
             self.quiet_since = now;
         }
     }
 
-    /// Takes what came to a port of a side and is no media: ICE, or a handshake of DTLS (RFC 7983). Whether it was that; then
-    /// [`Self::poll_transmit`] may have something, and after it [`Self::poll_event`].
+    /// Takes what came to a port of a side and is no media: ICE, or a handshake of DTLS (RFC 7983). Whether it was
+    /// that; then [`Self::poll_transmit`] may have something, and after it [`Self::poll_event`].
     pub fn handle_handshake(
         &mut self,
         now: Instant,
@@ -180,20 +183,20 @@ impl Session {
         self.guarded(stream).is_some_and(|stream| stream.handle_handshake(now, side, component, source, datagram))
     }
 
-    /// Does what is due in handshakes, as [`Self::handle_handshake`].
+    /// Runs due handshake timers. Poll afterwards as for [`Self::handle_handshake`].
     pub fn drive_handshakes(&mut self, now: Instant) {
         if self.is_guarded {
             self.streams.iter_mut().for_each(|stream| stream.drive_handshakes(now));
         }
     }
 
-    /// When something is due in handshakes, if there are any.
+    /// The next handshake deadline, if any.
     #[must_use]
     pub fn next_handshake(&self) -> Option<Instant> {
         if self.is_guarded { self.streams.iter().filter_map(Stream::next_handshake).min() } else { None }
     }
 
-    /// The next datagram that a handshake wants sent.
+    /// The next handshake datagram to send.
     pub fn poll_transmit(&mut self, now: Instant) -> Option<Transmit> {
         let own = &self.own;
         let take = |(index, stream): (usize, &mut Stream)| {
@@ -203,11 +206,11 @@ impl Session {
         self.streams.iter_mut().enumerate().find_map(take)
     }
 
-    /// Decrypts what came from a side, if it is encrypted between us and its party, before anything else is done with it; answers how
-    /// long it is now.
+    /// Decrypts an incoming packet in place if we terminate SRTP for that side, and returns its new length. Must
+    /// precede all other processing.
     ///
     /// # Errors
-    /// Why it is dropped; it is counted already.
+    /// The drop reason; the drop is already counted.
     pub fn open(
         &mut self,
         now: Instant,
@@ -222,11 +225,11 @@ impl Session {
         }
     }
 
-    /// Encrypts what is in the first `length` bytes of `buffer` for a side, if it is encrypted between us and its party, with
-    /// [`srtp::TRAILER`] bytes of room behind it; answers how long it is now.
+    /// Encrypts the first `length` bytes of `buffer` if we terminate SRTP for that side, and returns the new length.
+    /// The buffer needs [`srtp::TRAILER`] spare bytes.
     ///
     /// # Errors
-    /// Why it must not be sent.
+    /// The reason that the packet must not be sent.
     pub fn seal(
         &mut self,
         side: Side,
@@ -243,7 +246,7 @@ impl Session {
 
     /// Decides on one packet that arrived from `source` at our socket for that side, stream and component.
     ///
-    /// After it, [`Self::poll_event`] may have something.
+    /// Call [`Self::poll_event`] afterwards.
     pub fn handle_packet(
         &mut self,
         now: Instant,
@@ -259,21 +262,21 @@ impl Session {
         }
     }
 
-    /// Notes that the keys of a side do not open what came from `source` to its port.
+    /// Records that a packet from `source` could not be decrypted with the side's keys.
     pub fn handle_foreign(&mut self, side: Side, stream: u8, source: SocketAddr) {
         if let Some(stream) = self.streams.get_mut(usize::from(stream)) {
             stream.note_foreign(side, source);
         }
     }
 
-    /// Counts a packet from that side that was dropped outside: cut off, or not taken by the socket.
+    /// Counts a packet from that side that the worker dropped, because it was truncated or sending failed.
     pub fn handle_drop(&mut self, side: Side, stream: u8, reason: Reason) {
         if let Some(stream) = self.streams.get_mut(usize::from(stream)) {
             stream.drop_packet(side, reason);
         }
     }
 
-    /// Something that a packet brought, or nothing.
+    /// The next pending event, if any.
     pub fn poll_event(&mut self) -> Option<Event> {
         let take = |(index, stream): (usize, &mut Stream)| {
             let number = u8::try_from(index).unwrap_or(u8::MAX);
@@ -289,7 +292,7 @@ impl Session {
         self.streams.iter_mut().enumerate().find_map(take)
     }
 
-    /// How far the packets of an encrypted side have come, if that is to be told. There may be more than one.
+    /// The next SRTP index report that is due, if any. Call repeatedly.
     pub fn poll_progress(&mut self, now: Instant) -> Option<Event> {
         if !self.is_guarded {
             return None;
@@ -302,7 +305,7 @@ impl Session {
         self.streams.iter_mut().enumerate().find_map(take)
     }
 
-    /// Looks at the media timeout: [`Event::Silence`] when nobody who should has sent for so long.
+    /// Checks the media timeout, and returns [`Event::Silence`] if no expected sender has sent within it.
     pub fn handle_timeout(&mut self, now: Instant) -> Option<Event> {
         if !self.is_expecting() {
             self.quiet_since = now;
@@ -318,7 +321,7 @@ impl Session {
         Some(Event::Silence { quiet: now.since(self.quiet_since) })
     }
 
-    /// When [`Self::handle_timeout`] has something to decide, if nothing arrives until then.
+    /// When [`Self::handle_timeout`] is due, if nothing arrives before then.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.is_expecting().then(|| self.silence_due())
@@ -328,9 +331,9 @@ impl Session {
         self.quiet_since.max(self.silence_told) + self.silence
     }
 
-    /// The call is answered: both sides are expected from now on, however long it has rung.
+    /// The call was answered: media is expected from both sides from now on, however long it rang.
     ///
-    /// After it, [`Self::poll_transmit`] may have something.
+    /// Call [`Self::poll_transmit`] afterwards.
     pub fn handle_answer(&mut self, now: Instant) {
         self.quiet_since = now;
         self.own.is_answered = true;
@@ -338,13 +341,13 @@ impl Session {
         self.watch(now);
     }
 
-    /// Looks from now on whether both sides send in the first stream that is in use, which in a voice call is the audio.
+    /// Starts one-way audio detection on the first stream in use, which is the audio in a voice call.
     pub fn watch(&mut self, now: Instant) {
         self.hearing = self.streams.get(self.audio()).map(|stream| Hearing::new(now, come(stream)));
     }
 
-    /// [`Event::Unheard`] or [`Event::Unreadable`], when nothing was heard for `patience` of a side that should send, since it was
-    /// watched. Once.
+    /// Returns [`Event::Unheard`] or [`Event::Unreadable`], once, if a side that should send has delivered no media for
+    /// `patience` since detection started.
     pub fn poll_unheard(&mut self, now: Instant, patience: Duration) -> Option<Event> {
         let hearing = self.hearing?;
         if now.since(hearing.since()) < patience {
@@ -358,7 +361,7 @@ impl Session {
         hearing.verdict(come(self.streams.get(self.audio())?))
     }
 
-    /// Packets found missing since this was last asked.
+    /// Packets lost since the previous call.
     pub fn take_lost(&mut self) -> u64 {
         let lost: u64 = self.streams.iter().map(Stream::lost).sum();
         let new = lost.saturating_sub(self.lost_told);
@@ -366,28 +369,28 @@ impl Session {
         new
     }
 
-    /// The figures so far.
+    /// The statistics so far.
     #[must_use]
     pub fn stats(&self) -> Stats {
         Stats { streams: self.streams.iter().map(Stream::stats).collect(), failed: false }
     }
 
-    /// A stream, if some side is encrypted between us and its party: calls without keys pay for no more than this question.
+    /// The stream, if we terminate encryption for any side. Unencrypted calls pay only for this check.
     fn guarded(&mut self, stream: u8) -> Option<&mut Stream> {
         if self.is_guarded { self.streams.get_mut(usize::from(stream)) } else { None }
     }
 
-    /// In the audio both sides are known and should send: nobody is on hold.
+    /// Whether both sides of the audio stream are known and should send, so neither is on hold.
     fn expects_both(&self) -> bool {
         self.streams.get(self.audio()).is_some_and(Stream::expects_both)
     }
 
-    /// The first stream that is in use; some are refused.
+    /// The first stream in use, skipping rejected ones.
     fn audio(&self) -> usize {
         self.streams.iter().position(Stream::is_live).unwrap_or(0)
     }
 
-    /// In some stream both sides should send.
+    /// Whether both sides should send in any stream.
     fn is_expecting(&self) -> bool {
         self.streams.iter().any(Stream::expects_both)
     }

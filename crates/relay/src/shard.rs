@@ -1,8 +1,8 @@
-//! The actor of a shard: starts its worker thread, starts it again when it dies, and publishes its figures.
+//! The actor for a relay shard: starts and restarts its worker thread, and publishes its metrics.
 //!
-//! One actor a shard and not one a session: a session has no behaviour that the worker does not already give it, an
-//! actor costs 5 KB where a session costs 1.5, and every update would hop twice. The call's own actor is the one that a
-//! session belongs to; a session that its worker loses says so with [`crate::Event::Released`].
+//! There is one actor per shard rather than per session: the worker already provides all session behaviour, an actor
+//! costs 5 KB against a session's 1.5 KB, and every update would need two hops. A session belongs to its call's actor,
+//! which gets [`crate::Event::Released`] if the worker loses the session.
 
 use crate::Reason;
 use crate::counters::Gauges;
@@ -13,24 +13,24 @@ use std::collections::VecDeque;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How often figures go to the metrics recorder.
+/// The interval for publishing metrics.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
-/// A worker that dies more often than this within [`RESTART_WINDOW`] takes its actor with it.
+/// If the worker dies more often than this within [`RESTART_WINDOW`], its actor fails too.
 const RESTARTS: usize = 3;
 const RESTART_WINDOW: Duration = Duration::from_secs(60);
 
-/// What the actor of a shard tells itself.
+/// A shard actor's internal messages.
 #[derive(Debug)]
 pub enum ShardMessage {
-    /// Publish the figures.
+    /// Publish the metrics.
     Publish,
-    /// The worker thread ended without having been told to.
+    /// The worker thread exited unexpectedly.
     WorkerDied,
 }
 
 struct Shard;
 
-/// What a shard actor is started with.
+/// A shard actor's start arguments.
 struct Arguments {
     handle: Handle,
     index: usize,
@@ -43,12 +43,12 @@ struct State {
     deaths: VecDeque<Instant>,
 }
 
-/// Starts the actor and the worker of shard `index`, linked under `supervisor`. It stops with its worker when it is
-/// told to stop, and fails when the worker dies four times in a minute.
+/// Starts the actor and worker of shard `index`, linked under `supervisor`. Stopping the actor stops the worker. The
+/// actor fails if the worker dies four times in a minute.
 ///
 /// # Errors
 ///
-/// [`SpawnErr`] when the system refuses the thread or its descriptors.
+/// [`SpawnErr`] if the thread or its descriptors cannot be created.
 pub async fn spawn_shard(
     handle: &Handle,
     index: usize,
@@ -88,7 +88,7 @@ impl Actor for Shard {
     async fn post_stop(&self, _: ActorRef<ShardMessage>, state: &mut State) -> Result<(), ActorProcessingErr> {
         state.handle.shared.shards[state.index].queue.stop();
         if let Some(thread) = state.thread.take() {
-            // It ends within a nap; still, a runtime thread is not the one to wait for it.
+            // The thread exits within one sleep interval, but a runtime thread must not block on it.
             tokio::task::spawn_blocking(move || thread.join()).await?.map_err(|_| "the relay worker panicked")?;
         }
         publish(&state.handle, state.index);
@@ -101,7 +101,7 @@ impl State {
         let myself = myself.clone();
         let ended = move |exit| {
             if exit == Exit::Failed {
-                // An actor that is gone needs no word of it.
+                // If the actor is gone, there is nothing to notify.
                 let _ = myself.cast(ShardMessage::WorkerDied);
             }
         };
@@ -123,7 +123,7 @@ impl State {
     }
 }
 
-/// Hands what has been counted since the last time to the metrics recorder.
+/// Reports the counts since the last call to the metrics recorder.
 fn publish(handle: &Handle, index: usize) {
     let shard = &handle.shared.shards[index];
     let mut now = Gauges { refused: shard.queue.refused(), ..Gauges::default() };
@@ -138,7 +138,7 @@ fn publish(handle: &Handle, index: usize) {
     metrics::counter!("tandem_queue_full_total", "queue" => "relay").increment(now.refused - before.refused);
     *before = now;
     drop(before);
-    // Sessions and ports are of the whole relay: the first shard speaks for all.
+    // These gauges cover the whole relay, so only the first shard sets them.
     if index == 0 {
         let all = handle.gauges();
         metrics::gauge!("tandem_relay_sessions").set(all.sessions as f64);

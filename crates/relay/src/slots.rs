@@ -1,4 +1,4 @@
-//! The sessions of one worker, found by the token that epoll gives back for a socket.
+//! One worker's sessions, indexed by their sockets' epoll tokens.
 
 use crate::command::Endpoints;
 use crate::event::{Events, Tap};
@@ -8,21 +8,21 @@ use clock::Instant;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 
-/// A session with the sockets that it decides over.
+/// A session and its sockets.
 pub(crate) struct Slot {
     pub(crate) id: SessionId,
     pub(crate) session: Session,
     pub(crate) endpoints: Endpoints,
     pub(crate) events: Events,
-    /// Who wants copies of its RTCP.
+    /// The receiver of RTCP copies, if any.
     pub(crate) tap: Option<Tap>,
-    /// For each RTP and RTCP socket the low bits of the round in which it was last ready: see the worker.
+    /// For each RTP and RTCP socket, the low bits of the loop iteration in which it was last ready: see the worker.
     pub(crate) ready: SmallVec<[[[u16; 2]; 2]; 1]>,
-    /// When a handshake of it goes on, as it was when it last did.
+    /// The next handshake deadline, as of the last handshake step.
     pub(crate) due: Option<Instant>,
 }
 
-/// Names one socket: slot, stream, side and component.
+/// An epoll token that identifies one socket by slot, stream, side and component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Token {
     pub(crate) slot: u32,
@@ -95,7 +95,7 @@ impl Slots {
         self.slots.iter_mut().flatten().map(|slot| &mut **slot)
     }
 
-    /// Takes everything out.
+    /// Removes all sessions.
     pub(crate) fn drain(&mut self) -> impl Iterator<Item = Box<Slot>> {
         self.by_id.clear();
         self.free.clear();

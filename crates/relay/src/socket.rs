@@ -10,15 +10,15 @@ use std::os::fd::{AsFd, BorrowedFd};
 /// A socket for RTP or RTCP.
 pub(crate) struct MediaSocket {
     socket: UdpSocket,
-    /// Where it is bound to all addresses of the machine.
+    /// Present if the socket is bound to the wildcard address.
     asked: Option<Box<Asked>>,
 }
 
-/// Which address of the machine the party sends to. The kernel would answer from that of the route, and the party's firewall or
-/// NAT lets only the one pass that was asked.
+/// The local address that the party sends to. The kernel would pick the source address by route, but the party's
+/// firewall or NAT only accepts replies from this one.
 #[derive(Default)]
 struct Asked {
-    /// That of the last packet, whoever sent it.
+    /// The destination of the last packet from any source.
     last: Cell<Option<IpAddr>>,
     party: Cell<Option<IpAddr>>,
 }
@@ -31,7 +31,7 @@ impl MediaSocket {
         Ok((length, source))
     }
 
-    /// The last packet was the party's.
+    /// Confirms that the last packet came from the party.
     pub(crate) fn confirm(&self) {
         if let Some(asked) = &self.asked {
             asked.party.set(asked.last.get());
@@ -41,7 +41,7 @@ impl MediaSocket {
     pub(crate) fn send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<usize> {
         match self.asked.as_ref().and_then(|asked| asked.party.get()) {
             Some(from) => match anywhere::send(&self.socket, packet, to, from) {
-                // An address that this machine has no more.
+                // The machine no longer has that address.
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => self.socket.send_to(packet, to),
                 sent => sent,
             },
@@ -60,11 +60,11 @@ impl AsFd for MediaSocket {
     }
 }
 
-/// Binds the RTP and the RTCP socket of a pair.
+/// Binds the RTP and RTCP sockets of a pair.
 ///
 /// # Errors
 ///
-/// [`Error::DescriptorsExhausted`], or [`Error::Io`] when a port is taken by somebody else.
+/// [`Error::DescriptorsExhausted`], or [`Error::Io`] if a port is already in use.
 pub(crate) fn open_pair(address: IpAddr, port: u16, dscp: u8) -> Result<[MediaSocket; 2], Error> {
     let rtp = open(SocketAddr::new(address, port), dscp)?;
     let rtcp = open(SocketAddr::new(address, port | 1), dscp)?;

@@ -1,4 +1,4 @@
-//! Starts and joins the worker threads: alone, as here, or one a shard actor.
+//! Starts and joins worker threads, either standalone or for a shard actor.
 
 use crate::handle::Handle;
 use crate::worker::Worker;
@@ -10,14 +10,14 @@ use std::thread::JoinHandle;
 /// How a worker thread ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// It was told to.
+    /// It was asked to stop.
     Stopped,
     /// It panicked or epoll failed; its sessions have been released.
     Failed,
 }
 
-/// The relay with worker threads of its own and nobody who restarts them: for tests, benchmarks and small tools. The
-/// switch uses [`Handle::prepare`] and [`crate::spawn_shard`].
+/// A relay with its own unsupervised worker threads, for tests, benchmarks and small tools. The switch uses
+/// [`Handle::prepare`] and [`crate::spawn_shard`].
 pub struct Relay {
     handle: Handle,
     threads: Vec<JoinHandle<()>>,
@@ -28,7 +28,7 @@ impl Relay {
     ///
     /// # Errors
     ///
-    /// [`Error::Options`], or [`Error::Io`] when the system refuses descriptors or threads.
+    /// [`Error::Options`], or [`Error::Io`] if descriptors or threads cannot be created.
     pub fn start(options: Options) -> Result<Self, Error> {
         let mut relay = Self { handle: Handle::prepare(options)?, threads: Vec::new() };
         for index in 0..relay.handle.shards() {
@@ -63,7 +63,7 @@ impl Drop for Relay {
     }
 }
 
-/// Starts the thread of one shard; `ended` is called on it when all its sessions are gone.
+/// Starts one shard's thread, which calls `ended` once all its sessions are gone.
 pub(crate) fn start_worker(
     handle: &Handle,
     index: usize,

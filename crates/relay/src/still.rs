@@ -1,5 +1,5 @@
-//! A relay without threads and sockets: it gives ports out and takes them back as the other does, and no packet passes.
-//! For simulations, in which nothing may happen but by their clock.
+//! A null relay without threads or sockets. It allocates and frees ports like the real one, but forwards nothing. For
+//! simulations, where everything must follow the simulated clock.
 
 use crate::event::Events;
 use crate::port_pool::Pair;
@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
-/// The ports of a session, in any order: a pair a side of each stream.
+/// A session's ports, unordered: one pair per side and stream.
 pub(crate) type Pairs = SmallVec<[Pair; 2]>;
 
 /// The first stream of a session that passes no packets, for a simulation to work out who would hear whom.
@@ -23,7 +23,7 @@ pub struct StillSession {
     pub remote_ports: [Option<u16>; 2],
 }
 
-/// The sessions that are open.
+/// The null relay's open sessions.
 #[derive(Default)]
 pub(crate) struct Still(Mutex<BTreeMap<SessionId, (Pairs, Events, StillSession)>>);
 
@@ -60,7 +60,7 @@ impl Still {
         }
     }
 
-    /// Ends a session: `give_back` takes its ports before its last event is told.
+    /// Ends a session. `give_back` receives its ports before the last event is emitted.
     pub(crate) fn release(&self, id: SessionId, give_back: impl FnOnce(Pairs)) {
         let Some((pairs, events, _)) = self.0.lock().remove(&id) else { return };
         give_back(pairs);

@@ -1,7 +1,7 @@
-//! Which ports are sent to though they belong to no call.
+//! Detects ports that receive stray media without belonging to a call.
 //!
-//! A process that has died leaves parties behind who go on sending: for a second or two where another node takes their calls over,
-//! for minutes where nobody does. Its successor must not give such a port to a new call, whose parties would hear a stranger.
+//! After a crash, parties keep sending: for a second or two if another node takes over their calls, otherwise for
+//! minutes. The new process must not give such a port to a new call, whose parties would hear a stranger.
 
 use crate::Options;
 use crate::port_pool::Pair;
@@ -9,14 +9,14 @@ use crate::socket::open;
 use std::collections::HashSet;
 use std::net::SocketAddr;
 
-/// So many ports are listened to at once: each takes a descriptor.
+/// The number of ports probed at once; each needs a descriptor.
 const AT_ONCE: usize = 2_048;
 
-/// The pairs to whose RTP port something comes within [`Options::listens`].
+/// The pairs whose RTP port receives a packet within [`Options::listens`].
 pub(crate) fn find(options: &Options, pairs: &[Pair]) -> HashSet<Pair> {
     let mut found = HashSet::new();
     for some in pairs.chunks(AT_ONCE) {
-        // What cannot be opened now is found out when a call is to have it.
+        // Skip ports that cannot be bound; allocation detects them later.
         let opened = |pair: &Pair| {
             let address = options.addresses[usize::from(pair.address)];
             Some((*pair, open(SocketAddr::new(address, pair.port), options.dscp).ok()?))

@@ -9,7 +9,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
-/// A level-triggered epoll set: a socket that was not emptied is reported again.
+/// A level-triggered epoll set: a socket that was not drained is reported again.
 pub(crate) struct Poller(OwnedFd);
 
 impl Poller {

@@ -1,12 +1,13 @@
-//! A packet thread: waits for its sockets, passes each packet to the session core, obeys, and rests for a moment.
+//! The packet thread: waits on its sockets, passes each packet to the session core, carries out the verdict, and sleeps
+//! briefly.
 //!
-//! A round is one epoll wait and what it reported. Waking up is as dear as moving a packet, so a worker whose rounds
-//! follow closely naps between them and finds a batch; one with little to do sleeps in epoll. The receiving sockets are
-//! level-triggered and read once a round: the usual one has a single packet, and a second read only to hear that it is
-//! empty would cost more than epoll's own look. A socket that was ready in the round before as well is read on, up to a
-//! limit that keeps a flooded port from starving the others.
+//! A round is one epoll wait and the handling of its events. A wakeup costs as much as forwarding a packet, so a busy
+//! worker sleeps between rounds to batch packets, while an idle one blocks in epoll. Sockets are level-triggered and
+//! read once per round: most have a single packet, and a second read just to find the socket empty costs more than
+//! epoll's own check. A socket that was also ready in the previous round is read repeatedly, up to a limit that keeps a
+//! flooded port from starving the others.
 //!
-//! It never logs a packet and never allocates for one; whoever taps a session's RTCP does that for himself.
+//! The worker never logs or allocates per packet; only an RTCP tap might.
 
 use crate::command::{Change, Command, Endpoint, Endpoints, Found, Opening};
 use crate::counters::Tally;
@@ -26,11 +27,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-/// Sockets that one wait reports at most.
+/// Maximum sockets reported per wait.
 const BATCH: usize = 512;
-/// Packets read at most from one socket in a round.
+/// Maximum packets read from one socket per round.
 const BURST: usize = 16;
-/// Larger than any packet that Ethernet carries; what fills it was cut off, and is dropped.
+/// Larger than any Ethernet packet. A packet that fills the buffer was truncated and is dropped.
 const PACKET_BYTES: usize = 2048;
 
 pub(crate) struct Worker {
@@ -42,7 +43,7 @@ pub(crate) struct Worker {
     tally: Tally,
     cpu: Duration,
     next_tick: Instant,
-    /// Handshakes that go on before it.
+    /// Handshake deadlines before `next_tick`.
     dues: Dues,
 }
 
@@ -55,20 +56,20 @@ impl Worker {
         Ok(Self { handle, index, poller, slots, commands, tally, cpu: Duration::ZERO, next_tick, dues })
     }
 
-    /// Works until it is told to stop.
+    /// Runs until stopped.
     pub(crate) fn run(&mut self) -> io::Result<()> {
         let (clock, nap) = (self.handle.shared.options.clock, self.handle.shared.options.nap);
         let mut ready = Ready::with_capacity(BATCH);
         let mut buffer = [0; PACKET_BYTES + srtp::TRAILER];
         let mut round = 0_u16;
-        // A former thread may have died between clearing the wake-up and taking what waited.
+        // A previous thread may have died between clearing the wakeup and draining the queue.
         self.handle_commands(clock());
         while !self.shard().queue.is_stopped() {
             let before = clock();
             self.poller.wait(&mut ready, self.patience(before))?;
             let now = clock();
             round = round.wrapping_add(1);
-            // Commands first: who sends after an update was queued must find it done.
+            // Commands first, so that a packet sent after an update was queued sees that update.
             if ready.tokens().any(|token| token == Token::WAKEUP) {
                 self.shard().queue.wakeup.clear();
                 self.handle_commands(now);
@@ -79,7 +80,7 @@ impl Worker {
             }
             self.handle_dues(now);
             self.handle.shared.shards[self.index].counters.publish(&mut self.tally);
-            // A nap costs a second waking: it pays where a round would find several packets after it.
+            // Sleeping costs an extra wakeup, so it only pays off if several packets will accumulate.
             if now.since(before) < nap / 2 && !ready.is_full() {
                 std::thread::sleep(nap);
             }
@@ -89,9 +90,9 @@ impl Worker {
         Ok(())
     }
 
-    /// Releases every session with what is known of it; with `failed` because the worker broke.
+    /// Releases every session with its statistics so far. `failed` means that the worker crashed.
     pub(crate) fn abandon(&mut self, failed: bool) {
-        // An event sink that panics must not keep the other sessions from their end.
+        // A panicking event sink must not prevent the other sessions from being released.
         let end = |endpoints, events, stats| {
             let _ = catch_unwind(AssertUnwindSafe(|| release(&self.handle, self.index, endpoints, &events, stats)));
         };
@@ -115,14 +116,14 @@ impl Worker {
         &self.handle.shared.shards[self.index]
     }
 
-    /// How long to wait: for ever without sessions, else until the next look at the timeouts, or at a handshake.
+    /// The epoll timeout: none without sessions, otherwise until the next tick or handshake deadline.
     fn patience(&self, now: Instant) -> Option<Duration> {
         let next = self.dues.first().map_or(self.next_tick, |due| due.min(self.next_tick));
         (!self.slots.is_empty()).then(|| next.since(now))
     }
 
-    /// Moves the packets of all ready sockets. A token may be older than the commands just done: then its slot is empty,
-    /// or another session's, whose socket has nothing to read or has it early.
+    /// Forwards packets from all ready sockets. A token may predate the commands just handled; its slot is then empty
+    /// or reused, and reading the new session's socket early is harmless.
     fn handle_ready(&mut self, now: Instant, round: u16, ready: &Ready, buffer: &mut [u8]) {
         for token in ready.tokens().filter(|token| *token != Token::WAKEUP).map(Token::unpack) {
             if let Some(slot) = self.slots.at(token.slot) {
@@ -134,7 +135,7 @@ impl Worker {
 
     fn handle_commands(&mut self, now: Instant) {
         self.handle.shared.shards[self.index].queue.take(&mut self.commands);
-        // One by one out of the worker's own queue: should an event sink panic, the rest is still there to be released.
+        // Pop one at a time, so that the remaining commands can still be released if an event sink panics.
         while let Some(command) = self.commands.pop_front() {
             match command {
                 Command::Open(opening) => self.open(now, *opening),
@@ -176,7 +177,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Puts endpoints into the place of others, or of none. A session that is gone needs none.
+    /// Replaces or adds endpoints. If the session is gone, they are freed.
     fn change(&mut self, id: SessionId, change: Change) {
         let Change { endpoints: changes, hosts } = change;
         if let Some(slot) = self.slots.by_id(id) {
@@ -202,7 +203,7 @@ impl Worker {
         old: &mut SmallVec<[Endpoint; 2]>,
     ) {
         let Some(slot) = self.slots.at(index) else { return };
-        // The one before it could not be watched: its sockets would be reported under a number that is another's.
+        // The previous stream failed to register with epoll, so this one's tokens would have the wrong index.
         if usize::from(stream) > slot.endpoints.len() {
             return old.extend(sides.into_iter().flatten());
         }
@@ -235,7 +236,7 @@ impl Worker {
         }
     }
 
-    /// A party is met at the first of its addresses to which its socket can send.
+    /// Uses the first resolved address of the same family as the party's socket.
     fn locate(&mut self, now: Instant, id: SessionId, found: &Found) {
         let Some(slot) = self.slots.by_id(id) else { return };
         let sockets = slot.endpoints.first().map(|sides| &sides[found.side.index()].sockets);
@@ -263,7 +264,7 @@ impl Worker {
         }
     }
 
-    /// Looks at every session: cheaper than a timer a session that each packet would move.
+    /// Sweeps all sessions, which is cheaper than a per-session timer reset by every packet.
     fn handle_tick(&mut self, now: Instant) {
         self.next_tick = now + self.tick();
         self.dues.clear();
@@ -284,7 +285,7 @@ impl Worker {
         self.cpu = cpu;
     }
 
-    /// Goes on with the handshakes that are due.
+    /// Advances the handshakes that are due.
     fn handle_dues(&mut self, now: Instant) {
         while let Some(id) = self.dues.take(now) {
             if let Some(slot) = self.slots.by_id(id) {
@@ -300,7 +301,7 @@ impl Worker {
 }
 
 impl Slot {
-    /// Reads a ready socket: once, or on until it is empty when it was ready in the round before too.
+    /// Reads a ready socket once, or in a burst if it was also ready in the previous round.
     fn read(&mut self, now: Instant, round: u16, token: Token, buffer: &mut [u8], tally: &mut Tally) {
         let (stream, side) = (usize::from(token.stream), token.side.index());
         let Some(sides) = self.ready.get_mut(stream) else { return };
@@ -319,7 +320,7 @@ impl Slot {
         }
     }
 
-    /// The path of one packet, which is in the first `length` bytes of the buffer.
+    /// Processes one packet, held in the first `length` bytes of `buffer`.
     fn pass(
         &mut self,
         now: Instant,
@@ -347,7 +348,7 @@ impl Slot {
             Verdict::Forward { component, to, also, is_rtcp, payload_type } => {
                 self.endpoints[usize::from(stream)][side.index()].sockets[token.component as usize].confirm();
                 if let (Some(number), Some(byte)) = (payload_type, buffer.get_mut(1)) {
-                    // Beside it stands the marker (RFC 3550 §5.1).
+                    // Preserve the marker bit (RFC 3550 §5.1).
                     *byte = *byte & 0x80 | number;
                 }
                 if is_rtcp {
@@ -357,7 +358,7 @@ impl Slot {
                 let sent = sealed.and_then(|length| {
                     let from = &self.endpoints[usize::from(stream)][side.other().index()].sockets[component as usize];
                     if let Some(also) = also {
-                        // One of the two hears it.
+                        // The party listens on one of the two destinations.
                         let _ = from.send_to(&buffer[..length], also);
                     }
                     from.send_to(&buffer[..length], to).map_err(|_| Reason::Send)
@@ -377,17 +378,17 @@ impl Slot {
         }
     }
 
-    /// Does what is due in handshakes.
+    /// Runs due handshake timers.
     fn shake(&mut self, now: Instant) {
         self.session.drive_handshakes(now);
         self.answer(now);
     }
 
-    /// Sends what handshakes want sent, and tells what they have come to.
+    /// Sends pending handshake datagrams and emits the resulting events.
     fn answer(&mut self, now: Instant) {
         while let Some(Transmit { side, stream, component, to, bytes }) = self.session.poll_transmit(now) {
             let endpoint = &self.endpoints[usize::from(stream)][side.index()];
-            // What is lost is sent again.
+            // Lost datagrams are retransmitted.
             let _ = endpoint.sockets[component as usize].send_to(&bytes, to);
         }
         while let Some(event) = self.session.poll_event() {
@@ -396,7 +397,7 @@ impl Slot {
         self.due = self.session.next_handshake();
     }
 
-    /// Copies RTCP to whoever wants it, under the addresses with which it came.
+    /// Copies RTCP to the tap, if any, with its original addresses.
     fn tell(&self, token: Token, from: SocketAddr, packet: &[u8]) {
         let Some(tap) = &self.tap else { return };
         let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
@@ -406,13 +407,13 @@ impl Slot {
     }
 }
 
-/// The calendar, by which nodes tell each other when something was.
+/// The wall time, used for timestamps exchanged between nodes.
 fn calendar() -> Wall {
     let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     Wall(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
-/// Has the sockets of an endpoint reported when they can be read. Closing them ends that.
+/// Registers an endpoint's sockets with epoll. Closing them deregisters them.
 fn hear(poller: &Poller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint) -> io::Result<()> {
     [Component::Rtp, Component::Rtcp].into_iter().try_for_each(|component| {
         let token = Token { slot, stream, side, component };
@@ -420,7 +421,7 @@ fn hear(poller: &Poller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint)
     })
 }
 
-/// Closes the sockets, puts the ports back, and only then tells.
+/// Closes the sockets and frees the ports before emitting `Released`.
 fn release(handle: &Handle, index: usize, endpoints: Endpoints, events: &Events, stats: Stats) {
     handle.shared.give_back(endpoints.into_iter().flatten());
     handle.shared.shards[index].counters.sessions.fetch_sub(1, Ordering::Relaxed);

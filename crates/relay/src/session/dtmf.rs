@@ -8,12 +8,12 @@ const LAST_DIGIT: u8 = 15;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Digits {
     count: u32,
-    /// The RTP timestamp at which the current event began: all packets of one event carry it (RFC 4733 §2.2.2).
+    /// The RTP timestamp of the current event's start, which all its packets carry (RFC 4733 §2.2.2).
     current: Option<u32>,
 }
 
 impl Digits {
-    /// Takes one telephone-event packet; several of them, with their repeats, make one digit.
+    /// Processes one telephone-event packet. A digit consists of several, including retransmissions.
     pub(super) fn record(&mut self, timestamp: u32, payload: &[u8]) {
         let Some(event) = u32_at(payload, 0).map(|word| word >> 24) else { return };
         if event <= u32::from(LAST_DIGIT) && self.current != Some(timestamp) {

@@ -1,4 +1,4 @@
-//! What protects the packets of one side of a stream, and what holds them back until that is known.
+//! SRTP state for one side of a stream. Blocks packets while keys are pending.
 
 use crate::{Protection, Reason};
 use clock::{Instant, Wall};
@@ -7,14 +7,14 @@ use srtp::{Keys, Opener, Progress, Refused, Sealer};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For so long after new keys packets under the former ones may still come.
+/// How long the previous keys are still accepted after a rekey.
 const LATE: Duration = Duration::from_secs(3);
-/// So soon after new keys it is told how far packets under them have come: by then the stream has shown its numbers.
+/// Delay after new keys before the first SRTP index report; by then the stream's sequence numbers are known.
 const FIRST_TOLD: Duration = Duration::from_secs(3);
-/// And so often later. [`Progress`] bears ten minutes.
+/// The interval between later reports. A [`Progress`] stays usable for ten minutes.
 const TOLD: Duration = Duration::from_secs(300);
 
-/// The protection of one side.
+/// The SRTP state of one side.
 #[derive(Default)]
 pub(super) struct Guard {
     state: State,
@@ -26,16 +26,16 @@ pub(super) struct Guard {
 
 #[derive(Default)]
 enum State {
-    /// None that is ours: packets pass as they come.
+    /// We do not encrypt; packets pass unchanged.
     #[default]
     Open,
-    /// Encryption is agreed, and there are no keys yet: nothing passes.
+    /// Encryption is negotiated but there are no keys yet; all packets are dropped.
     Shut,
-    /// What comes is opened, what goes is sealed.
+    /// Incoming packets are decrypted and outgoing ones encrypted.
     Keyed(Box<Keyed>),
 }
 
-/// The keys of one side, at work.
+/// The active SRTP contexts of one side.
 struct Keyed {
     ours: Keys,
     theirs: Keys,
@@ -44,11 +44,11 @@ struct Keyed {
     /// The sealer's progress on the previous node. It is passed on unchanged, because a node of protocol 7 or older
     /// that takes the call over continues the original SSRCs from it.
     inherited: Option<Progress>,
-    /// For what was sealed before the keys changed, and since when they have.
+    /// The context for packets under the previous keys, and the time of the rekey.
     former: Option<(Opener, Instant)>,
-    /// The last packet was opened with the keys of now, not with the former ones.
+    /// Whether the last packet was decrypted with the current keys.
     is_current: bool,
-    /// When to tell how far it is.
+    /// When the next index report is due.
     tells: Instant,
 }
 
@@ -58,7 +58,7 @@ impl Guard {
         self.may_reuse_keys = true;
     }
 
-    /// Takes what was agreed. The same keys again go on where they are.
+    /// Applies the negotiated protection. Unchanged keys keep their indices.
     pub(super) fn set(
         &mut self,
         now: Instant,
@@ -115,12 +115,12 @@ impl Guard {
         matches!(self.state, State::Open)
     }
 
-    /// The packet that was opened last can only come from the party that is described now.
+    /// Whether the last decrypted packet must have come from the party in the current SDP.
     pub(super) fn proves(&self) -> bool {
         matches!(&self.state, State::Keyed(keyed) if keyed.is_current)
     }
 
-    /// Opens what came, in its place; answers how long it is now.
+    /// Decrypts a packet in place and returns its new length.
     pub(super) fn open(&mut self, now: Instant, is_rtcp: bool, packet: &mut [u8]) -> Result<usize, Reason> {
         match &mut self.state {
             State::Open => Ok(packet.len()),
@@ -135,7 +135,7 @@ impl Guard {
         }
     }
 
-    /// Seals what is in the first `length` bytes; answers how long it is now.
+    /// Encrypts the first `length` bytes and returns the new length.
     pub(super) fn seal(&mut self, is_rtcp: bool, buffer: &mut [u8], length: usize) -> Result<usize, Reason> {
         match &mut self.state {
             State::Open => Ok(length),
@@ -156,10 +156,10 @@ impl Guard {
         }
     }
 
-    /// How far packets to and from the side have come, if that is to be told now.
+    /// The SRTP indices for sent and received packets, if a report is due.
     pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<Box<[Progress; 2]>> {
         let State::Keyed(keyed) = &mut self.state else { return None };
-        // Somebody new speaks, and the next node has to know.
+        // A new source has appeared, which a node taking over would need to know.
         if keyed.sealer.has_news() || keyed.opener.has_news() {
             keyed.tells = keyed.tells.min(now + FIRST_TOLD);
         }

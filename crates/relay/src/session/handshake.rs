@@ -1,4 +1,4 @@
-//! A side that gets its keys by a handshake, is found by ICE, or both: its machine, and what comes of it.
+//! The ICE and DTLS state machine for one side, and its results.
 
 use super::Own;
 use super::guard::Guard;
@@ -9,25 +9,26 @@ use dtls::{Endpoint, Failure, Output};
 use srtp::Keys;
 use std::net::{IpAddr, SocketAddr};
 
-/// The machine of a side, if it has one.
+/// A side's ICE/DTLS endpoint, if it has one.
 #[derive(Default)]
 pub(super) struct Handshake {
     endpoint: Option<Box<Endpoint>>,
-    /// What is to be told; in a box, for most sessions have none.
+    /// The result to report; boxed because most sessions have none.
     outcome: Option<Box<Outcome>>,
 }
 
-/// What a handshake has come to.
+/// The result of a handshake.
 pub(super) enum Outcome {
-    /// Keys, for what is sent to the side and for what comes from it.
+    /// The keys for sending and for receiving.
     Secured([Keys; 2]),
-    /// The party wants others than those of another node.
+    /// The party wants to replace keys that another node negotiated.
     Renews,
     Failed(Failure),
 }
 
 impl Handshake {
-    /// Takes what was agreed. Before the call is answered many browsers pass over what they are told, so nobody is late yet.
+    /// Applies the negotiated parameters. The timeout does not start before the answer, because many browsers ignore
+    /// SDP until then.
     pub(super) fn update(&mut self, now: Instant, own: &Own, update: &Update) {
         let (Some(terms), Some(identity)) = (&update.handshake, &own.identity) else {
             self.endpoint = None;
@@ -52,14 +53,14 @@ impl Handshake {
         self.endpoint = Some(Box::new(endpoint));
     }
 
-    /// The host that the party has named is found.
+    /// Supplies the resolved address of the party's host.
     pub(super) fn find(&mut self, now: Instant, remote: SocketAddr) {
         if let Some(endpoint) = &mut self.endpoint {
             endpoint.find(now, remote);
         }
     }
 
-    /// The party has our description by now.
+    /// The party now has our SDP, so its handshake is expected.
     pub(super) fn expect(&mut self, now: Instant) {
         if let Some(endpoint) = &mut self.endpoint {
             endpoint.expect(now);
@@ -70,7 +71,7 @@ impl Handshake {
         self.endpoint.is_some()
     }
 
-    /// Takes a datagram that is not media (RFC 7983), where the party's SIP comes from `host`; whether it was one.
+    /// Handles a non-media datagram (RFC 7983) and returns whether it was one. `host` is the source of the party's SIP.
     pub(super) fn handle_datagram(
         &mut self,
         now: Instant,
@@ -98,7 +99,7 @@ impl Handshake {
         self.endpoint.as_ref()?.poll_timeout()
     }
 
-    /// Puts into use what has come of it; answers the next datagram to send, until there is none.
+    /// Applies the endpoint's outputs and returns the next datagram to send, if any.
     pub(super) fn poll_transmit(
         &mut self,
         now: Instant,
@@ -127,7 +128,7 @@ impl Handshake {
     }
 }
 
-/// What a handshake exports has the lengths of its suite.
+/// Converts DTLS-exported keys, which always have the right lengths for their suite.
 pub(super) fn srtp_keys(found: &dtls::Keys) -> Option<[Keys; 2]> {
     let suite = found.suite.name().parse().ok()?;
     Some([Keys::from_bytes(suite, &found.ours).ok()?, Keys::from_bytes(suite, &found.theirs).ok()?])

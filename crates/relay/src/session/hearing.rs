@@ -1,21 +1,21 @@
-//! Who has been heard since a call was answered: one-way audio is noticed while the call is up, not in its record.
+//! Detects one-way audio after the answer, so that it is noticed during the call and not only in the CDR.
 
 use crate::{Event, Side};
 use clock::Instant;
 
-/// So many packets of a party of which none can be opened are no accident: a second of audio.
+/// This many undecryptable packets, one second of audio, indicate a key mismatch.
 const FOREIGN: u32 = 50;
 
-/// What has come of each side.
+/// Packet counts per side.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Come {
-    /// Packets of media.
+    /// Media packets.
     pub(super) heard: [u64; 2],
-    /// Packets from hosts of the party that its keys do not open.
+    /// Packets from the party's hosts that failed to decrypt.
     pub(super) foreign: [u32; 2],
 }
 
-/// What had come of each side when it began to be watched.
+/// The packet counts when detection started.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hearing {
     since: Instant,
@@ -31,7 +31,7 @@ impl Hearing {
         self.since
     }
 
-    /// What there is to tell, now that so much has come; nothing if both sides were heard.
+    /// The event to report given the current counts; `None` if both sides sent media.
     pub(super) fn verdict(self, now: Come) -> Option<Event> {
         let heard = |side: Side| now.heard[side.index()] > self.before.heard[side.index()];
         let foreign = |side: Side| now.foreign[side.index()].saturating_sub(self.before.foreign[side.index()]);

@@ -1,39 +1,40 @@
-//! Where a side is: from where its packets are taken, and where to we send (symmetric RTP, RFC 4961), learnt so that nobody
-//! else can use it.
+//! Latching (symmetric RTP, RFC 4961): decides which source a side's packets are accepted from and where we send, while
+//! resisting hijacking.
 //!
-//! What SDP says is the anchor, and the host of the party's SIP comes next: [`Fit`]. Whoever fits better takes the place of
-//! one who fits worse; among equals the first one stays. It gives way only
+//! The SDP address ranks highest, then the host of the party's SIP: see [`Fit`]. A better-ranked source replaces a
+//! worse one; among equals, the first stays latched. It is replaced only by:
 //!
-//! - to its own stream: the same SSRC goes on elsewhere with its next numbers, which only who has heard it can know;
-//! - to another port of the same host, once it has been silent for a moment, and until it speaks again;
-//! - to any other stream in the first seconds after the call was answered or its descriptions changed, if it has been silent
-//!   since, and again until it speaks.
+//! - its own stream: the same SSRC continues from another address with the next sequence numbers, which only an
+//!   observer of the stream can know;
+//! - another port of the same host, after a short silence and until the original source resumes;
+//! - any other stream in the first seconds after the answer or an SDP change, if the original source has been silent
+//!   since, again until it resumes.
 //!
-//! Whoever is not known by his host must first show a stream: two packets in sequence of one SSRC, so that a scan that tries
-//! every port with a packet each binds nothing.
+//! A source on an unknown host must first send two consecutive packets of one SSRC, so a port scan with one packet per
+//! port never latches.
 
 use clock::Instant;
 use sip::Realm;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-/// How long after a description a side may still turn out to be elsewhere.
+/// How long after an SDP a side may still latch to another address.
 const WINDOW: Duration = Duration::from_secs(3);
-/// After so long without a packet the same stream may go on from another place.
+/// Silence after which the same stream may continue from another address.
 const PAUSE: Duration = Duration::from_millis(100);
-/// After so long without a packet another port of the same host may speak.
+/// Silence after which another port of the same host is accepted.
 const GONE: Duration = Duration::from_millis(500);
-/// After so long without a report they may come from another port: the usual interval is 5 s (RFC 3550 §6.2).
+/// Silence after which RTCP is accepted from another port. The usual report interval is 5 s (RFC 3550 §6.2).
 const REPORTS: Duration = Duration::from_secs(15);
-/// Whoever says that so many packets more have come than were sent hears all of them twice: half a second of audio.
+/// A party that reports this many more packets than were sent is receiving duplicates. Equals half a second of audio.
 const TWICE: i32 = 25;
-/// So many packets may be lost, or not have been sent, before a stream goes on elsewhere.
+/// Maximum sequence gap for a stream that continues from another address.
 const MOST_AHEAD: u16 = 3000;
 
-/// Where to send to: one place, or two where only the party knows which is right.
+/// The destination, plus a second one if it is unknown which the party listens on.
 pub(super) type Places = (SocketAddr, Option<SocketAddr>);
 
-/// What tells an RTP packet from those of other streams.
+/// The SSRC and sequence number that tie a packet to its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Numbers {
     pub(super) ssrc: u32,
@@ -49,84 +50,84 @@ impl Numbers {
         Self { sequence: self.sequence.wrapping_sub(1), ..self }
     }
 
-    /// Whether it goes on from `last`.
+    /// Whether this packet continues the stream after `last`.
     fn follows(self, last: Self) -> bool {
         self.ssrc == last.ssrc && (1..=MOST_AHEAD).contains(&self.sequence.wrapping_sub(last.sequence))
     }
 }
 
-/// A stream of somebody who is not known, and what would prove it; datagrams have no numbers.
+/// An unverified source and the packet that would confirm it. Plain datagrams have no numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Probation {
     source: SocketAddr,
     next: Option<Numbers>,
 }
 
-/// How well a source fits what is known of a side.
+/// How well a source matches the side's known addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
     Stranger,
-    /// The host from which its SIP comes, or its audio did before it named another port.
+    /// The source host of its SIP, or of its audio before it signalled another port.
     Known,
-    /// Another port of the host that its SDP names.
+    /// Another port of the host in its SDP.
     Host,
-    /// What its SDP names.
+    /// The address in its SDP.
     Exact,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Learn {
-    /// The address that SDP names. It stays while a side wants nothing.
+    /// The address in the SDP. It is kept while the side signals no address.
     signalled: Option<SocketAddr>,
-    /// The port of a host that SDP names, and that nobody has found yet.
+    /// The SDP port, while the SDP host is unresolved.
     port: Option<u16>,
     /// The host from which the party's SIP comes.
     sip: Option<IpAddr>,
-    /// The signalled host as it is seen from here, as learnt before it named another port.
+    /// The signalled host's address as seen from here, learnt before the port changed.
     outside: Option<IpAddr>,
-    /// Where the party wants everything, by ICE. It may send from elsewhere.
+    /// The destination selected by ICE. The party may send from other addresses.
     chosen: Option<SocketAddr>,
-    /// Who is heard.
+    /// The latched source.
     source: Option<SocketAddr>,
-    /// Whom `source` stands in for: he is back with his next packet.
+    /// The source that `source` temporarily replaces; its next packet latches it again.
     former: Option<SocketAddr>,
-    /// Who was heard before SDP named another address: what is still on its way passes, and binds nothing.
+    /// The source before the SDP address changed. Its packets still in flight are forwarded but do not latch.
     left: Option<SocketAddr>,
-    /// It was heard where SDP names it, and has gone to another host since.
+    /// The party sent from its SDP address and has since moved to another host.
     has_gone: bool,
-    /// It is reached where it is heard and also where SDP names it.
+    /// The party receives at both the latched and the SDP address.
     is_reached: bool,
-    /// The most packets that it has reported lost since it is heard there.
+    /// The highest loss count that it has reported since latching.
     lost: i32,
-    /// From where something came that is no audio, while there was none.
+    /// The source of a non-media packet received before any media.
     sign: Option<SocketAddr>,
     last: Option<Numbers>,
     heard: Instant,
-    /// When a description last changed anything, or the call was answered.
+    /// The time of the last SDP change or of the answer.
     told: Instant,
 }
 
 impl Learn {
-    /// Where the party should be, as long as nothing better is known.
+    /// Sets the party's expected host, unless one is already known.
     pub(super) fn expect(&mut self, host: IpAddr) {
         if !host.is_unspecified() {
             self.sip.get_or_insert(host);
         }
     }
 
-    /// The host from which the party's SIP comes. Another one than before: it has changed its network.
+    /// Sets the source host of the party's SIP. A different host means that it has changed networks.
     pub(super) fn meet(&mut self, host: IpAddr) {
         if self.sip.replace(host).is_some_and(|former| former != host) {
             self.outside = None;
         }
     }
 
-    /// Takes the address from SDP. Another one than before forgets who was heard, but for where a host is that only changes its
-    /// port, as for a fax. No address changes nothing: the party is where it was.
+    /// Applies the SDP address. A new address resets latching, but keeps the host's outside address if only the port
+    /// changed, as for a fax. `None` changes nothing.
     pub(super) fn signal(&mut self, now: Instant, address: Option<SocketAddr>) {
         let Some(address) = address.filter(is_usable) else { return };
         if self.signalled.is_none() {
-            // Who has spoken before he was described is there until somebody fits better.
+            // A source that sent before its SDP arrived stays latched until a better match appears.
             (self.signalled, self.port, self.told) = (Some(address), None, now);
         } else if self.signalled != Some(address) {
             let is_same_host = Some(address.ip()) == self.signalled_ip();
@@ -140,7 +141,7 @@ impl Learn {
         }
     }
 
-    /// SDP names a host that nobody has found yet, with this port.
+    /// The SDP names an unresolved host with this port.
     pub(super) fn search(&mut self, now: Instant, port: u16) {
         if self.signalled.is_some() {
             *self = self.anew(now);
@@ -152,23 +153,23 @@ impl Learn {
         Self { sip: self.sip, last: self.last, told: now, lost: i32::MIN, ..Self::default() }
     }
 
-    /// Another party will be here, of whom nothing is known.
+    /// Resets the state for a new, unknown party.
     pub(super) fn forget(&mut self) {
         let is_first = self.signalled.is_none() && self.source.is_none();
         *self = Self { sip: self.sip.filter(|_| is_first), ..Self::default() };
     }
 
-    /// The call was answered, or what the party said of itself has changed: it may turn out to be elsewhere.
+    /// Reopens the latching window after the answer or a change in the party's SDP.
     pub(super) const fn reopen(&mut self, now: Instant) {
         self.told = now;
     }
 
-    /// Where the party wants everything, if it chooses that by ICE (RFC 8445 §8.1.1).
+    /// Sets the destination selected by ICE (RFC 8445 §8.1.1).
     pub(super) const fn choose(&mut self, address: Option<SocketAddr>) {
         self.chosen = address;
     }
 
-    /// Whether this is a host of the party, as far as anybody has said.
+    /// Whether `source` is on one of the party's known hosts.
     pub(super) fn knows(&self, source: SocketAddr) -> bool {
         self.fit(source) > Fit::Stranger
     }
@@ -178,10 +179,10 @@ impl Learn {
         self.sip
     }
 
-    /// The party reports so many packets lost that were sent to it.
+    /// Records the cumulative loss that the party reports for our packets.
     pub(super) fn note_lost(&mut self, lost: i32) {
         self.lost = self.lost.max(lost);
-        // A lost packet that comes late, or another source that is heard, also lowers the count, but never below zero.
+        // Late packets or a new source also lower the count, but never below zero.
         self.is_reached |= lost <= self.lost.min(0) - TWICE && matches!(self.places(), Some((_, Some(_))));
     }
 
@@ -195,12 +196,13 @@ impl Learn {
         self.signalled.map(|signalled| signalled.ip())
     }
 
-    /// Where to send: to where the side was heard from, and also to where its SDP says, unless that means nothing here. A host
-    /// that sends from another port than it names either is behind a NAT that has numbered it anew, or listens where it said; who
-    /// listens at both says so in its reports. Addresses of the loopback network are all of one host: the same port is the same socket.
+    /// The destinations: the latched source, plus the SDP address unless that is unusable from here. A host that sends
+    /// from a port other than the signalled one is either behind a NAT or listens on the signalled port; if it receives
+    /// on both, its RTCP reports show duplicates. All loopback addresses are one host, so the same port is the same
+    /// socket.
     ///
-    /// Before it was heard, its host is sought outside its NAT. Most NATs keep the port, and a party that waits for the first
-    /// packet would wait for ever otherwise.
+    /// Before any packet arrives, we send to the host's address outside its NAT. Most NATs preserve the port, and a
+    /// party that waits for our first packet would otherwise wait forever.
     pub(super) fn places(&self) -> Option<Places> {
         if let Some(chosen) = self.chosen {
             return Some((chosen, None));
@@ -227,8 +229,7 @@ impl Learn {
         })
     }
 
-    /// Whether a valid RTP packet from `source` is this side's. `probation` remembers the last stream that was not yet
-    /// believed.
+    /// Whether a valid RTP packet from `source` belongs to this side. `probation` holds the last unconfirmed stream.
     pub(super) fn accept_rtp(
         &mut self,
         now: Instant,
@@ -236,7 +237,7 @@ impl Learn {
         numbers: Numbers,
         probation: &mut Option<Probation>,
     ) -> bool {
-        // What comes of a party that has chosen was opened with its keys.
+        // With ICE, the packet has already been authenticated with the party's keys.
         let is_its = self.chosen.is_some() || self.accept(now, source, Some(numbers), probation);
         if is_its {
             self.last = Some(numbers);
@@ -244,13 +245,13 @@ impl Learn {
         is_its
     }
 
-    /// The next packet with these numbers was opened with the party's keys: nobody else can have sent it, so it need not be known by its
-    /// host, nor be the second one.
+    /// Marks the packet with these numbers as authenticated by the party's keys, so it needs neither a known host nor
+    /// probation.
     pub(super) const fn prove(&mut self, numbers: Numbers) {
         self.last = Some(numbers.former());
     }
 
-    /// The same for a datagram of which nothing can be read: two from one source are a stream.
+    /// Like `accept_rtp` for an opaque datagram. Two from one source count as a stream.
     pub(super) fn accept_datagram(
         &mut self,
         now: Instant,
@@ -260,8 +261,8 @@ impl Learn {
         self.accept(now, source, None, probation)
     }
 
-    /// Something that is no audio, and only tells where a party is that has said nothing yet: a report, or what keeps a NAT open
-    /// (RFC 6263 §4). Whether it comes from the party.
+    /// Whether an RTCP report or keepalive (RFC 6263 §4) comes from the party. Such packets only locate a party that
+    /// has not sent media yet.
     pub(super) fn accept_sign(&mut self, source: SocketAddr, probation: &mut Option<Probation>) -> bool {
         if self.chosen.is_some() {
             return true;
@@ -293,7 +294,7 @@ impl Learn {
         true
     }
 
-    /// Binds `source`, if it may take the place of whoever is bound.
+    /// Latches onto `source` if it may replace the current one.
     fn follow(
         &mut self,
         now: Instant,
@@ -311,7 +312,7 @@ impl Learn {
             return self.bind(source, None);
         }
         if goes_on && quiet >= PAUSE {
-            // Its SIP will come from there too, or be silent.
+            // Its SIP will also come from the new host, or not at all.
             self.sip = Some(source.ip());
             return self.bind(source, None);
         }
@@ -347,7 +348,7 @@ impl Learn {
     }
 }
 
-/// Whether a packet proves a stream of `source`: the one before it was of the same.
+/// Whether a packet confirms a stream from `source`, because the previous one belonged to the same stream.
 fn shows(probation: &mut Option<Probation>, source: SocketAddr, numbers: Option<Numbers>) -> bool {
     if *probation == Some(Probation { source, next: numbers }) {
         *probation = None;
@@ -357,7 +358,7 @@ fn shows(probation: &mut Option<Probation>, source: SocketAddr, numbers: Option<
     false
 }
 
-/// Where the RTCP of a side that has a port of its own for it comes from. It tells nothing of the audio.
+/// Latching for a side's separate RTCP port. It does not affect RTP latching.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reports {
     signalled: Option<SocketAddr>,
@@ -366,7 +367,7 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    /// Takes the address from SDP.
+    /// Applies the SDP address.
     pub(super) fn signal(&mut self, address: Option<SocketAddr>) {
         let address = address.filter(is_usable);
         if address.is_some() && address != self.signalled {
@@ -374,7 +375,7 @@ impl Reports {
         }
     }
 
-    /// Whether a valid packet from `source` is this side's: of the host that the audio comes from, or where SDP says.
+    /// Whether a valid packet from `source` belongs to this side: it comes from the audio's host or the SDP address.
     pub(super) fn accept(&mut self, now: Instant, source: SocketAddr, audio: &Learn) -> bool {
         let host = source.ip();
         let is_host = audio.bound_ip().map_or(audio.fit(source) > Fit::Stranger, |bound| bound == host);
@@ -406,7 +407,7 @@ impl Reports {
     }
 }
 
-/// An address of hold in the old way (0.0.0.0, RFC 3264 §8.4), port 0 or a group is nobody to talk to.
+/// False for an old-style hold address (0.0.0.0, RFC 3264 §8.4), port 0, multicast and broadcast.
 fn is_usable(address: &SocketAddr) -> bool {
     let ip = address.ip();
     let broadcast = matches!(ip, IpAddr::V4(v4) if v4.is_broadcast());

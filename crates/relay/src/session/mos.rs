@@ -1,11 +1,11 @@
-//! An estimate of what a listener thinks: the E-model (ITU-T G.107) reduced to delay, loss and codec.
+//! MOS estimation: the E-model (ITU-T G.107) reduced to delay, loss and codec.
 
 /// The rating of an undisturbed connection with default values (G.107 §7.7).
 const BEST: f32 = 93.2;
-/// What a receiver's buffer and one frame add to the delay, in milliseconds, besides twice the jitter.
+/// Delay added by the receiver's buffer and one frame, in milliseconds, on top of twice the jitter.
 const RECEIVER_DELAY_MS: f32 = 40.0;
 
-/// How a codec suffers (ITU-T G.113 appendix I): its own impairment, and its robustness against loss.
+/// A codec's equipment impairment and packet-loss robustness factors (ITU-T G.113 appendix I).
 const fn impairment(payload_type: u8) -> (f32, f32) {
     match payload_type {
         // G.729 with its built-in concealment.
@@ -14,7 +14,7 @@ const fn impairment(payload_type: u8) -> (f32, f32) {
         4 => (15.0, 16.1),
         // GSM full rate.
         3 => (26.0, 43.0),
-        // G.711 with concealment; also what is said of codecs that the model has no figures for.
+        // G.711 with concealment; also the default for codecs without published values.
         _ => (0.0, 25.1),
     }
 }

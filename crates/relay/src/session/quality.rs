@@ -1,15 +1,15 @@
-//! Loss and jitter of what arrives from one side, as RFC 3550 appendix A.3 and A.8 count them, and what comes too late to be heard.
+//! Measures loss and jitter from one side (RFC 3550 A.3 and A.8), and counts packets too late for playout.
 
 use super::rtp::Header;
 use clock::Instant;
 
 /// A forward jump of this many packets is a gap; a larger one a restart of the sender (RFC 3550 A.1).
 const MAX_DROPOUT: u16 = 3000;
-/// So far behind, a packet is late and not a restart.
+/// A packet up to this far behind is late, not a restart.
 const MAX_MISORDER: u16 = 100;
 /// A step of more than a second between two packets is a pause in speech or a new clock, and says nothing of jitter.
 const MAX_STEP_S: f32 = 1.0;
-/// How far behind its time a packet may be for the buffer of most listeners.
+/// The playout delay that most jitter buffers tolerate, in seconds.
 const BUFFER_S: f32 = 0.2;
 
 /// The state of reception from one side over all the SSRCs that it used.
@@ -17,9 +17,9 @@ const BUFFER_S: f32 = 0.2;
 pub(super) struct Reception {
     received: u64,
     bytes: u64,
-    /// Expected in sequences that are over.
+    /// Packets expected in earlier sequences.
     expected_before: u64,
-    /// They came, and too late for the listener's buffer.
+    /// Packets that arrived too late for the listener's jitter buffer.
     late: u64,
     jitter_sum_s: f64,
     jitter_samples: u32,
@@ -40,7 +40,7 @@ struct Source {
     restart: Option<u16>,
     timestamp: u32,
     arrived: Instant,
-    /// How far the last packet was behind its time.
+    /// How late the last packet was, in seconds.
     behind_s: f32,
 }
 
@@ -73,7 +73,7 @@ impl Reception {
         }
         let ahead = header.sequence.wrapping_sub(source.highest);
         if ahead == 0 || ahead > u16::MAX - MAX_MISORDER {
-            // Late or twice: it fills its gap, and says nothing of jitter.
+            // Late or duplicate: it counts as received, but not towards jitter.
             return;
         }
         if ahead > MAX_DROPOUT {
@@ -118,8 +118,8 @@ impl Reception {
         self.jitter_samples = self.jitter_samples.saturating_add(1);
     }
 
-    /// What was held up on its way comes all at once, until that has made up for the pause. Where packets go on at their pace instead, the sender
-    /// has paused or the way has become longer, and the listener's buffer follows.
+    /// Counts late packets. Packets delayed in transit arrive in a burst until they catch up. If they continue at the
+    /// normal pace instead, the sender paused or the path got longer, and the listener's buffer adapts.
     fn note_late(&mut self, source: &mut Source, came_s: f32, sent_s: f32) {
         let makes_up = came_s < sent_s / 2.0;
         let before = if makes_up { source.behind_s } else { 0.0 };
@@ -135,7 +135,7 @@ impl Reception {
         self.bytes
     }
 
-    /// The SSRC that was heard last.
+    /// The most recent SSRC.
     pub(super) fn ssrc(&self) -> Option<u32> {
         self.source.map(|source| source.ssrc)
     }
@@ -157,7 +157,7 @@ impl Reception {
         self.expected().saturating_sub(self.received)
     }
 
-    /// Packets that came more than once, as far as no missing ones hide them.
+    /// Duplicate packets; losses may hide some.
     pub(super) fn repeated(&self) -> u64 {
         self.received.saturating_sub(self.expected())
     }
@@ -166,7 +166,7 @@ impl Reception {
         self.percent(self.lost())
     }
 
-    /// What a listener does not hear: it is lost, or comes too late for his buffer.
+    /// The percentage of packets that the listener misses, whether lost or too late for the jitter buffer.
     pub(super) fn missed_percent(&self) -> f32 {
         self.percent(self.lost() + self.late)
     }

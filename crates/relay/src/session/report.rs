@@ -1,9 +1,9 @@
-//! What RTCP reports of one side tell: its round trip to the relay, and what it says of the audio that it hears.
+//! Derives a side's round-trip time to the relay, and its reported loss, from RTCP.
 
 use super::rtcp::Heard;
 use clock::Instant;
 
-/// A round trip that took longer is a clock gone wrong.
+/// A longer round trip indicates a faulty clock.
 const MAX_ROUND_TRIP_S: f32 = 30.0;
 
 /// The last sender report that passed to the other side, so that its answer can be timed (RFC 3550 §6.4.1).
@@ -31,8 +31,8 @@ impl Reported {
         self.packets = self.packets.saturating_add(1);
     }
 
-    /// Takes a report block. The round trip runs from when the relay passed the sender report on until now, less the
-    /// time that this side kept it: no clock but ours is in it.
+    /// Processes a report block. The round trip is the time since the relay forwarded the sender report, minus the
+    /// side's delay (DLSR), so it depends only on our clock.
     pub(super) fn record(&mut self, now: Instant, heard: Heard, sent: &Sent) {
         self.loss_percent = Some(f32::from(heard.fraction_lost) * 100.0 / 256.0);
         let Some((_, passed)) = sent.last.filter(|(ntp, _)| heard.last_report != 0 && *ntp == heard.last_report) else {

@@ -8,12 +8,12 @@ const RECEIVER_REPORT: u8 = 201;
 const TYPES: std::ops::RangeInclusive<u8> = 192..=223;
 const BLOCK: usize = 24;
 
-/// What the relay reads of a compound packet: of several reports the last one.
+/// The fields that the relay reads from a compound packet. If there are several reports, the last one wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Reports {
-    /// The middle 32 bits of the NTP time of a sender report: what the other end gives back as LSR.
+    /// The middle 32 bits of a sender report's NTP time, which the other end returns as LSR.
     pub(super) sent: Option<u32>,
-    /// What this end says of the audio that it hears.
+    /// The sender's reception report.
     pub(super) heard: Option<Heard>,
 }
 
@@ -22,7 +22,7 @@ pub(super) struct Reports {
 pub(super) struct Heard {
     /// Lost since the report before, in 256ths.
     pub(super) fraction_lost: u8,
-    /// Lost since the audio began; below zero where packets have come twice.
+    /// Cumulative packets lost; negative if there were duplicates.
     pub(super) lost: i32,
     /// LSR: which of our sender reports it saw last; 0 when none.
     pub(super) last_report: u32,
@@ -30,12 +30,12 @@ pub(super) struct Heard {
     pub(super) delay: u32,
 }
 
-/// RTCP on an RTP port, by the second byte (RFC 5761 §4).
+/// Whether a packet on the RTP port is RTCP, judging by its second byte (RFC 5761 §4).
 pub(super) fn is_muxed(packet: &[u8]) -> bool {
     packet.get(1).is_some_and(|second| TYPES.contains(second))
 }
 
-/// SRTCP, of which no more than the first eight bytes can be read (RFC 3711 §3.4).
+/// Whether a packet looks like SRTCP, of which only the first eight bytes are readable (RFC 3711 §3.4).
 pub(super) fn is_encrypted(packet: &[u8]) -> bool {
     packet.len() > 8 && packet[0] >> 6 == 2 && is_muxed(packet)
 }
@@ -74,7 +74,7 @@ fn last_block(report: &[u8], start: usize, count: usize) -> Option<Option<Heard>
     let at = start + last * BLOCK;
     let heard = Heard {
         fraction_lost: *report.get(at + 4)?,
-        // 24 bits with their sign, behind the fraction.
+        // A signed 24-bit value after the fraction.
         lost: (u32_at(report, at + 4)?.cast_signed() << 8) >> 8,
         last_report: u32_at(report, at + 16)?,
         delay: u32_at(report, at + 20)?,
@@ -112,7 +112,7 @@ pub(super) mod tests {
     #[test]
     fn a_sender_report_with_a_block_and_a_description() {
         let mut heard = block(64, 7, 9);
-        // Two more have come than were sent.
+        // Two more packets arrived than were sent.
         heard[5..8].copy_from_slice(&[0xff, 0xff, 0xfe]);
         let mut packet = report(SENDER_REPORT, 0x1234_5678, &[heard]);
         packet.extend_from_slice(&[0x81, 202, 0, 1, 0, 0, 0, 1]);

@@ -1,28 +1,29 @@
 //! The RTP header (RFC 3550 §5.1), read in place.
 
-/// Reads a 32-bit number at a place; `None` past the end.
+/// Reads a big-endian `u32` at an offset; `None` past the end.
 pub(super) fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
     bytes.get(at..at.checked_add(4)?)?.try_into().ok().map(u32::from_be_bytes)
 }
 
-/// Reads a 16-bit number at a place; `None` past the end.
+/// Reads a big-endian `u16` at an offset; `None` past the end.
 pub(super) fn u16_at(bytes: &[u8], at: usize) -> Option<u16> {
     bytes.get(at..at.checked_add(2)?)?.try_into().ok().map(u16::from_be_bytes)
 }
 
-/// What the relay reads of a packet.
+/// The header fields that the relay uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Header {
     pub(super) payload_type: u8,
     pub(super) sequence: u16,
     pub(super) timestamp: u32,
     pub(super) ssrc: u32,
-    /// Where the payload begins and ends, contributing sources, extension and padding left out.
+    /// The payload's start and end offsets, excluding CSRCs, extension and padding.
     pub(super) payload: (u16, u16),
 }
 
 impl Header {
-    /// `None` for what is not RTP version 2 with everything that its first byte promises (RFC 3550 A.1).
+    /// Returns `None` unless the packet is RTP version 2 and contains everything its first byte declares (RFC 3550
+    /// A.1).
     pub(super) fn parse(packet: &[u8]) -> Option<Self> {
         let (&[first, second], length) = (packet.first_chunk::<2>()?, packet.len());
         if first >> 6 != 2 || length < 12 {

@@ -1,4 +1,4 @@
-//! One stream of two sides: the path of a packet.
+//! One media stream between two sides: the packet path.
 
 use super::dtmf::Digits;
 use super::guard::Guard;
@@ -18,10 +18,10 @@ use srtp::Progress;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// The clock that is assumed where SDP gave no list of payloads: that of all the narrow-band codecs.
+/// The clock rate assumed if the SDP lists no payloads; all narrowband codecs use it.
 const DEFAULT_CLOCK_HZ: u32 = 8000;
 
-/// What came of a side that is no RTP.
+/// Counters for a side's non-RTP datagrams.
 #[derive(Clone, Copy, Default)]
 struct Datagrams {
     packets: u64,
@@ -29,22 +29,22 @@ struct Datagrams {
     last: Option<Instant>,
 }
 
-/// What is known of one side.
+/// The state of one side.
 #[derive(Default)]
 struct Party {
     rtp: Learn,
     rtcp: Reports,
     probation: Option<Probation>,
-    /// Its description is agreed.
+    /// Whether its offer/answer exchange is complete.
     is_described: bool,
-    /// The host that it named and that was not found when it did.
+    /// The host and port in its SDP, if the host was unresolved at the time.
     host: Option<(Option<Arc<str>>, u16)>,
-    /// It has said that nothing at all is to be sent to it.
+    /// Its SDP has no address, so nothing is sent to it, not even RTCP.
     is_deaf: bool,
     rtcp_mux: bool,
     receives: bool,
     sends: bool,
-    /// How its packets are to be read once they are decrypted.
+    /// The format of its packets after decryption.
     protocol: Protocol,
     guard: Guard,
     handshake: Handshake,
@@ -56,7 +56,7 @@ struct Party {
     sent: Sent,
     reported: Reported,
     dropped: Drops,
-    /// Packets from its own hosts that its keys do not open.
+    /// Packets from its own hosts that failed to decrypt.
     foreign: u32,
     payload: Option<u8>,
     last_sign: Option<Instant>,
@@ -66,7 +66,7 @@ struct Party {
 #[derive(Default)]
 pub(super) struct Stream {
     parties: [Party; 2],
-    /// Sides whose first packet has come and is to be told.
+    /// The side whose first packet is waiting to be reported.
     first: Option<Side>,
 }
 
@@ -92,12 +92,12 @@ impl Stream {
         party.update(now, own, update);
     }
 
-    /// Some party has keys with us, or is to have some.
+    /// Whether we terminate, or will terminate, encryption for either party.
     pub(super) fn is_guarded(&self) -> bool {
         self.parties.iter().any(|party| party.handshake.is_some() || !party.guard.is_open())
     }
 
-    /// Takes a datagram of a handshake or of ICE; whether it was one.
+    /// Handles a DTLS or ICE datagram and returns whether it was one.
     pub(super) fn handle_handshake(
         &mut self,
         now: Instant,
@@ -116,7 +116,7 @@ impl Stream {
         }
     }
 
-    /// Does what is due in handshakes.
+    /// Runs due handshake timers.
     pub(super) fn drive_handshakes(&mut self, now: Instant) {
         for party in &mut self.parties {
             party.handshake.handle_timeout(now, party.last_sign);
@@ -124,7 +124,7 @@ impl Stream {
         }
     }
 
-    /// When the next of that is.
+    /// The next handshake deadline.
     pub(super) fn next_handshake(&self) -> Option<Instant> {
         let timers = |party: &Party| {
             [party.handshake.poll_timeout(), party.rtcp_dtls.as_ref().and_then(|dtls| dtls.poll_timeout())]
@@ -144,13 +144,13 @@ impl Stream {
         })
     }
 
-    /// What a handshake has come to, once.
+    /// Takes a handshake's result, if there is one.
     pub(super) fn take_outcome(&mut self) -> Option<(Side, Outcome)> {
         let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
         parties.find_map(|(side, party)| Some((side, party.handshake.take_outcome()?)))
     }
 
-    /// Decrypts what came from a side.
+    /// Decrypts a packet from a side.
     pub(super) fn open(
         &mut self,
         now: Instant,
@@ -162,7 +162,7 @@ impl Stream {
         opened.inspect_err(|reason| self.drop_packet(side, *reason))
     }
 
-    /// Encrypts what is to be sent to a side.
+    /// Encrypts a packet for a side.
     pub(super) fn seal(
         &mut self,
         side: Side,
@@ -182,12 +182,12 @@ impl Stream {
         })
     }
 
-    /// Where the parties are, as far as that is known before their media.
+    /// Sets the parties' expected hosts before any media arrives.
     pub(super) fn expect(&mut self, hosts: [IpAddr; 2]) {
         self.parties.iter_mut().zip(hosts).for_each(|(party, host)| party.rtp.expect(host));
     }
 
-    /// A host that a side has named is found.
+    /// Supplies the resolved address of a host in a side's SDP.
     pub(super) fn locate(&mut self, now: Instant, side: Side, name: &str, address: IpAddr) {
         let party = &mut self.parties[side.index()];
         if let Some((Some(host), port)) = &party.host
@@ -199,7 +199,7 @@ impl Stream {
         }
     }
 
-    /// The call was answered: the callee's gateway may take over from what has played until now.
+    /// Reopens latching on answer, because the callee's gateway may replace the early media source.
     pub(super) fn reopen(&mut self, now: Instant) {
         for party in &mut self.parties {
             party.rtp.reopen(now);
@@ -218,7 +218,7 @@ impl Stream {
     ) -> Verdict {
         let (from, to) = self.of(side);
         let decided = if from.protocol == Protocol::Srtp && !to.guard.is_open() {
-            // What only the parties can read cannot be sealed for one of them once more.
+            // An end-to-end encrypted packet cannot be re-encrypted for the other side.
             Err(Reason::Keyless)
         } else if component == Component::Rtcp || from.multiplexes(packet) {
             from.handle_rtcp(now, component, source, packet, to)
@@ -253,22 +253,23 @@ impl Stream {
         self.first.take()
     }
 
-    /// Both sides are known, and each should send what the other takes. Who is on hold, or holds, need not send anything.
+    /// Whether both sides are known and should send. Neither side of a hold needs to send.
     pub(super) fn expects_both(&self) -> bool {
         self.parties.iter().all(|party| party.is_described && party.sends && party.receives)
     }
 
-    /// Somebody may send.
+    /// Whether either side may send.
     pub(super) fn is_live(&self) -> bool {
         self.parties.iter().any(|party| party.sends)
     }
 
-    /// Packets of media taken from each side so far.
+    /// Media packets received from each side so far.
     pub(super) fn received(&self) -> [u64; 2] {
         self.parties.each_ref().map(Party::received)
     }
 
-    /// Packets from hosts of each party that its keys do not open. Whoever else tries keys says nothing of the party.
+    /// Packets from each party's hosts that failed to decrypt. Other sources say nothing about the party and are not
+    /// counted.
     pub(super) fn foreign(&self) -> [u32; 2] {
         self.parties.each_ref().map(|party| party.foreign)
     }
@@ -278,7 +279,8 @@ impl Stream {
         party.foreign = party.foreign.saturating_add(u32::from(party.rtp.knows(source)));
     }
 
-    /// When RTP or RTCP last came from a side. RTCP counts: a party that sends no comfort noise is alive all the same.
+    /// When RTP or RTCP last arrived from either side. RTCP counts because a party that sends no comfort noise is still
+    /// alive.
     pub(super) fn last_sign(&self) -> Option<Instant> {
         self.parties.iter().filter_map(|party| party.last_sign).max()
     }
@@ -294,7 +296,7 @@ impl Stream {
     }
 }
 
-/// How packets are to be read behind this protection.
+/// The packet format that the relay sees under this protection.
 const fn readable(protocol: Protocol, protection: &Protection) -> Protocol {
     match (protocol, protection) {
         (Protocol::Srtp, Protection::Awaited | Protection::Keys { .. }) => Protocol::Rtp,
@@ -317,13 +319,13 @@ impl Party {
         {
             self.rtp.reopen(now);
         }
-        // Who is found by ICE often names no address at all.
+        // An ICE party often signals no address.
         self.is_deaf = update.remote == Remote::Nowhere && !is_found;
         self.is_described = update.stage == Stage::Agreed;
         self.rtcp_mux = update.rtcp_mux;
         (self.sends, self.receives) = flows;
         self.protocol = update.protocol;
-        // The call may not have heard yet that there are keys.
+        // Keep the handshake's keys, which the call may not know about yet.
         if !(has_shaken && self.handshake.is_some() && update.protection == Protection::Awaited) {
             self.guard.set(now, own.wall(now), update.protection, update.progress);
         }
@@ -354,7 +356,7 @@ impl Party {
         self.rtcp.signal(if self.rtcp_mux { Some(rtp) } else { rtcp.or_else(after) });
     }
 
-    /// Another party takes this side; the figures stay those of the side.
+    /// Resets this side for a new party, keeping its statistics.
     fn leave(&mut self, now: Instant, own: &Own, protocol: Protocol) {
         self.rtp.forget();
         self.rtcp = Reports::default();
@@ -366,7 +368,7 @@ impl Party {
         self.payloads.clear();
     }
 
-    /// What keeps a NAT open is never encrypted.
+    /// Decrypts a packet. NAT keepalives are never encrypted.
     fn open(&mut self, now: Instant, component: Component, packet: &mut [u8]) -> Result<usize, Reason> {
         if self.protocol != Protocol::Datagrams && keepalive::is_one(packet) {
             return Ok(packet.len());
@@ -381,8 +383,8 @@ impl Party {
         own.unwrap_or(&mut self.guard)
     }
 
-    /// The source is looked at before anything else that may speak against a packet: whoever is on hold, or sends what was not
-    /// agreed, is where it comes from all the same.
+    /// Handles an RTP packet. Latching comes before the other checks, because a party that is on hold or sends an
+    /// unnegotiated payload still reveals its address.
     fn handle_rtp(&mut self, now: Instant, source: SocketAddr, packet: &[u8], to: &Self) -> Result<Verdict, Reason> {
         let Some(header) = Header::parse(packet) else {
             if keepalive::is_one(packet) && self.is_awaited() {
@@ -404,8 +406,8 @@ impl Party {
         if !self.sends {
             return Err(Reason::Held);
         }
-        // What was not agreed passes as it would without a relay: noise in pauses, a codec that was offered and is not in the
-        // answer, or a modem for which two gateways change the codec between themselves.
+        // Unnegotiated payloads pass as they would without a relay: comfort noise, a codec that was offered but not
+        // answered, or a modem codec that two gateways switch to between themselves.
         let payload = self.payload(header.payload_type);
         let kind = payload.map_or(PayloadKind::Other, |payload| payload.kind);
         let jitter_clock_hz = payload.filter(|_| kind == PayloadKind::Audio).map_or(0, |payload| payload.clock_hz);
@@ -434,7 +436,8 @@ impl Party {
         if !self.is_awaited() {
             return Err(Reason::Early);
         }
-        // The last audio before a stream went over to fax would be a fax with a wrong number to its receiver.
+        // Drop late audio after a switch to fax; the receiver would read it as a fax packet with a wrong sequence
+        // number.
         let is_late = |header: Header| Some(header.ssrc) == self.reception.ssrc();
         if self.reception.ssrc().is_some() && Header::parse(packet).is_some_and(is_late) {
             return Err(Reason::Payload);
@@ -453,12 +456,12 @@ impl Party {
         Ok(Verdict::Forward { component: Component::Rtp, to, also, is_rtcp: false, payload_type: None })
     }
 
-    /// Whether anything may come of it: it is described, or may answer an offer.
+    /// Whether packets are expected from this side: its SDP is negotiated, or it may answer an offer.
     const fn is_awaited(&self) -> bool {
         self.is_described || self.sends
     }
 
-    /// Where media for this side goes, if it takes any.
+    /// This side's media destinations, if it receives media.
     fn places(&self) -> Result<Places, Reason> {
         if !self.receives {
             return Err(Reason::Held);
@@ -470,7 +473,7 @@ impl Party {
         self.reception.received() + self.datagrams.packets
     }
 
-    /// RTCP passes on hold too (RFC 3264 §5.1), but to nobody who wants nothing at all (§8.4).
+    /// RTCP is forwarded on hold too (RFC 3264 §5.1), but not to a side without an address (§8.4).
     fn handle_rtcp(
         &mut self,
         now: Instant,
@@ -499,7 +502,7 @@ impl Party {
         self.reported.count();
         if let Some(heard) = reports.heard {
             self.reported.record(now, heard, &to.sent);
-            // What came here twice it hears twice, wherever it is.
+            // Discount duplicates that reached the relay, which the party receives twice wherever it listens.
             let repeated = i32::try_from(to.reception.repeated()).unwrap_or(i32::MAX);
             self.rtp.note_lost(heard.lost.saturating_add(repeated));
         }
@@ -514,14 +517,14 @@ impl Party {
         Ok(Verdict::Forward { component, to, also, is_rtcp: is_readable, payload_type: None })
     }
 
-    /// Whether a packet on the RTP port is RTCP: where that was agreed, or its type stands for no payload (RFC 5761 §4). Some
-    /// do so unasked, and may send nothing else while they are muted.
+    /// Whether a packet on the RTP port is RTCP: rtcp-mux was negotiated, or its type matches no payload (RFC 5761 §4).
+    /// Some peers multiplex without negotiating, and may send nothing else while muted.
     fn multiplexes(&self, packet: &[u8]) -> bool {
         let is_payload = || packet.get(1).is_some_and(|second| self.payload(second & 0x7f).is_some());
         self.protocol != Protocol::Datagrams && rtcp::is_muxed(packet) && (self.rtcp_mux || !is_payload())
     }
 
-    /// What a payload type carries, if it was negotiated; without a list every type is taken for speech.
+    /// Looks up a negotiated payload type. Without a list, every type is treated as audio.
     fn payload(&self, number: u8) -> Option<Payload> {
         if self.payloads.is_empty() {
             let (kind, clock_hz) = (PayloadKind::Audio, DEFAULT_CLOCK_HZ);
