@@ -2,7 +2,7 @@
 
 use model::digits::{E164, MAX_DIGITS, Prefix};
 
-/// Fewest digits of an international number without its `+`.
+/// Minimum digits of an international number without its `+`.
 const SHORTEST_INTERNATIONAL: usize = 7;
 
 /// What kind of number was called.

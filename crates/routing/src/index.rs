@@ -2,36 +2,36 @@
 
 use model::digits::Prefix;
 
-/// An immutable set of prefixes, each with a value of 32 bits.
+/// An immutable set of prefixes, each with a 32-bit value.
 ///
-/// The prefixes stand sorted in one array, each beside the place of the longest other prefix that begins it. The greatest
-/// prefix not above a number, or one of those that begin it, is then the longest match: about twenty bytes a prefix,
-/// however long.
+/// The prefixes are sorted in one array, each with the index of its parent: the longest other entry that is a prefix of
+/// it. The longest match for a number is then the greatest entry not above it, or one of that entry's ancestors. This
+/// takes about 20 bytes per prefix, regardless of length.
 #[derive(Clone, Debug, Default)]
 pub struct PrefixIndex {
     entries: Vec<Entry>,
-    /// Where the entries of each value of the leading digits begin.
+    /// The first entry for each value of the leading digits.
     directory: Vec<u32>,
-    /// How many leading digits that are.
+    /// The number of leading digits that the directory indexes.
     leading: u32,
 }
 
-/// All of a prefix beside each other: one look into memory gives it whole.
+/// All data of one prefix, stored together so that one memory access fetches it.
 #[derive(Clone, Copy, Debug)]
 struct Entry {
     word: u64,
     value: u32,
-    /// The place of the longest other prefix that begins this one.
+    /// The index of the longest other entry that is a prefix of this one.
     parent: u32,
 }
 
 const NO_PARENT: u32 = u32::MAX;
 
 impl PrefixIndex {
-    /// Of prefixes in ascending order, each once.
+    /// Builds the index from unique prefixes in ascending order.
     ///
     /// # Panics
-    /// They are not in order: the caller's mistake, never an operator's.
+    /// If they are not in order, which is a bug in the caller and cannot result from configuration.
     #[must_use]
     pub fn build(sorted: impl Iterator<Item = (Prefix, u32)>) -> Self {
         let mut index = Self::default();
@@ -53,13 +53,13 @@ impl PrefixIndex {
         index
     }
 
-    /// How many prefixes it holds.
+    /// The number of prefixes.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether it holds none.
+    /// Whether the index is empty.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.entries.is_empty()
@@ -71,7 +71,7 @@ impl PrefixIndex {
         self.entries.capacity() * size_of::<Entry>() + self.directory.capacity() * 4
     }
 
-    /// The prefixes that begin `number`, the longest first, each with its value.
+    /// The prefixes of `number`, longest first, each with its value.
     pub fn matches(&self, number: Prefix) -> impl Iterator<Item = (Prefix, u32)> + '_ {
         let mut at = self.last_up_to(number.word());
         std::iter::from_fn(move || {
@@ -87,13 +87,13 @@ impl PrefixIndex {
         })
     }
 
-    /// The longest prefix that begins `number`, with its value.
+    /// The longest prefix of `number`, with its value.
     #[must_use]
     pub fn longest(&self, number: Prefix) -> Option<(Prefix, u32)> {
         self.matches(number).next()
     }
 
-    /// The place of the greatest word that is not above `limit`.
+    /// The index of the greatest word <= `limit`.
     fn last_up_to(&self, limit: u64) -> Option<usize> {
         if self.entries.is_empty() {
             return None;
@@ -105,8 +105,9 @@ impl PrefixIndex {
         above.checked_sub(1)
     }
 
-    /// Two slots a prefix at most, and a million in all. They count in tens, not by patterns of bits: of sixteen patterns six
-    /// are no digit, so a million of those would tell five digits apart, not six, and a large country fill a few slots.
+    /// Builds the directory, with at most two slots per prefix and a million in total. Slots are indexed in decimal,
+    /// not by nibble: six of sixteen nibble values are not digits, so a million slots would cover only five digits
+    /// instead of six, and a large country would crowd into a few slots.
     fn fill_directory(&mut self) {
         self.leading = (self.entries.len() * 2).max(1).ilog10().clamp(1, MOST_LEADING);
         let mut place = 0;
@@ -121,11 +122,11 @@ impl PrefixIndex {
     }
 }
 
-/// The most digits that a directory counts in.
+/// Maximum number of digits that the directory indexes.
 const MOST_LEADING: u32 = 6;
 
-/// The first `leading` symbols of a packed word as a decimal number: never less for a greater word. `*` and `#`, greater
-/// than any digit, count as nines with all that follows them.
+/// The first `leading` symbols of a packed word as a decimal number, monotonic in the word. `*` and `#` sort above all
+/// digits, so they and everything after them count as nines.
 const fn slot_of(word: u64, leading: u32) -> usize {
     let mut nibbles = word >> (64 - 4 * leading);
     let signs = nibbles & ((nibbles << 1) | (nibbles << 2)) & 0x0088_8888;

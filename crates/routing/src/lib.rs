@@ -1,7 +1,7 @@
-//! What is decided by the tables: a prefix index, and the planning of a call's attempts.
+//! Routing decisions from the tables: a prefix index, and the planning of a call's attempts.
 //!
-//! Pure: no file, no clock, no randomness. Time comes in as [`clock::Wall`], chance as a seed. What is published to the calls is a
-//! [`View`], immutable, shared and built beside the path of calls.
+//! Pure: no file access, clock or randomness. Time is passed in as [`clock::Wall`], and randomness as a seed. Calls
+//! read an immutable, shared [`View`], which is built off the call path.
 
 mod called;
 pub mod index;

@@ -1,4 +1,4 @@
-//! The planning of a call: from the called number to an ordered list of attempts, with the reason for each.
+//! Route selection: turns a called number into an ordered list of attempts, with the reason for each.
 
 mod advice;
 mod forwarders;
@@ -28,20 +28,20 @@ use smallvec::SmallVec;
 use std::fmt;
 use std::sync::Arc;
 
-/// How many numbers are looked at for one call: each may lead to five others.
+/// Maximum DIDs examined per call; each may forward to five others.
 const MAX_NUMBERS: u32 = 256;
 
-/// Who calls.
+/// The source of a call.
 #[derive(Clone, Copy, Debug)]
 pub enum Origin<'a> {
-    /// A partner.
+    /// A trunk.
     Trunk(&'a Trunk),
-    /// A line.
+    /// A SIP user.
     User(&'a User),
 }
 
 impl<'a> Origin<'a> {
-    /// Whose it is.
+    /// The owning account.
     #[must_use]
     pub const fn account(self) -> Option<&'a Name> {
         match self {
@@ -59,7 +59,7 @@ impl<'a> Origin<'a> {
         }
     }
 
-    /// What its own row says of numbers.
+    /// Its own numbering settings, without the account's defaults.
     #[must_use]
     pub fn numbering(self) -> Option<&'a Numbering> {
         match self {
@@ -72,35 +72,35 @@ impl<'a> Origin<'a> {
 /// A call to plan.
 #[derive(Clone, Copy, Debug)]
 pub struct Query<'a> {
-    /// Who calls.
+    /// The source of the call.
     pub origin: Origin<'a>,
-    /// An international number (its `+` may be missing), an emergency number, `urn:service:sos`, or the name of a user of the
-    /// same account. A tech prefix must be stripped before.
+    /// An international number (its `+` may be missing), an emergency number, `urn:service:sos`, or the name of a user
+    /// of the same account. A tech prefix must be stripped before.
     pub called: &'a str,
-    /// The number that the caller shows; may be empty.
+    /// The caller ID; may be empty.
     pub caller: &'a str,
-    /// When, for opening hours.
+    /// The time of the call, for opening hours.
     pub at: Wall,
-    /// Decides between trunks of equal priority.
+    /// The random seed for choosing between trunks of equal priority.
     pub seed: u64,
     /// Whether [`Plan::candidates`] is filled.
     pub explain: bool,
-    /// How trunks have carried calls of late; absent if nobody knows.
+    /// Recent trunk quality statistics, if available.
     pub quality: Option<&'a Quality>,
 }
 
-/// What to try, in order. Never empty.
+/// The attempts for a call, in order. Never empty.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// In the order of trying.
+    /// In the order in which they are tried.
     pub attempts: SmallVec<[Attempt; 4]>,
     /// The routing number of a ported number.
     pub lrn: Option<E164>,
-    /// The number of ours that was called.
+    /// The DID that was called.
     pub number: Option<Arc<Number>>,
-    /// Whether it is an emergency call: it passes whatever limits there are.
+    /// Whether it is an emergency call, which bypasses all limits.
     pub emergency: bool,
-    /// For `route` only: every trunk looked at, and what became of it.
+    /// For `route` only: every trunk considered, with the decision on it.
     pub candidates: Vec<Candidate>,
 }
 
@@ -111,12 +111,12 @@ pub enum Target {
     Trunk(Arc<Trunk>),
     /// To the contact that a trunk registered with us.
     Registered(Arc<Trunk>),
-    /// To the contacts of a line.
+    /// To the contacts of a SIP user.
     User(Arc<User>),
 }
 
 impl Target {
-    /// Whether both lead to the same place.
+    /// Whether both are the same destination.
     #[must_use]
     pub fn same(&self, other: &Self) -> bool {
         match (self, other) {
@@ -126,7 +126,7 @@ impl Target {
         }
     }
 
-    /// Where its row is in memory.
+    /// The memory address of its row.
     fn row(&self) -> usize {
         match self {
             Self::Trunk(trunk) | Self::Registered(trunk) => Arc::as_ptr(trunk).addr(),
@@ -134,7 +134,7 @@ impl Target {
         }
     }
 
-    /// [`Target::same`] for two of one view, which has each row once.
+    /// [`Target::same`] by pointer, for targets from one view, which holds each row once.
     fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Trunk(a), Self::Trunk(b)) | (Self::Registered(a), Self::Registered(b)) => Arc::ptr_eq(a, b),
@@ -143,7 +143,7 @@ impl Target {
         }
     }
 
-    /// The same as somebody who may call.
+    /// The same trunk or user as a call origin.
     #[must_use]
     pub fn as_origin(&self) -> Origin<'_> {
         match self {
@@ -162,7 +162,7 @@ impl Target {
     }
 }
 
-/// As messages name it: `trunk alpha`, `registered acme-pbx`, `user alice`.
+/// Formats the target for messages: `trunk alpha`, `registered acme-pbx`, `user alice`.
 impl fmt::Display for Target {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -173,14 +173,14 @@ impl fmt::Display for Target {
     }
 }
 
-/// One thing to try.
+/// One attempt to route the call.
 #[derive(Clone, Debug)]
 pub struct Attempt {
-    /// Where to.
+    /// The destination.
     pub target: Target,
     /// The number to call there, with its `+` if it is an international one; without the trunk's tech prefix.
     pub called: Arc<str>,
-    /// The plan that chose it; absent when a number leads there itself.
+    /// The routing plan that chose it; `None` if a DID points there directly.
     pub plan: Option<Name>,
     /// The prefix of that plan that matched.
     pub prefix: Prefix,
@@ -215,7 +215,7 @@ impl Attempt {
     }
 }
 
-/// A trunk or line that was looked at.
+/// A trunk or SIP user considered during routing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     /// `trunk alpha`, `user alice`, `plan retail`.
@@ -226,16 +226,16 @@ pub struct Candidate {
     pub kept: bool,
     /// Why.
     pub why: String,
-    /// What it charges for a call of three minutes, with its currency; only where money has a say.
+    /// The cost of a three-minute call, with its currency; only if rates affect routing.
     pub cost: Option<String>,
-    /// What such a call earns by it.
+    /// The profit on such a call.
     pub profit: Option<String>,
 }
 
 /// Why a call cannot be planned.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// No prefix of the plan matches, or no trunk of those that match is left.
+    /// No prefix of the plan matches, or the matching route has no usable trunk.
     #[error("no route to the called number")]
     NoRoute,
     /// The origin has no plan, and the number is not ours.
@@ -250,13 +250,13 @@ pub enum Refusal {
     /// The payer has a spending limit, and its sell deck has no price for the called number.
     #[error("no price for the called number")]
     Unpriced,
-    /// `allow`, `deny`, a screen or the price list of whoever pays forbids the called number.
+    /// `allow`, `deny`, a blocklist or the payer's rate deck blocks the called number.
     #[error("destination not allowed ({0})")]
     DeniedCalled(&'static str),
-    /// A screen forbids the caller.
+    /// A blocklist blocks the caller.
     #[error("caller not allowed")]
     DeniedCaller,
-    /// Numbers lead to each other in a circle, or in a chain longer than eight.
+    /// DIDs forward in a loop, or in a chain longer than eight.
     #[error("numbers forward in a circle")]
     Loop,
 }

@@ -1,7 +1,7 @@
-//! How well trunks have carried calls of late, by destination: what `order = "quality"` goes by.
+//! Recent trunk quality per destination, used by `order = "quality"`.
 //!
-//! Each node counts the attempts that it has finished, by the calendar, and tells the others; what all have counted decides. Counts and times
-//! come in from outside, and the same counts give the same order on every node.
+//! Each node counts its finished attempts in wall-time buckets and shares the counts, and routing uses the cluster-wide
+//! totals. Counts and times are passed in, and the same counts give the same order on every node.
 
 use clock::Wall;
 use model::{Name, Prefix, country};
@@ -10,22 +10,22 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::{PoisonError, RwLock};
 
-/// Milliseconds that are counted together.
+/// The bucket duration in milliseconds.
 const BUCKET_MS: u64 = 5 * 60_000;
-/// So many of these are looked back on: half an hour.
+/// The number of buckets in the window: half an hour.
 const BUCKETS: u64 = 6;
-/// Fewer attempts say nothing of a trunk.
+/// Minimum attempts needed to rate a trunk.
 const FLOOR: u64 = 20;
-/// Of so many calls one goes to any trunk that does not rest, so that those of which little is known show what they can.
+/// One call in this many goes to a random trunk that is not demoted, so that little-used trunks get measured.
 const EXPLORE: u64 = 20;
-/// Trunks with prefixes that one node counts. What comes beyond that is not counted.
+/// Maximum trunk and prefix pairs tracked per node. Further ones are not counted.
 const MOST: usize = 20_000;
 
-/// Fewest digits of an international number without its `+`.
+/// Minimum digits of an international number without its `+`.
 const SHORTEST_INTERNATIONAL: usize = 7;
 
-/// For which calls an attempt says something: those of the same route, and where that is for several countries, of the same country. A carrier
-/// that fails in Ghana may be the best one for Britain. `called` is the number as the switch writes it.
+/// The destination under which an attempt is counted: its route, or its country if the route spans several. A carrier
+/// that fails in Ghana may be the best for Britain. `called` is the normalised number.
 #[must_use]
 pub fn destination(route: Prefix, called: &str) -> Prefix {
     let digits = Prefix::leading(called);
@@ -34,7 +34,7 @@ pub fn destination(route: Prefix, called: &str) -> Prefix {
     country.filter(|country| country.len() > route.len()).unwrap_or(route)
 }
 
-/// What finished attempts come to. Only sums, so that those of several nodes can be put together.
+/// Statistics of finished attempts. Only sums, so that several nodes' counts can be merged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Tally {
     attempts: u64,
@@ -50,17 +50,17 @@ pub struct Tally {
 /// A finished attempt.
 #[derive(Clone, Copy, Debug)]
 pub struct Finished {
-    /// The carrier has done its part: somebody answered, was busy, silent or unwilling, or the number was wrong.
+    /// The carrier delivered the call: it was answered, busy, unanswered or declined, or the number was wrong.
     pub is_delivered: bool,
-    /// From answer to end; absent if nobody answered.
+    /// Talk time; `None` if unanswered.
     pub talked_ms: Option<u64>,
-    /// Until it rang.
+    /// Post-dial delay.
     pub pdd_ms: Option<u64>,
-    /// How it was heard; 0 if unknown.
+    /// The MOS; 0 if unknown.
     pub mos: f32,
 }
 
-/// What one node has counted of a trunk and a [`destination`], by the number of the bucket.
+/// One node's counts for a trunk and a [`destination`] in one bucket.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Count {
     trunk: Name,
@@ -73,22 +73,22 @@ pub struct Count {
 #[derive(Debug, Default)]
 pub struct Quality(RwLock<FxHashMap<u64, Counts>>);
 
-/// Of one node.
+/// The counts of one node.
 #[derive(Clone, Debug, Default)]
 struct Counts {
     by: FxHashMap<(Name, Prefix), Vec<(u64, Tally)>>,
-    /// The bucket in which what is too old was last taken out.
+    /// The bucket in which expired counts were last removed.
     swept: u64,
 }
 
-/// What is known of a trunk and a prefix.
+/// A trunk's quality rating for a prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// Too little.
+    /// Too few attempts.
     Unknown,
-    /// So many points of a hundred.
+    /// A score out of 100.
     Good(u64, Tally),
-    /// It has failed more often than not, and is tried after all others until then.
+    /// Most recent attempts failed, so the trunk is demoted to last place until the given time.
     Rests(Wall, Tally),
 }
 
@@ -121,7 +121,7 @@ impl Tally {
         }
     }
 
-    /// In hundredths.
+    /// In percent.
     fn ner(&self) -> u64 {
         self.delivered * 100 / self.attempts.max(1)
     }
@@ -139,13 +139,12 @@ impl Tally {
         self.waited_ms / self.waits.max(1)
     }
 
-    /// In hundredths; 4.00 where nobody has measured.
+    /// In hundredths; 4.00 if unmeasured.
     fn mos(&self) -> u64 {
         self.mos_hundredths.checked_div(self.heard).unwrap_or(400)
     }
 
-    /// Of a hundred: 40 for calls that are delivered, 20 each for those that are answered and for how they sound, 10 each for calls of three
-    /// minutes and for ringing at once.
+    /// The score out of 100: 40 for NER, 20 each for ASR and MOS, and 10 each for an ACD of three minutes and zero PDD.
     fn points(&self) -> u64 {
         let sound = self.mos().clamp(100, 440) - 100;
         let waiting = 10_000 - self.pdd_ms().min(10_000);
@@ -174,7 +173,7 @@ const fn bucket_of(at: Wall) -> u64 {
 }
 
 impl Counts {
-    /// What has been counted of a trunk and a prefix; nothing if there are too many of them.
+    /// The buckets for a trunk and prefix; `None` if too many pairs are tracked.
     fn of(&mut self, key: (Name, Prefix), bucket: u64) -> Option<&mut Vec<(u64, Tally)>> {
         if self.swept != bucket {
             self.by.retain(|_, tallies| tallies.last().is_some_and(|(last, _)| last + BUCKETS > bucket));
@@ -190,7 +189,7 @@ impl Counts {
 }
 
 impl Quality {
-    /// The same as if all had happened so many milliseconds later: for calls that are planned ahead by what is known today.
+    /// A copy shifted `ms` into the future, for simulating future calls with today's statistics.
     #[must_use]
     pub fn later(&self, ms: u64) -> Self {
         let mut nodes = self.0.read().unwrap_or_else(PoisonError::into_inner).clone();
@@ -212,7 +211,7 @@ impl Quality {
         }
     }
 
-    /// What a node has counted in the last minutes, for the others.
+    /// A node's counts for the last few minutes, to send to the others.
     #[must_use]
     pub fn latest(&self, node: u64, now: Wall) -> Vec<Count> {
         let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
@@ -230,7 +229,7 @@ impl Quality {
         counts.collect()
     }
 
-    /// What another node has counted; a later count of the same minutes takes the place of the former.
+    /// Stores another node's counts, replacing earlier ones for the same bucket.
     pub fn hear(&self, node: u64, heard: Vec<Count>) {
         let mut nodes = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let counts = nodes.entry(node).or_default();
@@ -243,7 +242,7 @@ impl Quality {
         }
     }
 
-    /// How a trunk stands.
+    /// Rates a trunk for a prefix.
     #[must_use]
     pub fn standing(&self, trunk: &Name, prefix: Prefix, now: Wall) -> Standing {
         let (key, bucket) = ((trunk.clone(), prefix), bucket_of(now));
@@ -253,7 +252,7 @@ impl Quality {
             if of + BUCKETS > bucket {
                 all.add(tally);
             }
-            // What has failed is tried again when nothing of these minutes is left.
+            // A demoted trunk is retried once its failures leave these recent buckets.
             if of + 2 > bucket {
                 recent.add(tally);
                 last = last.max(*of);
@@ -267,7 +266,7 @@ impl Quality {
 }
 
 impl Standing {
-    /// What comes first has less: the best, then those of which little is known, then those that rest.
+    /// The sort key, lowest first: rated trunks by score, then unknown ones, then demoted ones.
     #[must_use]
     pub const fn rank(&self) -> (u8, u64) {
         match self {
@@ -278,10 +277,10 @@ impl Standing {
     }
 }
 
-/// Which of so many trunks a call tries out, by its seed; mostly none.
+/// The index of the trunk that a call explores, chosen by its seed; usually `None`.
 #[must_use]
 pub(crate) const fn explores(seed: u64, trunks: usize) -> Option<usize> {
-    // Other bits of the seed than those that share out by weight.
+    // Use different seed bits from the weighted shuffle.
     let chance = seed.rotate_left(17) ^ (seed >> 32);
     if trunks == 0 || chance % EXPLORE != 7 { None } else { Some((chance / EXPLORE % trunks as u64) as usize) }
 }

@@ -1,4 +1,4 @@
-//! What an INVITE reads: the tables with their indexes, immutable and shared.
+//! The configuration as calls read it: the tables with their indexes, immutable and shared.
 
 mod deals;
 mod extensions;
@@ -33,15 +33,15 @@ use std::sync::Arc;
 /// The tables of one revision, ready to route. A clone shares everything.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// Of the tables that it was built from.
+    /// The revision of the tables that it was built from.
     pub revision: u64,
     tables: Tables,
     plans: FxHashMap<Name, Arc<PlanIndex>>,
     decks: FxHashMap<Name, Arc<DeckRows>>,
     market: Arc<Market>,
-    /// Whether any price list has a closed code.
+    /// Whether any rate deck has a blocked prefix.
     has_closed: bool,
-    /// Whether any plan goes by quality.
+    /// Whether any plan routes by quality.
     by_quality: bool,
     trunks: Arc<TrunkIndex>,
     users: Arc<FxHashMap<Name, Vec<Arc<User>>>>,
@@ -50,10 +50,10 @@ pub struct View {
     pools: Arc<FxHashMap<Name, Arc<Trunk>>>,
 }
 
-/// What stands before the name of an account among the names of trunks, which hold no colon.
+/// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
 const POOL: &str = "account:";
 
-/// The name of an account's limits among those of trunks.
+/// The pseudo-trunk name for an account's limits.
 fn pool_name(account: &str) -> Name {
     [POOL, account].concat().into()
 }
@@ -64,7 +64,7 @@ pub fn pool_of(name: &str) -> Option<&str> {
     name.strip_prefix(POOL)
 }
 
-/// The trunks by what a request shows of them.
+/// Trunks indexed by name and by the ways in which a request identifies them.
 #[derive(Debug, Default)]
 struct TrunkIndex {
     by_name: FxHashMap<Name, Arc<Trunk>>,
@@ -74,7 +74,7 @@ struct TrunkIndex {
 }
 
 impl View {
-    /// Of whole tables.
+    /// Builds a view from scratch.
     #[must_use]
     pub fn build(tables: &Tables, revision: u64) -> Self {
         Self {
@@ -93,8 +93,8 @@ impl View {
         }
     }
 
-    /// Of the tables that changes led to from those of `previous`; what they do not touch is taken over, so that a plan of
-    /// a million prefixes costs nothing when a trunk changes.
+    /// Builds a view incrementally from `previous`. Untouched indexes are reused, so a trunk change does not rebuild a
+    /// plan of a million prefixes.
     #[must_use]
     pub fn rebuild(previous: &Self, tables: &Tables, touched: &Touched, revision: u64) -> Self {
         let plan = |name: &Name, rows| match previous.plans.get(name) {
@@ -126,7 +126,7 @@ impl View {
         &self.tables
     }
 
-    /// The trunk of this name.
+    /// The trunk with this name.
     #[must_use]
     pub fn trunk(&self, name: &str) -> Option<&Arc<Trunk>> {
         self.trunks.by_name.get(name)
@@ -137,26 +137,26 @@ impl View {
         self.tables.trunks().values()
     }
 
-    /// The limits of an account over all its trunks and lines, as those of a trunk that nothing else is written of; nothing if it
-    /// has none.
+    /// An account's limits across all its trunks and SIP users, as a pseudo-trunk with no other settings; `None` if it
+    /// has no limits.
     #[must_use]
     pub fn pool(&self, account: &str) -> Option<&Arc<Trunk>> {
         self.pools.get(account)
     }
 
-    /// All of them.
+    /// The pseudo-trunks of all accounts with limits.
     pub fn pools(&self) -> impl Iterator<Item = &Arc<Trunk>> {
         self.pools.values()
     }
 
-    /// The trunk of this name, or the limits of an account.
+    /// The trunk or account pseudo-trunk with this name.
     #[must_use]
     pub fn limited(&self, name: &str) -> Option<&Arc<Trunk>> {
         pool_of(name).map_or_else(|| self.trunk(name), |account| self.pool(account))
     }
 
-    /// The trunks of the most specific block that holds `source`. Several may share a block: a digest or a tech prefix
-    /// tells them apart.
+    /// The trunks of the most specific CIDR block containing `source`. Several may share a block and be distinguished
+    /// by digest or tech prefix.
     #[must_use]
     pub fn trunks_from(&self, source: IpAddr) -> &[Arc<Trunk>] {
         self.trunks.by_source.holding(source)
@@ -168,20 +168,19 @@ impl View {
         self.trunks.by_username.get(username)
     }
 
-    /// The trunk that is known by this name in its TLS certificate, in small letters.
+    /// The trunk identified by this lowercase TLS certificate name.
     #[must_use]
     pub fn trunk_by_certificate(&self, name: &str) -> Option<&Arc<Trunk>> {
         self.trunks.by_certificate.get(name)
     }
 
-    /// The line of this name.
+    /// The SIP user with this name.
     #[must_use]
     pub fn user(&self, name: &str) -> Option<&Arc<User>> {
         self.tables.users().get(name)
     }
 
-    /// The weakest algorithm that a digest with this user name may use, whether it is a line's or a trunk's; nothing if the name is
-    /// nobody's.
+    /// The weakest digest algorithm allowed for the SIP user or trunk with this username; `None` if it is unknown.
     #[must_use]
     pub fn digest_of(&self, username: &str) -> Option<Algorithm> {
         let line = self.user(username).map(|user| user.digest);
@@ -189,80 +188,81 @@ impl View {
         line.max(trunk.map(|ingress| ingress.digest))
     }
 
-    /// The lines of an account, by name.
+    /// An account's SIP users, ordered by name.
     #[must_use]
     pub fn users_of_account(&self, account: &str) -> &[Arc<User>] {
         self.users.get(account).map_or(&[], Vec::as_slice)
     }
 
-    /// The account of this name.
+    /// The account with this name.
     #[must_use]
     pub fn account(&self, name: &str) -> Option<&Arc<Account>> {
         self.tables.accounts().get(name)
     }
 
-    /// The number, if we serve it.
+    /// The DID for this number, if it is ours.
     #[must_use]
     pub fn number(&self, number: E164) -> Option<&Arc<Number>> {
         self.tables.numbers().get(&number)
     }
 
-    /// The routing number of a number that moved to another network.
+    /// The LRN of a ported number.
     #[must_use]
     pub fn lrn(&self, number: E164) -> Option<E164> {
         self.tables.ported().get(number)
     }
 
-    /// What `deck` charges for calls to `number` that begin at `at`: of the longest prefix that has a rate then, the one
-    /// that began last.
+    /// The rate in `deck` for a call to `number` starting at `at`: the most recent rate of the longest prefix that has
+    /// one in effect.
     #[must_use]
     pub fn price(&self, deck: &str, number: Prefix, at: Wall) -> Option<Price> {
         self.deck(deck)?.price(number, at)
     }
 
-    /// Whether any plan goes by quality: only then somebody has to measure it.
+    /// Whether any plan routes by quality; otherwise quality need not be measured.
     #[must_use]
     pub const fn goes_by_quality(&self) -> bool {
         self.by_quality
     }
 
-    /// Whether any price list has a code that is closed.
+    /// Whether any rate deck has a blocked prefix.
     pub(crate) const fn has_closed_codes(&self) -> bool {
         self.has_closed
     }
 
-    /// The price lists of trunks side by side.
+    /// The cost cache for all buy decks.
     pub(crate) fn market(&self) -> &Market {
         &self.market
     }
 
-    /// The price list of this name.
+    /// The rate deck with this name.
     #[must_use]
     pub fn deck(&self, name: &str) -> Option<&Arc<DeckRows>> {
         self.decks.get(name)
     }
 
-    /// Whether `account` owns `number`: it is one of its served numbers, or the caller number of one of its lines.
+    /// Whether `number` is one of the account's DIDs or the caller ID of one of its SIP users.
     #[must_use]
     pub fn owns(&self, account: &str, number: E164) -> bool {
         let served = self.number(number).is_some_and(|row| row.account.as_deref() == Some(account));
         served || self.users_of_account(account).iter().any(|user| user.caller == Some(number))
     }
 
-    /// How somebody dials, and how it wants numbers.
+    /// The effective dialling and number formats of a trunk or SIP user.
     #[must_use]
     pub fn notation(&self, of: Origin<'_>) -> Notation {
         let account = of.account().and_then(|account| self.account(account)?.numbering.as_deref());
         Notation::of(of.numbering(), account)
     }
 
-    /// Whom `dialled` is the short number of, within the account of whoever dials it.
+    /// The owner of the extension `dialled` within the caller's account.
     #[must_use]
     pub fn colleague(&self, of: Origin<'_>, dialled: &str) -> Option<Colleague<'_>> {
         self.extensions.find(of.account()?, dialled)
     }
 
-    /// What `dialled` means as it is to whoever dials it: an emergency number, a line of its account, or a short number there.
+    /// Recognises `dialled` as an emergency number, or as a SIP user or extension of the caller's account, which need
+    /// no normalisation.
     #[must_use]
     pub fn short_number<'d>(&self, of: Origin<'_>, dialled: &'d str) -> Option<Cow<'d, str>> {
         if let Some(emergency) = self.screening.emergency(dialled, self.notation(of).country) {
@@ -273,29 +273,30 @@ impl View {
         (self.colleague(of, dialled).is_some() || is_line()).then_some(Cow::Borrowed(dialled))
     }
 
-    /// The numbers of ours that have forwarded a call to `dialled` on its way to an attempt, the latest first.
+    /// The DIDs that forwarded a call to `dialled` on its way to an attempt, most recent first.
     #[must_use]
     pub fn forwarders(&self, dialled: &str, attempt: &Attempt) -> SmallVec<[Forwarder; 1]> {
         crate::plan::forwarders(self, dialled, attempt)
     }
 
-    /// Whether `next` is where a call to `dialled` goes that `failed` did not take for this reason, by the numbers of ours on its way;
-    /// nothing if they do not decide that. `why` is absent for what is neither busy, unanswered nor unreachable.
+    /// Whether the DIDs on the path of a call to `dialled` make `next` the fallback when `failed` fails for this
+    /// reason; `None` if they do not decide that. `why` is `None` for failures other than busy, no answer and
+    /// unreachable.
     #[must_use]
     pub fn stands_in(&self, dialled: &str, failed: &Attempt, next: &Attempt, why: Option<Missed>) -> Option<bool> {
         crate::plan::stands_in(self, dialled, failed, next, why)
     }
 
-    /// Whether this is an emergency number anywhere, as it is dialled, or `urn:service:sos`.
+    /// Whether `dialled` is an emergency number in any country, or `urn:service:sos`.
     #[must_use]
     pub fn is_emergency(&self, dialled: &str) -> bool {
         self.screening.emergency(dialled, None).is_some()
     }
 
-    /// Plans a call: what to try, in order.
+    /// Plans a call's attempts, in order.
     ///
     /// # Errors
-    /// Why there is nothing to try.
+    /// The reason that the call cannot be routed.
     pub fn plan(&self, query: &Query<'_>) -> Result<Plan, Refusal> {
         crate::plan::plan(self, query, None).0
     }
@@ -314,7 +315,7 @@ impl View {
         crate::plan::plan(self, query, Some((redirected, originator))).0
     }
 
-    /// Plans a call and says of every trunk looked at what became of it, also when nothing is left to try.
+    /// Plans a call and explains the decision on every trunk considered, even if the call is refused.
     pub fn explain(&self, query: &Query<'_>) -> (Result<Plan, Refusal>, Vec<crate::Candidate>) {
         let (result, candidates) = crate::plan::plan(self, &Query { explain: true, ..*query }, None);
         match result {
@@ -370,7 +371,7 @@ fn users_by_account(tables: &Tables) -> FxHashMap<Name, Vec<Arc<User>>> {
     accounts
 }
 
-/// What changes touch, as far as a view is built anew for it.
+/// The tables and plans affected by changes, which determine the indexes to rebuild.
 #[derive(Clone, Debug, Default)]
 pub struct Touched {
     kinds: Vec<Kind>,
@@ -378,7 +379,7 @@ pub struct Touched {
 }
 
 impl Touched {
-    /// By one change.
+    /// Collects the effects of one change.
     #[must_use]
     pub fn by(change: &Change) -> Self {
         let mut touched = Self::default();
@@ -386,13 +387,13 @@ impl Touched {
         touched
     }
 
-    /// By one change more.
+    /// Adds another change.
     pub fn add_change(&mut self, change: &Change) {
         change.put.iter().map(Row::key).for_each(|key| self.add(&key));
         change.delete.iter().for_each(|key| self.add(key));
     }
 
-    /// By a row that is put or deleted.
+    /// Adds a row that is written or deleted.
     pub fn add(&mut self, key: &RowKey) {
         if !self.kinds.contains(&key.kind()) {
             self.kinds.push(key.kind());

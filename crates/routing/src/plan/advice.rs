@@ -1,7 +1,7 @@
-//! What a trader should know before tables are in force: who calls at no price, where calls can only lose or nobody can
-//! say so, which price lists end.
+//! Commercial warnings shown before a configuration is applied: customers without rates, destinations that lose money
+//! or whose profit is unknown, and expiring rate decks.
 //!
-//! Nothing here refuses anything. Long lists are looked at in samples, so that a change of the tables is not held up.
+//! These never reject a change. Large decks are sampled, so that the change is not delayed.
 
 use super::trade::{Buyer, Trade, WhyNot};
 use crate::view::{PlanIndex, View};
@@ -12,16 +12,16 @@ use rating::exchange;
 use rust_decimal::Decimal;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Codes of a price list that are looked at.
+/// The number of prefixes sampled per deck.
 const SAMPLE: usize = 2_000;
-/// Codes that are looked at for all customers together: each asks the trunks of its route.
+/// The prefix budget for all customers together; each prefix is rated for every trunk of its route.
 const LOOKS: usize = 20_000;
-/// A list that ends within this time is told of.
+/// Rates that expire within this time cause a warning.
 const SOON_MS: u64 = 7 * 24 * 3_600_000;
-/// Customers with the same prices that are named.
+/// Maximum customers named per group with the same rates.
 const NAMED: usize = 10;
 
-/// See the module. The view is that of the tables as they will be with the document.
+/// Returns the warnings for a document. `view` must already include the document.
 #[must_use]
 pub fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
     let is_of_money = [Kind::Account, Kind::Deck, Kind::Plan, Kind::Trunk, Kind::Exchange];
@@ -49,7 +49,7 @@ pub fn advice(view: &View, document: &Document, now: Wall) -> Vec<String> {
     told.into_iter().flatten().collect()
 }
 
-/// A line, and how many more there are like it.
+/// The first line, with a count of the remaining ones.
 fn first_of(mut lines: impl Iterator<Item = String>) -> Option<String> {
     let first = lines.next()?;
     Some(match lines.count() {
@@ -58,7 +58,7 @@ fn first_of(mut lines: impl Iterator<Item = String>) -> Option<String> {
     })
 }
 
-/// Accounts whose trunks or lines call, each with the plans that they call by.
+/// Accounts whose trunks or SIP users place calls, paired with each routing plan they use.
 fn customers(view: &View) -> BTreeSet<(Name, Name)> {
     let trunks =
         view.trunks().filter_map(|trunk| Some((trunk.account.clone()?, trunk.ingress.as_ref()?.plan.clone()?)));
@@ -71,15 +71,15 @@ fn customers(view: &View) -> BTreeSet<(Name, Name)> {
     trunks.chain(lines).collect()
 }
 
-/// Customers who pay by one price list and call by one plan: where one of them loses money, all do.
+/// Customers with the same sell deck and routing plan, who all lose money on the same destinations.
 pub(super) struct Buyers {
     pub(super) plan: Name,
-    /// The price list that they pay by.
+    /// Their sell deck.
     pub(super) deck: Name,
     pub(super) accounts: Vec<Name>,
 }
 
-/// All customers who have a price list.
+/// All customers with a sell deck.
 pub(super) fn all_buyers(view: &View) -> Vec<Buyers> {
     buyers(view, &customers(view))
 }
@@ -95,7 +95,7 @@ fn buyers(view: &View, customers: &BTreeSet<(Name, Name)>) -> Vec<Buyers> {
     alike.into_iter().map(|((plan, deck), accounts)| Buyers { plan, deck, accounts }).collect()
 }
 
-/// The currencies in which the carriers of a plan are paid; none if no price list says what they charge.
+/// The currencies of a plan's buy decks; empty if its trunks have none.
 fn paid_in(view: &View, plan: &str) -> BTreeSet<Currency> {
     let trunks: BTreeSet<&Name> = view.plan_index(plan).into_iter().flat_map(|plan| plan.trunks()).collect();
     let decks =
@@ -117,7 +117,7 @@ impl Buyers {
         }
     }
 
-    /// They pay in another currency than the carriers are paid in, with nothing that says what one is worth in the other.
+    /// Warns if there is no exchange rate from a buy currency to their sell currency.
     fn incomparable(&self, view: &View, paid: &BTreeSet<Currency>, now: Wall) -> Option<String> {
         let sold = view.deck(&self.deck)?.head.currency;
         let mut bought = paid.iter().filter(|bought| **bought != sold);
@@ -129,7 +129,8 @@ impl Buyers {
         ))
     }
 
-    /// Their plan leads to numbers that they have no price for, and nothing there refuses such calls: they pay nothing, and the carrier is paid.
+    /// Warns if their plan routes numbers without a sell rate and does not reject them. Such calls earn nothing, but
+    /// the carrier still charges.
     fn unsold(&self, view: &View, now: Wall) -> Option<String> {
         let (deck, plan) = (view.deck(&self.deck)?, view.plan_index(&self.plan)?);
         if plan.margin.is_some() || deck.is_empty() {
@@ -153,7 +154,7 @@ impl Buyers {
         ))
     }
 
-    /// The first code of their price list at which calls can only lose.
+    /// Warns about the first prefix of their deck that always loses money.
     fn losing(&self, view: &View, now: Wall, share: usize) -> Option<String> {
         let deck = view.deck(&self.deck)?;
         let every = deck.len() / share + 1;
@@ -167,7 +168,7 @@ impl Buyers {
         Some(self.told(&first, &more))
     }
 
-    /// What calls to a code are sold for, and what they cost by the cheapest trunk, if that is more. Counts the price lists that are asked.
+    /// A prefix's sell price and cheapest cost, if the cost is higher. Adds the number of deck lookups to `asked`.
     pub(super) fn loss(&self, view: &View, code: Prefix, now: Wall, asked: &mut usize) -> Option<Loss> {
         let (_, openings) = view.plan_index(&self.plan)?.matches(code).next()?;
         let buyer = Buyer { account: self.accounts.first(), number: code, is_short: false, sold_as: None, at: now };
@@ -180,7 +181,7 @@ impl Buyers {
             let Some((_, offer)) = offers.first() else { continue };
             *asked += usize::from(!matches!(offer.doubt, Some(WhyNot::NoList)));
             let profit = offer.profit.map(|(profit, _)| profit);
-            // One by which it earns something is enough.
+            // One trunk without a loss is enough.
             if profit.is_some_and(|profit| profit >= Decimal::ZERO) {
                 return None;
             }
@@ -189,7 +190,7 @@ impl Buyers {
         best.map(|best| Loss { code, sold, cost: sold - best, currency })
     }
 
-    /// `more` says at how many other codes it is so.
+    /// Formats a loss warning; `more` describes the other affected prefixes.
     pub(super) fn told(&self, loss: &Loss, more: &str) -> String {
         let Loss { code, sold, cost, currency } = loss;
         let (sold, cost) = (sold.normalize(), cost.normalize());
@@ -201,13 +202,13 @@ impl Buyers {
     }
 }
 
-/// A code at which calls can only lose.
+/// A prefix that loses money on every trunk.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loss {
     pub(super) code: Prefix,
-    /// What a call of three minutes is sold for.
+    /// The sell price of a three-minute call.
     sold: Decimal,
-    /// What it costs by the cheapest trunk, in the same currency.
+    /// Its cost on the cheapest trunk, in the same currency.
     cost: Decimal,
     currency: Currency,
 }
@@ -221,12 +222,12 @@ fn leads_to(view: &View, plan: &PlanIndex, country: Prefix) -> bool {
     plan.matches(country).next().is_some() || longer() == Some(true)
 }
 
-/// Whether a price list says anything of a country. Where it has a part of its numbers, the others may not exist.
+/// Whether a deck has any rate for a country. Partial coverage counts, because the other numbers may not exist.
 fn sells(deck: &DeckRows, country: Prefix, now: Wall) -> bool {
     deck.price(country, now).is_some() || deck.codes_below(country).next().is_some()
 }
 
-/// Price lists in use that have codes whose price ends soon, with none to follow.
+/// Warns about decks in use with rates that expire soon and have no successor.
 fn ending(view: &View, now: Wall) -> Vec<String> {
     let tables = view.tables();
     let sold = tables.accounts().values().filter_map(|account| account.sell_deck.as_ref());

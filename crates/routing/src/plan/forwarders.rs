@@ -1,7 +1,7 @@
-//! Which numbers of ours have forwarded a call on its way to an attempt: for Diversion (RFC 5806).
+//! Finds the DIDs that forwarded a call on its way to an attempt, for Diversion (RFC 5806).
 //!
-//! It follows from the tables and the attempt alone, so nothing of it has to be kept with a call. A number that leads to its
-//! own line or trunk forwards nothing.
+//! This is derived from the tables and the attempt, so the call stores nothing for it. A DID that routes to its own SIP
+//! user or trunk does not count as forwarding.
 
 use super::standing::{Branch, Missed, branches};
 use super::{Attempt, MAX_NUMBERS};
@@ -16,13 +16,13 @@ use smallvec::SmallVec;
 pub struct Forwarder {
     /// The number.
     pub number: E164,
-    /// It forwards calls that fail, not every one.
+    /// Whether it forwarded on failure rather than unconditionally.
     pub on_failure: bool,
-    /// Those that fail for this reason, where it tells them apart.
+    /// The failure reason, if the DID has a destination specific to it.
     pub missed: Option<Missed>,
 }
 
-/// The latest first, as Diversion lists them.
+/// The forwarding DIDs, most recent first, as Diversion lists them.
 pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> SmallVec<[Forwarder; 1]> {
     let mut found = SmallVec::new();
     let Some(last) = &attempt.forwarded_by else { return found };
@@ -30,7 +30,7 @@ pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> Small
     if first.is_some_and(|first| follow(view, first, attempt, &mut found, MAX_CHAIN, &mut { MAX_NUMBERS })) {
         return found;
     }
-    // The tables have changed since, or somebody was called who sent the call on.
+    // The tables have changed since planning, or a called party redirected the call.
     found.clear();
     if *attempt.called != *last.number.to_string() {
         found.push(Forwarder { number: last.number, on_failure: false, missed: None });
@@ -38,9 +38,9 @@ pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> Small
     found
 }
 
-/// Whether the way to the attempt leads through this number; those that forward on it are then in `found`.
+/// Whether the path to the attempt passes through this DID. If so, the forwarding DIDs on it are added to `found`.
 ///
-/// `numbers` is how many may still be looked at: planning has looked at no more either.
+/// `numbers` is the remaining budget of DIDs to examine, the same as in planning.
 fn follow(
     view: &View,
     row: &Number,
@@ -72,7 +72,7 @@ fn follow(
     false
 }
 
-/// Whether an attempt is what a number's destination comes to.
+/// Whether an attempt results from this destination of a DID.
 fn is_end(row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
     let is_led = attempt.forwarded_by.as_ref().is_some_and(|by| by.number == row.number);
     let calls = |number: E164| *attempt.called == *number.to_string();

@@ -3,11 +3,11 @@
 use model::{Order, RouteTrunk};
 use smallvec::SmallVec;
 
-/// The trunks of a list in the order of trying.
+/// A route's trunks in the order in which they are tried.
 pub(super) type Ordered<'a> = SmallVec<[&'a RouteTrunk; 8]>;
 
-/// Lower priority first, equal ones shuffled by weight. `weight` takes all as equal; `quality` is as `priority` while nothing is measured, and
-/// `cost` puts those that cost the same in this order.
+/// Orders trunks by ascending priority, with a weighted shuffle among equals. `weight` treats all as equal; `quality`
+/// uses this order until there are measurements, and `cost` uses it to break ties.
 pub(super) fn order(trunks: &[RouteTrunk], by: Order, seed: u64) -> Ordered<'_> {
     let priority = |at: usize, item: &RouteTrunk| match by {
         Order::Weight => 0,
@@ -29,7 +29,7 @@ pub(super) fn order(trunks: &[RouteTrunk], by: Order, seed: u64) -> Ordered<'_> 
     rest.into_iter().map(|(_, item)| item).collect()
 }
 
-/// Which of these weights is drawn; the first if all are 0.
+/// Draws an index by weight; the first if all weights are 0.
 fn draw(weights: impl Iterator<Item = u16> + Clone, chance: &mut SplitMix) -> usize {
     let total: u64 = weights.clone().map(u64::from).sum();
     if total == 0 {
@@ -46,14 +46,14 @@ fn draw(weights: impl Iterator<Item = u16> + Clone, chance: &mut SplitMix) -> us
     0
 }
 
-/// A small seeded source (Steele, Lea and Flood, 2014): good enough to share calls out, no use for secrets.
+/// A small seeded PRNG (Steele, Lea and Flood, 2014). Adequate for load sharing, but not for secrets.
 struct SplitMix(u64);
 
 impl SplitMix {
-    /// Evenly from 0 to `limit` − 1.
+    /// A uniform value from 0 to `limit` − 1.
     fn below(&mut self, limit: u64) -> u64 {
         let word = splitmix::next(&mut self.0);
-        // The high half of the product is even enough while `limit` is far below 2^64.
+        // The high half of the product is uniform enough while `limit` is far below 2^64.
         u64::try_from((u128::from(word) * u128::from(limit)) >> 64).unwrap_or(0)
     }
 }

@@ -1,4 +1,4 @@
-//! The steps of planning: emergency, screens, our own numbers, ported numbers, and the routes of a plan.
+//! The routing steps: emergency numbers, blocklists, DIDs, ported numbers and the routes of a plan.
 
 use super::gate;
 use super::order::order;
@@ -16,11 +16,11 @@ use rust_decimal::Decimal;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// How many attempts a call has at most, whatever its numbers and plans say.
+/// Maximum attempts per call, regardless of its DIDs and plans.
 const MAX_ATTEMPTS: usize = 32;
-/// How long a number rings that leads elsewhere when nobody answers, in seconds, where it does not say.
+/// Default ring time in seconds for a DID that forwards on no answer.
 const RING_SECONDS: u32 = 30;
-/// The fewest digits of a route that a short number goes by, unless it is the default: fewer are a country.
+/// Minimum prefix length of a non-default route for a short number. Shorter prefixes are country codes.
 const SHORTEST: usize = 3;
 
 /// Plans a call; beside it the candidates, for when there is no plan to hold them. `redirected` is the attempt that
@@ -53,11 +53,11 @@ pub(crate) fn plan(
     }
 }
 
-/// What the number that leads here adds to an attempt.
+/// The context that a forwarding DID adds to an attempt.
 #[derive(Clone, Copy, Default)]
 struct Led<'p> {
     by: Option<&'p Arc<Number>>,
-    /// When it leads here, for explanations.
+    /// The forwarding condition, for explanations.
     when: &'static str,
     ring_seconds: Option<u32>,
 }
@@ -65,13 +65,13 @@ struct Led<'p> {
 struct Planner<'a> {
     view: &'a View,
     query: &'a Query<'a>,
-    /// Where the caller stands, if somebody has said so.
+    /// The caller's country, if configured.
     country: Option<Country>,
     plan: Plan,
     chain: SmallVec<[E164; MAX_CHAIN]>,
-    /// How many were looked at.
+    /// The number of DIDs examined.
     numbers: u32,
-    /// Where the row of each attempt's target is in memory.
+    /// The memory address of each attempt's target row.
     rows: SmallVec<[usize; MAX_ATTEMPTS]>,
     /// Who asked for which number on the way here: the caller, then each account that forwarded. Never empty.
     requests: SmallVec<[BillTo; 2]>,
@@ -95,7 +95,7 @@ impl<'a> Planner<'a> {
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
             return self.call_colleague(colleague, dialled);
         }
-        // A route would lead to the services of another country.
+        // A normal route would reach another country's emergency services.
         if let Some(emergency) = view.screening().emergency_here(dialled, self.country) {
             return self.call_emergency(emergency);
         }
@@ -116,8 +116,8 @@ impl<'a> Planner<'a> {
         own.is_some() && own == account
     }
 
-    /// A short number within the account. A line that has a number of its own is called by that, so that what it says of busy and
-    /// unanswered calls holds here too.
+    /// Routes to an extension within the account. A SIP user with its own DID is called through it, so that its busy
+    /// and no-answer forwarding applies.
     fn call_colleague(&mut self, colleague: Colleague<'a>, dialled: &Arc<str>) -> Result<(), Refusal> {
         match colleague {
             Colleague::User(name) => {
@@ -130,7 +130,7 @@ impl<'a> Planner<'a> {
                     None => self.push_user(name, dialled, Led::default()),
                 }
             }
-            // A PBX that does not know a number of its own would get it back for ever.
+            // A PBX that does not know one of its own extensions would otherwise loop forever.
             Colleague::Trunk(name) if self.comes_from(name) => {
                 let why = || "it dialled a number in its own range".to_owned();
                 self.note(false, || (format!("trunk {name}"), String::new(), why()));
@@ -182,7 +182,7 @@ impl<'a> Planner<'a> {
         self.view.account(account?)?.plan.as_deref()
     }
 
-    /// A call that a number sends out again goes by the plan of whoever owns the number, not of whoever called it.
+    /// A call forwarded out by a DID uses the plan of the DID's owner, not the caller's.
     fn plan_of_number(&self, row: &'a Number) -> Option<&'a str> {
         let of_trunk = || match &row.to {
             Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
@@ -201,7 +201,7 @@ impl<'a> Planner<'a> {
         if self.plan.attempts.is_empty() { Err(Refusal::NoRoute) } else { Ok(()) }
     }
 
-    /// `to`, then where the number leads when that does not take the call. The one may fail to plan when the other does not.
+    /// Plans `to`, then the DID's fallback destinations. Some may fail to plan while others succeed.
     fn through_number(&mut self, row: &'a Arc<Number>, ring_seconds: Option<u32>) -> Result<(), Refusal> {
         self.numbers += 1;
         if self.chain.len() == MAX_CHAIN || self.chain.contains(&row.number) || self.numbers > MAX_NUMBERS {
@@ -215,7 +215,7 @@ impl<'a> Planner<'a> {
         let mut first = Err(Refusal::NoRoute);
         let mut leads = false;
         for (branch, destination) in branches(row) {
-            // Who was not called is neither busy nor silent.
+            // A destination that was not called cannot be busy or unanswered.
             let may_follow =
                 first.is_ok() || matches!(branch, Branch::To | Branch::Failure | Branch::When(Missed::Unreachable));
             if !may_follow {
@@ -303,8 +303,8 @@ impl<'a> Planner<'a> {
         Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
     }
 
-    /// Whether a route is for this number: one for an emergency number is for no longer one, and a country's for no short one. Who
-    /// does not say where it stands may have any digits in its plan.
+    /// Whether a route is for this number: one for an emergency number is for no longer one, and a country's for no
+    /// short one. Who does not say where it stands may have any digits in its plan.
     ///
     /// Block lists cannot tell where a service code or an unqualified number leads, so these need an explicit route.
     fn is_meant(&self, prefix: Prefix, called: &Called) -> bool {
@@ -366,7 +366,7 @@ impl<'a> Planner<'a> {
         if self.plan.attempts.len() > before { Ok(()) } else { Err(Refusal::NoRoute) }
     }
 
-    /// Puts trunks in the order in which they have carried calls there of late. Now and then a call tries another one first.
+    /// Orders trunks by their recent quality for this destination. Occasionally a call tries another trunk first.
     fn by_quality(&mut self, index: &PlanIndex, there: Prefix, trunks: &mut SmallVec<[&'a Arc<Trunk>; 8]>) {
         let (now, quality) = (self.query.at, self.query.quality);
         let of =
@@ -386,7 +386,7 @@ impl<'a> Planner<'a> {
         trunks.iter_mut().zip(&standings).for_each(|(place, (_, trunk))| *place = *trunk);
     }
 
-    /// The trunks of a route as their prices have it.
+    /// Filters and orders a route's trunks by their rates (LCR, margin and blocked prefixes).
     fn by_money(
         &mut self,
         index: &PlanIndex,
@@ -433,8 +433,9 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Whether a call would go back to whoever it came from: by the same trunk, or by another one of an account that buys from us and sells to
-    /// us. The PBXs of a company reach each other and its own carriers, and what a number has sent out again is not the caller's any more.
+    /// Whether a call would hairpin to its source: on the same trunk, or on another trunk of an account that is both
+    /// customer and vendor. A company's PBXs may reach each other and its own carriers, and a call forwarded by a DID
+    /// no longer counts as the caller's.
     fn returns(&self, trunk: &Trunk, led: Led<'_>) -> bool {
         let Origin::Trunk(from) = self.query.origin else { return false };
         if trunk.name == from.name {
@@ -450,7 +451,7 @@ impl<'a> Planner<'a> {
         matches!(self.query.origin, Origin::Trunk(trunk) if &*trunk.name == name)
     }
 
-    /// A trunk that registers is called where it is registered; its gateways, if it has some, come after.
+    /// A registering trunk is called at its registered contact first, then at any gateways.
     fn push_trunk(&mut self, name: &Name, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
         if let Some(trunk) = self.view.trunk(name) {
             self.push_known(trunk, called, plan, prefix, led);
@@ -459,7 +460,7 @@ impl<'a> Planner<'a> {
 
     fn push_known(&mut self, trunk: &Arc<Trunk>, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
         let name = &trunk.name;
-        // A short number is another one's elsewhere. Emergency numbers have trunks of their own.
+        // A short number means something else in another country. Emergency numbers have their own trunks.
         let is_short = !called.starts_with('+') && plan.is_some();
         if is_short
             && let Some((here, there)) = self.country.zip(self.view.notation(Origin::Trunk(trunk)).country)
@@ -493,7 +494,7 @@ impl<'a> Planner<'a> {
         if self.is_full() {
             return;
         }
-        // Attempts are large, and each is held against all before it.
+        // Compare row addresses first, because attempts are large and each is checked against all earlier ones.
         let row = target.row();
         let is_same = |(attempt, known): (&Attempt, &usize)| {
             *known == row && attempt.target.is(&target) && attempt.called == *called
@@ -534,12 +535,12 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Whether nothing that is looked at from here on makes a difference: a route may have many more trunks than a call has attempts.
+    /// Whether further candidates can be skipped; a route may have many more trunks than a call has attempts.
     fn is_full(&self) -> bool {
         self.plan.attempts.len() == MAX_ATTEMPTS && !self.query.explain
     }
 
-    /// Notes what became of a candidate, if somebody wants to know.
+    /// Records the decision on a candidate, if an explanation was requested.
     fn note(&mut self, kept: bool, words: impl FnOnce() -> (String, String, String)) {
         if self.query.explain {
             let (what, by, why) = words();
@@ -548,7 +549,7 @@ impl<'a> Planner<'a> {
     }
 }
 
-/// How a trunk has carried calls, for whoever asks why.
+/// Describes a trunk's quality, for explanations.
 fn words(trunk: &str, standing: &Standing) -> String {
     match standing {
         Standing::Unknown => format!("{trunk}: too few calls to measure its quality"),
@@ -560,7 +561,7 @@ fn words(trunk: &str, standing: &Standing) -> String {
     }
 }
 
-/// When a number leads there, as its columns say it.
+/// The forwarding condition, worded like the DID's columns.
 const fn when(branch: Branch) -> &'static str {
     match branch {
         Branch::To => "",

@@ -1,4 +1,4 @@
-//! What a change of the tables would have done to calls that were made already: each is planned by the tables as they are and as they would be.
+//! Simulates a configuration change on past calls by routing each with both the current and the proposed tables.
 
 use super::{Origin, Query, Refusal};
 use crate::quality::Quality;
@@ -10,42 +10,42 @@ use rust_decimal::Decimal;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-/// Changes of way, and customers, that are named: the most frequent first.
+/// Maximum route changes and customers listed, most frequent first.
 const MOST: usize = 10;
 
-/// A call that was made.
+/// A past call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Made {
     /// The trunk that it came from.
     pub trunk: String,
-    /// The number as the switch writes it.
+    /// The normalised called number.
     pub called: String,
-    /// From answer to end in milliseconds; 0 if nobody answered.
+    /// Talk time in milliseconds; 0 if unanswered.
     pub talked_ms: u64,
 }
 
-/// By what calls are planned once more.
+/// The inputs for one side of the simulation.
 #[derive(Clone, Copy, Debug)]
 pub struct Tried<'t> {
     /// The tables.
     pub view: &'t View,
-    /// When.
+    /// The simulated time.
     pub at: Wall,
-    /// How trunks have carried calls until then.
+    /// The trunk quality statistics up to that time.
     pub quality: &'t Quality,
 }
 
-/// Where a call goes first, and what it comes to there.
+/// A call's first routing target and its rating there.
 struct Way {
     target: String,
     payer: Name,
     bill: Bill,
 }
 
-/// As the tables are, and as they would be.
+/// The values with the current and with the proposed tables.
 type Both = [Decimal; 2];
 
-/// What has become of all of them.
+/// The totals over all replayed calls.
 #[derive(Default)]
 struct Outcome {
     calls: u64,
@@ -54,17 +54,17 @@ struct Outcome {
     let_through: u64,
     costs: BTreeMap<Currency, Both>,
     profits: BTreeMap<Currency, Both>,
-    /// Customers whose calls would cost more than they pay: how many calls, and by how much in all.
+    /// Customers whose calls would cost more than they pay: call count and total loss.
     losses: BTreeMap<(Name, Currency), (u64, Decimal)>,
 }
 
-/// In words: how many calls go another way, how many are refused or let through that were not, what they cost and earn, and who is sold
-/// below cost. Who was busy or down then is not looked at.
+/// Describes how many calls would change route, be newly rejected or be newly allowed, their cost and profit, and which
+/// customers would be sold below cost. Trunks that were busy or down at the time are not taken into account.
 #[must_use]
 pub fn replay(tables: [Tried<'_>; 2], calls: impl IntoIterator<Item = Made>) -> Vec<String> {
     let mut outcome = Outcome::default();
     for (call, seed) in calls.into_iter().zip(0..) {
-        // Each call has its own chance among weighted trunks, and the same one by both tables.
+        // Each call has its own seed for weighted trunks, the same for both tables.
         outcome.count(tables.map(|tried| way(tried, &call, seed)));
     }
     outcome.lines()
@@ -80,7 +80,7 @@ fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result
     Ok(Way { target: first.target.to_string(), bill, payer: sale.payer.into() })
 }
 
-/// Adds to one side of what is summed by currency.
+/// Adds an amount to one side of the per-currency sums.
 fn add(sums: &mut BTreeMap<Currency, Both>, side: usize, currency: Option<Currency>, amount: Option<Decimal>) {
     if let Some((currency, amount)) = currency.zip(amount) {
         let sum = &mut sums.entry(currency).or_default()[side];

@@ -1,8 +1,9 @@
-//! What a new price list leads to: which codes rise, fall, open and close, and which customers are then sold below cost.
+//! The impact of a new rate deck: which prefixes rise, fall, open or close, and which customers would be sold below
+//! cost.
 //!
-//! For customers only codes are looked at that became worse for them, with the longer ones of the other side that hang on these: a carrier that
-//! raises `44` makes a loss of a customer's cheap `447`. A list of a million codes may be more than there is time for. Then it is looked at evenly,
-//! and the answer says how far.
+//! The customer check covers only prefixes whose margin got worse, plus the other side's longer prefixes that depend on
+//! them: a carrier that raises `44` makes a customer's cheap `447` unprofitable. A deck with a million prefixes may
+//! exceed the time budget. It is then sampled evenly, and the result states the coverage.
 
 use super::advice::{Buyers, Loss, all_buyers};
 use crate::view::View;
@@ -14,27 +15,27 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Prices that are asked for all customers together: some seconds.
+/// The budget of rate lookups for all customers together, which takes a few seconds.
 const LOOKS: usize = 5_000_000;
-/// Codes that are looked at first, from one end of the list to the other; then as many between them, until all are.
+/// Prefixes per pass, spread over the whole list. Later passes fill the gaps.
 const ROUND: usize = 1_000;
-/// Codes that are named of each kind.
+/// Maximum prefixes listed per kind of change.
 const NAMED: usize = 5;
-/// Customers who are named, those with the same prices counted as one.
+/// Maximum customers listed; those with the same rates count as one.
 const MOST: usize = 20;
 
-/// What becomes of calls to a code.
+/// How a prefix's rate changes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Way {
     Rises,
     Falls,
     Opens,
     Closes,
-    /// It has no price any more, and no shorter code has one.
+    /// It no longer has a rate, not even through a shorter prefix.
     Ends,
 }
 
-/// What the tables `after` make of the prices of a deck, when all of its new prices have begun.
+/// Describes how `after` changes a deck's rates, as of when all its new rates are in effect.
 #[must_use]
 pub fn repriced(before: &View, after: &View, deck: &str, then: Wall) -> Vec<String> {
     let Some((was, is)) = before.deck(deck).zip(after.deck(deck)) else { return Vec::new() };
@@ -58,23 +59,23 @@ fn told(ways: &[(Prefix, Way)]) -> Option<String> {
     (!kinds.is_empty()).then(|| format!("codes {}", kinds.join(", ")))
 }
 
-/// A price list as it was and as it is.
+/// The old and new versions of a rate deck.
 struct Repriced<'v> {
-    /// Of the tables with the new one.
+    /// The view with the new deck.
     view: &'v View,
     was: &'v Arc<DeckRows>,
     is: &'v Arc<DeckRows>,
     then: Wall,
-    /// Prices that may be asked for all customers.
+    /// The rate lookup budget for all customers.
     looks: usize,
 }
 
 impl Repriced<'_> {
-    /// Every code that changes. One that is new is held against the shorter one whose price it had.
+    /// Every prefix that changes. A new prefix is compared with the shorter one that covered it.
     fn ways(&self) -> Vec<(Prefix, Way)> {
         let mut ways: Vec<(Prefix, Way)> = Vec::new();
         self.is.codes_changed_since(self.was, |code| {
-            // It may have several prices that change.
+            // A prefix may have several changed rates.
             if ways.last().is_some_and(|(last, _)| *last == code) {
                 return;
             }
@@ -84,7 +85,7 @@ impl Repriced<'_> {
         ways
     }
 
-    /// Customers who would pay less than the cheapest trunk charges, where codes became worse for them.
+    /// Lists customers who would pay less than the cheapest trunk charges, on prefixes whose margin got worse.
     fn sold_below_cost(&self, ways: &[(Prefix, Way)]) -> Vec<String> {
         let deck = &self.is.head.name;
         let is_paid_by = |trunk: &&Arc<Trunk>| {
@@ -126,7 +127,7 @@ impl Repriced<'_> {
     }
 }
 
-/// By the usual call; where that costs the same, by short ones, which show what the steps are.
+/// Compares rates by the standard call, then by shorter calls, which reveal changed billing increments.
 fn way(was: Quote, is: Quote) -> Option<Way> {
     let weight = |tariff: Tariff| [USUAL_MS, 61_000, 1_000].map(|length| tariff.charge(length).amount);
     match (was, is) {
@@ -142,19 +143,19 @@ fn way(was: Quote, is: Quote) -> Option<Way> {
     }
 }
 
-/// A look at codes for customers with the same prices.
+/// A loss check for one group of customers with the same rates.
 struct Survey<'s> {
     list: &'s Repriced<'s>,
     who: &'s Buyers,
-    /// Prices that may still be asked for them.
+    /// Their remaining lookup budget.
     looks: usize,
-    /// The first code at which they lose, and how many there are.
+    /// The first loss-making prefix, and the number of such prefixes.
     first: Option<Loss>,
     losing: usize,
 }
 
 impl Survey<'_> {
-    /// Looks at a code and at what hangs on it; `false` once nothing more may be asked.
+    /// Checks a prefix and those that depend on it; returns `false` once the budget is used up.
     fn look_at(&mut self, code: Prefix) -> bool {
         self.look(code);
         for code in self.below(code) {
@@ -177,7 +178,8 @@ impl Survey<'_> {
         }
     }
 
-    /// Longer codes of the other side and longer routes, where the list has nothing between: calls there go by the price of this one.
+    /// The other side's longer prefixes and the longer routes that use this prefix's rate, because the deck has nothing
+    /// more specific.
     fn below(&mut self, code: Prefix) -> Vec<Prefix> {
         let Repriced { view, was, is, then, .. } = *self.list;
         let mut others: Vec<&Arc<DeckRows>> = match self.who.deck == is.head.name {

@@ -1,7 +1,6 @@
-//! Whether an attempt stands in for the one that failed: a number of ours may lead elsewhere when it is busy, when nobody answers
-//! and when it cannot be reached.
+//! Decides whether an attempt is the fallback for one that failed. A DID may forward on busy, no answer or unreachable.
 //!
-//! As in [`super::forwarders`], it follows from the tables and the attempts alone, so nothing of it has to be kept with a call.
+//! As in [`super::forwarders`], this is derived from the tables and the attempts, so the call stores nothing for it.
 
 use super::{Attempt, MAX_NUMBERS};
 use crate::view::View;
@@ -10,18 +9,18 @@ use model::digits::E164;
 use model::{Destination, Number};
 use smallvec::SmallVec;
 
-/// Why somebody did not take a call.
+/// Why a destination did not take a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Missed {
     /// Busy, or declined.
     Busy,
-    /// It rang, and nobody answered.
+    /// It rang without answer.
     NoAnswer,
-    /// Not registered, or not to be reached.
+    /// Unregistered or unreachable.
     Unreachable,
 }
 
-/// The destinations of a number, in the order of trying.
+/// A DID's destinations, in the order in which they are tried.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Branch {
     To,
@@ -29,13 +28,13 @@ pub(super) enum Branch {
     Failure,
 }
 
-/// Numbers on the way to an attempt, each with where it led.
+/// The path to an attempt: each DID with the branch taken.
 type Way = SmallVec<[(E164, Branch); 4]>;
 
-/// Most ways to one attempt that are looked at: numbers may lead to it over and over.
+/// Maximum paths examined per attempt, since DIDs may lead to it many times.
 const MOST_WAYS: usize = 16;
 
-/// Where a number leads, and when, in the order of trying.
+/// A DID's destinations with their conditions, in the order in which they are tried.
 pub(super) fn branches(number: &Number) -> impl Iterator<Item = (Branch, &Destination)> {
     let by_reason = number.by_reason.as_deref();
     let when = |missed, destination: Option<_>| Some((Branch::When(missed), destination?));
@@ -50,7 +49,7 @@ pub(super) fn branches(number: &Number) -> impl Iterator<Item = (Branch, &Destin
     .flatten()
 }
 
-/// Whether `next` is where a call goes that `failed` did not take for this reason; nothing if no number of ours decides that.
+/// Whether `next` is the fallback when `failed` fails for this reason; `None` if no DID decides that.
 pub(crate) fn stands_in(
     view: &View,
     dialled: &str,
@@ -69,20 +68,21 @@ pub(crate) fn stands_in(
     parted.map(|((number, from), (_, to))| fits(view, *number, *from, *to, why)).reduce(|some, other| some || other)
 }
 
-/// Whether a number leads on from one of its destinations to another.
+/// Whether a DID falls back from one of its branches to another for this reason.
 fn fits(view: &View, number: E164, from: Branch, to: Branch, why: Option<Missed>) -> bool {
     let says =
         |missed| view.number(number).is_some_and(|row| branches(row).any(|(branch, _)| branch == Branch::When(missed)));
     match (from, to) {
         (Branch::To, Branch::When(missed)) => why == Some(missed),
-        // `on_failure` has never been for those that are busy.
+        // `on_failure` has never applied to busy.
         (Branch::To, Branch::Failure) => why.is_some_and(|why| why != Missed::Busy && !says(why)),
         (Branch::When(_), Branch::Failure) => why.is_some(),
         (_, Branch::To) | (Branch::When(_) | Branch::Failure, _) => false,
     }
 }
 
-/// Finds the ways from a number to an attempt. `numbers` is how many may still be looked at: planning has looked at no more either.
+/// Finds the paths from a DID to an attempt. `numbers` is the remaining budget of DIDs to examine, the same as in
+/// planning.
 fn ways(view: &View, row: &Number, attempt: &Attempt, way: &mut Way, found: &mut Vec<Way>, numbers: &mut u32) {
     let Some(rest) = numbers.checked_sub(1) else { return };
     *numbers = rest;
@@ -107,7 +107,8 @@ fn ways(view: &View, row: &Number, attempt: &Attempt, way: &mut Way, found: &mut
     }
 }
 
-/// Whether an attempt is what a number's destination comes to. The same may have been tried for another number before.
+/// Whether an attempt results from this destination of a DID. The same attempt may have been planned for another DID
+/// first.
 fn leads_to(row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
     match destination {
         Destination::Trunk(name) => {

@@ -1,4 +1,5 @@
-//! Routing by money: what a call of the usual length costs by each trunk of a route, what it earns, and which trunk may not take it for that.
+//! Least-cost routing and margin checks: the cost and profit of a standard-length call on each trunk of a route, and
+//! which trunks that excludes.
 
 use crate::view::{Cost, Margin, PlanIndex, View};
 use clock::Wall;
@@ -12,89 +13,89 @@ use std::sync::Arc;
 /// Trunks with their offers.
 pub(super) type Offers<'t> = SmallVec<[(&'t Arc<Trunk>, Offer); 8]>;
 
-/// Who pays for a call, and for which number.
+/// The paying account and the number being rated.
 #[derive(Clone, Copy)]
 pub(super) struct Buyer<'v> {
-    /// Whose price list holds; absent if nobody's does.
+    /// The account whose sell deck applies, if any.
     pub(super) account: Option<&'v Name>,
-    /// The routing number of a ported one.
+    /// The number to rate; the LRN if it is ported.
     pub(super) number: Prefix,
-    /// Only its country knows it.
+    /// Whether it is a short number, valid only within its country.
     pub(super) is_short: bool,
     /// The digits that the buyer pays for and whether they are a short number, if they differ from `number`.
     pub(super) sold_as: Option<(Prefix, bool)>,
     pub(super) at: Wall,
 }
 
-/// The prices that hold for all trunks of a route.
+/// The pricing context shared by all trunks of a route.
 pub(super) struct Trade<'v> {
     view: &'v View,
     buyer: Buyer<'v>,
     by_cost: bool,
     margin: Option<Margin>,
-    /// Whether single codes are looked at, here and there: for one call to each no costs are put side by side.
+    /// Whether this is an analysis of scattered prefixes, for which filling the cost cache is not worthwhile.
     is_study: bool,
-    /// What the buyer pays for the usual call.
+    /// The sell price of the standard call.
     sold: Sold,
-    /// In which costs are compared: that in which the call is sold, else the first that a trunk has.
+    /// The currency in which costs are compared: the sell currency, or else the first trunk's.
     currency: Option<Currency>,
-    /// Of other currencies, once they were asked for.
+    /// Cached exchange rates from other currencies.
     rates: SmallVec<[(Currency, Option<Decimal>); 4]>,
 }
 
 #[derive(Clone, Copy)]
 enum Sold {
-    /// The buyer has no price list.
+    /// The buyer has no sell deck.
     Freely,
-    /// It has one, without this number.
+    /// The sell deck has no rate for this number.
     Unpriced,
     At(Charge, Currency),
 }
 
-/// The price list of a buyer says that a number is not sold.
+/// The buyer's sell deck blocks the number with this prefix.
 pub(super) struct NotSold(pub(super) Prefix);
 
-/// What a trunk would cost and earn.
+/// The cost and profit of a call on one trunk.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Offer {
-    /// As the trunk charges it.
+    /// The cost in the trunk's currency.
     pub(super) cost: Option<(Decimal, Currency)>,
-    /// To be compared with others.
+    /// The cost in the comparison currency.
     comparable: Option<Decimal>,
-    /// In the currency that the call is sold in.
+    /// In the sell currency.
     pub(super) profit: Option<(Decimal, Currency)>,
     pub(super) why_not: Option<WhyNot>,
-    /// Why nobody knows what it costs, or that it earns nothing. By itself that is no reason against it.
+    /// Why the cost is unknown or the call earns nothing. This alone does not exclude the trunk.
     pub(super) doubt: Option<WhyNot>,
 }
 
-/// Why a trunk may not take a call, or cannot be weighed.
+/// Why a trunk is excluded or cannot be compared.
 #[derive(Clone, Copy)]
 pub(super) enum WhyNot {
     Closed(Prefix),
-    /// Its price list does not have the number.
+    /// Its buy deck has no rate for the number.
     Unpriced,
-    /// It has no price list.
+    /// It has no buy deck.
     NoList,
     NoExchange(Currency, Currency),
-    /// The buyer's price list does not have the number.
+    /// The buyer's sell deck has no rate for the number.
     Unsold,
-    /// It earns less than it has to.
+    /// The profit is below the required margin.
     Margin,
 }
 
 impl<'v> Trade<'v> {
-    /// As a plan has it.
+    /// Uses a plan's order and margin.
     pub(super) fn of(view: &'v View, plan: &PlanIndex, buyer: Buyer<'v>) -> Result<Self, NotSold> {
         Self::by(view, plan.order == Order::Cost, plan.margin, buyer)
     }
 
-    /// For whoever wants to know what each trunk earns, whatever a plan goes by.
+    /// Computes every trunk's profit for analysis, regardless of the plan's order.
     pub(super) fn study(view: &'v View, buyer: Buyer<'v>) -> Result<Self, NotSold> {
         Ok(Self { is_study: true, ..Self::by(view, true, None, buyer)? })
     }
 
-    /// Looks what the buyer pays.
+    /// Looks up the sell price.
     fn by(view: &'v View, by_cost: bool, margin: Option<Margin>, buyer: Buyer<'v>) -> Result<Self, NotSold> {
         let deck = buyer.account.and_then(|account| view.deck(view.account(account)?.sell_deck.as_deref()?));
         let mut trade = Self {
@@ -111,7 +112,7 @@ impl<'v> Trade<'v> {
         let (number, is_short) = buyer.sold_as.unwrap_or((buyer.number, buyer.is_short));
         trade.sold = match Quote::of(deck, number, is_short, buyer.at) {
             Quote::Closed(prefix) => return Err(NotSold(prefix)),
-            // Price lists have no emergency numbers.
+            // Rate decks do not list emergency numbers.
             Quote::Unknown if is_short => Sold::Freely,
             Quote::Unknown => Sold::Unpriced,
             Quote::Price(tariff) => Sold::At(tariff.charge(USUAL_MS), tariff.currency),
@@ -120,7 +121,7 @@ impl<'v> Trade<'v> {
         Ok(trade)
     }
 
-    /// What the buyer pays for the usual call.
+    /// The sell price of the standard call.
     pub(super) const fn sold(&self) -> Option<(Decimal, Currency)> {
         match self.sold {
             Sold::At(charge, currency) => Some((charge.amount, currency)),
@@ -128,21 +129,21 @@ impl<'v> Trade<'v> {
         }
     }
 
-    /// Whether the plan goes by money.
+    /// Whether the plan uses LCR or a margin.
     pub(super) const fn is_asked(&self) -> bool {
         self.by_cost || self.margin.is_some()
     }
 
-    /// Whether a price list decides anything. One without any price is still to be filled.
+    /// Whether a deck affects routing. An empty deck is treated as not yet imported.
     fn has_say(&self, deck: &DeckRows) -> bool {
         !deck.is_empty() && (self.is_asked() || deck.has_closed())
     }
 
-    /// What trunks offer, each with its own.
+    /// Computes each trunk's offer.
     pub(super) fn offers<'t>(&mut self, trunks: &[&'t Arc<Trunk>]) -> Offers<'t> {
         let (view, Buyer { number, is_short, at, .. }) = (self.view, self.buyer);
         let market = view.market();
-        // The shelves know nothing of short numbers.
+        // The cost cache does not handle short numbers.
         let costs = if is_short || self.is_study { SmallVec::new() } else { market.costs(number, at) };
         let offer = |trunk: &&'t Arc<Trunk>| {
             let list = trunk.egress.as_ref().and_then(|egress| market.list(egress.buy_deck.as_deref()?));
@@ -165,7 +166,7 @@ impl<'v> Trade<'v> {
         }
     }
 
-    /// Of a trunk that may cost anything. A margin leaves it out where somebody has said that there is no price.
+    /// The offer of a trunk with unknown cost. With a margin, it is excluded if a deck exists but has no rate.
     fn unknown(&self, doubt: WhyNot) -> Offer {
         if !self.is_asked() {
             return Offer::default();
@@ -209,11 +210,12 @@ impl<'v> Trade<'v> {
         rate
     }
 
-    /// The places of the trunks in the order of trying, the cheapest first; those that cost the same stay as they are, and those of which nobody
-    /// knows it come last. And `false` where the plan goes by cost and nobody knows any.
+    /// Returns the trunk indices in the order to try: cheapest first, ties in their existing order, unknown costs last.
+    /// The flag is `false` if the plan uses LCR but no cost is known.
     ///
-    /// With a margin, what is unknown is left out beside what is known: else just the calls that lose money by all others would go there.
-    /// Where nothing is known of any trunk, nothing is left out: whoever has written a margin before his price lists wants calls to go on.
+    /// With a margin, trunks of unknown cost are excluded if any cost is known; otherwise they would get exactly the
+    /// calls that lose money on all others. If no cost is known, none is excluded, so that calls still work when a
+    /// margin is configured before the decks are imported.
     pub(super) fn arrange<T>(&self, offers: &mut [(T, Offer)]) -> (SmallVec<[usize; 64]>, bool) {
         let is_known = offers.iter().any(|(_, offer)| offer.comparable.is_some());
         if is_known && self.margin.is_some() && matches!(self.sold, Sold::At(..)) && !self.buyer.is_short {
@@ -223,7 +225,7 @@ impl<'v> Trade<'v> {
         if !self.by_cost {
             return ((0..offers.len()).collect(), is_meant);
         }
-        // An offer is large: its key is moved about, not it.
+        // Sort keys rather than offers, which are large.
         let key =
             |(place, (_, offer)): (usize, &(T, Offer))| (offer.comparable.map_or(i128::MAX, smallest_units), place);
         let mut keys: SmallVec<[(i128, usize); 64]> = offers.iter().enumerate().map(key).collect();
@@ -231,7 +233,7 @@ impl<'v> Trade<'v> {
         (keys.into_iter().map(|(_, place)| place).collect(), is_meant)
     }
 
-    /// In words, for whoever asks why.
+    /// Describes the reason, for explanations.
     pub(super) fn words(&self, why: WhyNot) -> String {
         let buyer = self.buyer.account.map_or("nobody", |account| &**account);
         match why {
@@ -251,7 +253,8 @@ impl<'v> Trade<'v> {
     }
 }
 
-/// An amount in units of the last place that a decimal has: numbers are compared at once, and decimals digit by digit where they have other scales.
+/// Converts an amount to an integer at the maximum scale. Integers compare much faster than decimals of different
+/// scales.
 fn smallest_units(amount: Decimal) -> i128 {
     const TENS: [i128; Decimal::MAX_SCALE as usize + 1] = {
         let (mut tens, mut place) = ([1; Decimal::MAX_SCALE as usize + 1], 1);

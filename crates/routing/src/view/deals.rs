@@ -1,4 +1,4 @@
-//! What a call that was answered is sold and bought for.
+//! Looks up the sell and buy tariffs of an answered call.
 
 use super::View;
 use crate::called::{Called, Kind};
@@ -7,14 +7,14 @@ use model::digits::Prefix;
 use model::{Name, Trunk};
 use rating::{Deal, Quote, exchange};
 
-/// A call, as far as its prices go.
+/// The details of a call that determine its rates.
 #[derive(Clone, Copy, Debug)]
 pub struct Sale<'a> {
     /// The account that pays; empty if there is none.
     pub payer: &'a str,
     /// The account that is called; empty if there is none.
     pub taker: &'a str,
-    /// The trunk that takes the call; absent for a line.
+    /// The egress trunk; `None` for a SIP user.
     pub trunk: Option<&'a Trunk>,
     /// The number that is called there, without a tech prefix.
     pub called: &'a str,
@@ -23,7 +23,7 @@ pub struct Sale<'a> {
     pub sold_as: &'a str,
     /// When the call began.
     pub at: Wall,
-    /// Whether it goes to a number or a line of ours, by no plan: no carrier is paid for it.
+    /// Whether it goes directly to one of our DIDs or SIP users, so that no carrier is paid.
     pub is_ours: bool,
 }
 
@@ -37,7 +37,7 @@ impl View {
         }
     }
 
-    /// The prices of a call. Nothing where neither side has one, and for calls within a company.
+    /// The tariffs of a call. `None` if neither side has a rate, or the call stays within one account.
     #[must_use]
     pub fn deal(&self, sale: &Sale<'_>) -> Option<Deal> {
         let Sale { payer, taker, trunk, called, sold_as, at, is_ours } = *sale;

@@ -1,19 +1,19 @@
-//! The short numbers of each account: those of its lines, and the ranges of its PBXs.
+//! Each account's extensions: those of its SIP users and the ranges of its PBXs.
 
 use model::tables::Tables;
 use model::{Extension, Name};
 use rustc_hash::FxHashMap;
 
-/// Whom a short number leads to.
+/// The owner of an extension.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Colleague<'a> {
-    /// A line.
+    /// A SIP user.
     User(&'a Name),
     /// A PBX.
     Trunk(&'a Name),
 }
 
-/// By account. What leads to a line comes before ranges.
+/// Extensions by account. A SIP user's extension takes precedence over ranges.
 #[derive(Debug, Default)]
 pub(crate) struct Extensions(FxHashMap<Name, Rows>);
 

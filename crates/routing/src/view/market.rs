@@ -1,11 +1,11 @@
-//! What all vendors charge for the usual call to a number, side by side.
+//! The LCR cost cache: every vendor's cost for the standard call to a number, stored together.
 //!
-//! A route by cost asks the price list of each of its trunks, fifty for some. Their prices lie far apart in memory, and to wait for each of them
-//! was most of the work of planning such a call. Here the costs of numbers that begin alike stand together on a shelf, eight bytes each, by code
-//! and then by list, so that a call reads a few neighbouring lines.
+//! An LCR route looks up each trunk's buy deck, and some have fifty. Those rates are scattered in memory, and the cache
+//! misses dominated routing time. Here the costs for numbers with the same leading digits are stored in one bucket (a
+//! "shelf"), eight bytes each, ordered by prefix and then by deck, so a call reads only a few adjacent cache lines.
 //!
-//! A shelf is filled from the lists when the first call comes to it, and kept until a price on it changes: no change of the tables waits for
-//! shelves, and what nobody calls takes no memory.
+//! A shelf is filled from the decks on its first call and kept until one of its rates changes. Configuration changes
+//! therefore never wait for shelves, and uncalled destinations use no memory.
 
 use clock::Wall;
 use model::Name;
@@ -19,20 +19,21 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-/// How many digits the numbers of a shelf have in common. With fewer the first call waits longer, with more there are more first calls.
+/// The number of leading digits per shelf. Fewer make the first call slower; more mean more first calls.
 const DIGITS: usize = 4;
 
-/// Costs on one shelf at most: the first call waits some milliseconds for so many. Where there are more, each list is asked by itself.
+/// Maximum costs per shelf; filling this many delays the first call by a few milliseconds. Above it, each deck is
+/// queried directly.
 const ROOM: usize = 1 << 17;
 
-/// What a price list says of a number.
+/// The result of looking up a number in a buy deck.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) enum Cost {
-    /// What the usual call costs, in the currency of the list.
+    /// The cost of the standard call, in the deck's currency.
     Amount(Decimal),
-    /// It is not sold: the code that says so.
+    /// The number is blocked by this prefix.
     Closed(Prefix),
-    /// No code of the list begins it.
+    /// No prefix matches.
     Unknown,
 }
 
@@ -46,12 +47,12 @@ impl From<Quote> for Cost {
     }
 }
 
-/// The price lists by which trunks are paid, and their shelves.
+/// The trunks' buy decks and their cost cache.
 #[derive(Debug, Default)]
 pub(crate) struct Market {
     lists: Vec<Arc<DeckRows>>,
     places: FxHashMap<Name, usize>,
-    /// By the digits that the numbers begin with. `None` where there are too many costs.
+    /// Indexed by leading digits. `None` if there are too many costs.
     shelves: Vec<OnceLock<Option<Arc<Shelf>>>>,
 }
 
@@ -60,7 +61,7 @@ impl Market {
         Arc::new(Self::of(buy_decks(tables)))
     }
 
-    /// After a change of the tables. Shelves on which nothing has changed are taken over.
+    /// Updates the cache after a configuration change, reusing unchanged shelves.
     pub(crate) fn renew(self: &Arc<Self>, tables: &Tables, has_other_trunks: bool) -> Arc<Self> {
         let lists: Vec<_> = match has_other_trunks {
             true => buy_decks(tables),
@@ -89,13 +90,14 @@ impl Market {
         Self { lists, places, shelves: std::iter::repeat_with(OnceLock::new).take(shelves).collect() }
     }
 
-    /// A price list, and its place in what [`Market::costs`] gives.
+    /// A buy deck and its index in the result of [`Market::costs`].
     pub(crate) fn list(&self, name: &str) -> Option<(usize, &DeckRows)> {
         let place = *self.places.get(name)?;
         Some((place, &self.lists[place]))
     }
 
-    /// What the usual call to `number` costs by each list, if it begins at `at`. Nothing where the list has to be asked itself.
+    /// Each deck's cost for the standard call to `number` starting at `at`. `None` where the deck must be queried
+    /// directly.
     pub(crate) fn costs(&self, number: Prefix, at: Wall) -> SmallVec<[Option<Cost>; 64]> {
         let shelves = shelves_of(number);
         let shelf = self.shelves.get(shelves.start).filter(|_| shelves.len() == 1);
@@ -110,14 +112,14 @@ impl Market {
     }
 }
 
-/// The price lists by which trunks are paid, by name.
+/// The buy decks used by trunks, ordered by name.
 fn buy_decks(tables: &Tables) -> Vec<Arc<DeckRows>> {
     let egress = tables.trunks().values().filter_map(|trunk| trunk.egress.as_ref());
     let names: BTreeSet<&Name> = egress.filter_map(|egress| egress.buy_deck.as_ref()).collect();
     names.into_iter().filter_map(|name| tables.decks().get(name)).cloned().collect()
 }
 
-/// The shelves of all numbers that a code begins. Codes with signs that are no digits have none.
+/// The shelves that a prefix covers; none if it contains non-digits.
 fn shelves_of(code: Prefix) -> Range<usize> {
     let mut first = 0;
     for symbol in code.symbols().take(DIGITS) {
@@ -130,39 +132,39 @@ fn shelves_of(code: Prefix) -> Range<usize> {
     first * each..(first + 1) * each
 }
 
-/// The costs of all numbers that begin alike.
+/// The costs for all numbers with the same leading digits.
 #[derive(Debug)]
 struct Shelf {
-    /// In order, with those that begin all of these numbers.
+    /// Sorted, including the shorter prefixes that cover the whole shelf.
     codes: Box<[Code]>,
-    /// By code, then by list, then by begin.
+    /// Ordered by prefix, deck and effective date.
     rows: Box<[Row]>,
-    /// The first one always holds.
+    /// The validity periods; the first is unbounded.
     spans: SmallVec<[Span; 4]>,
 }
 
 #[derive(Debug)]
 struct Code {
     prefix: Prefix,
-    /// How many codes there are up to the next shorter one that begins this one; 0 without any.
+    /// One plus the index of this prefix's parent (its next shorter prefix); 0 if there is none.
     outer: u32,
-    /// How many rows there are up to its last one; they begin where those of the code before end.
+    /// The exclusive end index of its rows, which start where the previous prefix's end.
     end: u32,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Row {
-    /// In the last place of an amount, or one of the next two.
+    /// In units of an amount's last decimal place, or `CLOSED` or `ASK`.
     cost: u32,
     list: u16,
     span: u16,
 }
 
 const CLOSED: u32 = u32::MAX;
-/// There is no room for the cost or its span: the list has to be asked itself.
+/// The cost or its validity period does not fit, so the deck must be queried directly.
 const ASK: u32 = u32::MAX - 1;
 
-/// When a price holds.
+/// A rate's validity period.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default)]
 struct Span {
     from: Option<Wall>,
@@ -176,7 +178,7 @@ impl Span {
 }
 
 impl Shelf {
-    /// With what each list has for numbers that begin with these digits.
+    /// Builds a shelf from each deck's rates for numbers starting with `digits`.
     fn fill(lists: &[Arc<DeckRows>], digits: Prefix) -> Option<Self> {
         let mut rows: Vec<(Prefix, Row)> = Vec::new();
         let (mut spans, mut known) =
@@ -203,16 +205,16 @@ impl Shelf {
                 rows.push((price.prefix, Row { cost, list: place, span }));
             }
         }
-        // Those of each list are in order already, which this sort makes use of.
+        // Each deck's rows are already sorted, which this sort exploits.
         rows.sort_by_key(|(code, _)| *code);
         let codes = codes(rows.iter().map(|(code, _)| *code));
         Some(Self { codes, rows: rows.iter().map(|(_, row)| *row).collect(), spans })
     }
 
-    /// Of each list the cost by its longest code that has one at this time, and of several of one code by that which began last.
+    /// Fills in each deck's cost: the most recent rate of the longest prefix that has one in effect at `at`.
     fn read(&self, number: Prefix, at: Wall, costs: &mut [Option<Cost>]) {
         let mut left = costs.len();
-        // What begins the number begins the last code that is not above it, too.
+        // Every prefix of the number is also a prefix of the last entry not above it.
         let mut up_to = self.codes.partition_point(|code| code.prefix <= number);
         while let Some((code, before)) = self.codes[..up_to].split_last() {
             up_to = code.outer as usize;
@@ -239,7 +241,7 @@ impl Shelf {
     }
 }
 
-/// The codes of rows that are in order.
+/// Builds the prefix entries for sorted rows.
 fn codes(rows: impl Iterator<Item = Prefix>) -> Box<[Code]> {
     let mut codes: Vec<Code> = Vec::new();
     for (end, prefix) in (1..).zip(rows) {
@@ -256,7 +258,7 @@ fn codes(rows: impl Iterator<Item = Prefix>) -> Box<[Code]> {
     codes.into()
 }
 
-/// As a row has it.
+/// Packs an amount for a row; `ASK` if it does not fit.
 fn packed(amount: Decimal) -> u32 {
     let fits = |cost: &u32| amount.scale() == PLACES && *cost < ASK;
     u32::try_from(amount.mantissa()).ok().filter(fits).unwrap_or(ASK)

@@ -1,4 +1,4 @@
-//! A plan ready for look-ups: each prefix leads to one of few distinct lists of trunks.
+//! A routing plan indexed for lookups. Each prefix maps to one of a few distinct trunk lists.
 
 use crate::index::PrefixIndex;
 use model::digits::Prefix;
@@ -9,12 +9,12 @@ use rust_decimal::Decimal;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// What a call has to earn.
+/// The minimum profit on a call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Margin {
-    /// A minute, in the currency that it is sold in.
+    /// Per minute, in the sell currency.
     Amount(Decimal),
-    /// Of what it is sold for.
+    /// As a percentage of the sell price.
     Percent(Decimal),
 }
 
@@ -23,7 +23,7 @@ impl Margin {
         plan.margin.map(Self::Amount).or(plan.margin_percent.map(Self::Percent))
     }
 
-    /// Whether a call of the usual length earns enough that is sold for so much, and leaves so much.
+    /// Whether a standard-length call with this sell price and profit meets the margin.
     pub(crate) fn allows(self, sold: Decimal, profit: Decimal) -> bool {
         match self {
             Self::Amount(least) => profit >= least.saturating_mul(Decimal::from(USUAL_MS / 60_000)),
@@ -58,13 +58,13 @@ impl PlanIndex {
         Self { name: head.name.clone(), order: head.order, margin: Margin::of(head), index, lists }
     }
 
-    /// The trunks of all routes, some of them several times.
+    /// The trunks of all routes, possibly with duplicates.
     pub(crate) fn trunks(&self) -> impl Iterator<Item = &Name> {
         let openings = self.lists.iter().flat_map(|openings| openings.iter());
         openings.flat_map(|opening| opening.trunks.iter()).map(|item| &item.trunk)
     }
 
-    /// The prefixes that begin `number`, the longest first, each with its openings.
+    /// The prefixes of `number`, longest first, each with its openings.
     pub(crate) fn matches(&self, number: Prefix) -> impl Iterator<Item = (Prefix, &[Opening])> {
         self.index.matches(number).map(|(prefix, place)| (prefix, &*self.lists[place as usize]))
     }

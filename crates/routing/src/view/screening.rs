@@ -1,4 +1,4 @@
-//! All screens taken together, ready for look-ups.
+//! All screens (blocklists and emergency numbers), merged and indexed for lookups.
 
 use crate::index::PrefixIndex;
 use model::country::Country;
@@ -7,10 +7,10 @@ use model::tables::Tables;
 use model::{Emergency, Screen};
 use std::collections::BTreeSet;
 
-/// Emergency numbers that people know from home or from films, and dial wherever they are.
+/// Well-known emergency numbers that people dial in any country.
 const KNOWN_ABROAD: [&str; 3] = ["112", "911", "999"];
 
-/// What may not be called or call, and the emergency numbers.
+/// The blocked called and calling prefixes, and the emergency numbers.
 #[derive(Debug, Default)]
 pub(crate) struct Screening {
     called: PrefixIndex,
@@ -41,8 +41,9 @@ impl Screening {
         self.caller.longest(digits).is_some()
     }
 
-    /// The emergency number that `called` is to somebody in a country, or `urn:service:sos` (RFC 5031 §4.2) with or without a kind of
-    /// service. Some write a `+` before it, or the country code too: no telephone number is as short.
+    /// Matches `called` against the emergency numbers for a caller's country, or `urn:service:sos` (RFC 5031 §4.2) with
+    /// or without a sub-service. A leading `+`, with or without the country code, is accepted because no ordinary
+    /// number is that short.
     pub(crate) fn emergency(&self, called: &str, country: Option<Country>) -> Option<&Emergency> {
         if self.emergency.is_empty() {
             return None;
@@ -60,21 +61,22 @@ impl Screening {
         self.serving(country, |entry| entry.number == digits).or_else(national)
     }
 
-    /// The emergency services of a country, for somebody there who dials the emergency number of another one.
+    /// The local emergency entry for a caller who dials another country's emergency number.
     pub(crate) fn emergency_here(&self, called: &str, country: Option<Country>) -> Option<&Emergency> {
         let known = country.is_some() && KNOWN_ABROAD.contains(&called.strip_prefix('+').unwrap_or(called));
         if known { self.serving(country, |_| true) } else { None }
     }
 
-    /// The entry for callers of a country, else the one for all. Where nobody knows where a caller stands, any is better than none.
+    /// The entry for the caller's country, or else the global one. If the caller's country is unknown, any entry is
+    /// better than none.
     fn serving(&self, country: Option<Country>, fits: impl Fn(&Emergency) -> bool) -> Option<&Emergency> {
         let find = |of: Option<Country>| self.emergency.iter().find(|entry| entry.country == of && fits(entry));
         let any = || self.emergency.iter().find(|entry| country.is_none() && fits(entry));
         country.and_then(|_| find(country)).or_else(|| find(None)).or_else(any)
     }
 
-    /// Whether a prefix is a whole emergency number: no other number that begins so is meant by it. 911 is known without being
-    /// written: else Delhi (+91 11) would go there.
+    /// Whether a prefix is a complete emergency number, and so must not match longer numbers. 911 is built in;
+    /// otherwise calls to Delhi (+91 11) would match it.
     pub(crate) fn is_emergency(&self, prefix: Prefix) -> bool {
         prefix == Prefix::leading("911") || self.emergency.iter().any(|entry| entry.number == prefix)
     }

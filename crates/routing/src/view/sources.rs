@@ -1,11 +1,11 @@
-//! Trunks by the address that a request comes from: the most specific block wins.
+//! Finds trunks by a request's source address; the most specific CIDR block wins.
 
 use model::{Cidr, Trunk};
 use rustc_hash::FxHashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// One map for each length of block that occurs, the longest first. Real tables have few lengths.
+/// One map per prefix length in use, longest first. Real configurations have few lengths.
 #[derive(Debug, Default)]
 pub(super) struct Sources {
     v4: Vec<(u8, Blocks)>,
@@ -27,7 +27,7 @@ impl Sources {
         sources
     }
 
-    /// An IPv4 address mapped into IPv6, as a dual-stack socket shows it, counts as IPv4.
+    /// The trunks for a source address. An IPv4-mapped IPv6 address, as from a dual-stack socket, counts as IPv4.
     pub(super) fn holding(&self, source: IpAddr) -> &[Arc<Trunk>] {
         let source = source.to_canonical();
         let family = if source.is_ipv4() { &self.v4 } else { &self.v6 };
