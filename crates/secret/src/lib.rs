@@ -1,14 +1,14 @@
-//! The secret that a digest is made from, in the only form in which we keep it, and the hashes that it is kept under (RFC 8760).
+//! Hashed digest credentials (HA1), the only form in which we store passwords, and their hash algorithms (RFC 8760).
 
 use md5::{Digest as _, Md5};
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use std::fmt;
 
-/// The hash that a challenge asks for (RFC 8760 §2).
+/// A digest hash algorithm (RFC 8760 §2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub enum Algorithm {
-    /// `MD5`, what every phone still speaks.
+    /// `MD5`, which every phone still supports.
     #[default]
     Md5,
     /// `SHA-256`.
@@ -19,7 +19,7 @@ impl Algorithm {
     /// The tokens of both, the weaker first.
     pub const TOKENS: &'static [&'static str] = &[Self::Md5.token(), Self::Sha256.token()];
 
-    /// Of its token, in capitals or not; `None` for one that we do not compute.
+    /// Parses a token case-insensitively; `None` if the algorithm is unsupported.
     #[must_use]
     pub fn of_token(token: &str) -> Option<Self> {
         [Self::Md5, Self::Sha256].into_iter().find(|known| known.token().eq_ignore_ascii_case(token))
@@ -44,7 +44,8 @@ impl Algorithm {
     }
 }
 
-/// `H(username:realm:password)` under both algorithms: enough to verify a digest, and not the password (RFC 7616 §3.4.2).
+/// `H(username:realm:password)` under both algorithms: enough to verify a digest, and not the password (RFC 7616
+/// §3.4.2).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ha1 {
     /// Under MD5, 32 hexadecimal digits.
@@ -54,7 +55,7 @@ pub struct Ha1 {
 }
 
 impl Ha1 {
-    /// Of a password as given.
+    /// Hashes a plaintext password.
     #[must_use]
     pub fn of_password(username: &str, realm: &str, password: &str) -> Self {
         let secret = format!("{username}:{realm}:{password}");
@@ -71,7 +72,7 @@ impl Ha1 {
     }
 }
 
-/// Never shows the value: it is as good as the password.
+/// Omits the value, which is as sensitive as the password.
 impl fmt::Debug for Ha1 {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Ha1(..)")
