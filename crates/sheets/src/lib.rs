@@ -20,7 +20,7 @@ use whole::Whole;
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("{what}; {mend}")]
 pub struct Unreadable {
-    /// What is wrong.
+    /// The problem.
     pub what: String,
     /// How to fix it.
     pub mend: String,

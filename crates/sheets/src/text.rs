@@ -1,19 +1,19 @@
-//! Text of an encoding that nobody has named, and its line ends.
+//! Detects a text file's encoding and line endings.
 
 use chardetng::{EncodingDetector, Iso2022JpDetection, Utf8Detection};
 use encoding_rs::{Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
-/// Turns bytes into UTF-8 with line ends that hold a line feed.
+/// Decodes bytes to UTF-8 with LF or CRLF line endings.
 #[derive(Debug)]
 pub(crate) struct Text {
     coding: Coding,
     ends: Ends,
-    /// A carriage return, of which the next sign tells whether it ends a line alone.
+    /// A CR is held back until the next character shows whether it ends a line by itself.
     held: bool,
 }
 
 enum Coding {
-    /// Whole letters of UTF-8 so far; `rest` may be the begin of one.
+    /// Valid UTF-8 so far; `rest` may be the start of a character.
     Utf8 {
         has_letters: bool,
         rest: Vec<u8>,
@@ -34,19 +34,19 @@ impl std::fmt::Debug for Coding {
 enum Ends {
     /// No line has ended yet.
     Unknown,
-    /// Lines end with a line feed, a carriage return before it or not.
+    /// LF or CRLF.
     Usual,
-    /// Lines end with a carriage return alone, as those of old Macs.
+    /// CR alone, as on old Macs.
     Return,
 }
 
 impl Text {
-    /// For a file that begins so.
+    /// Chooses a decoder from the file's first bytes.
     pub(crate) fn begins(head: &[u8]) -> Self {
         let other = |encoding: &'static Encoding| Coding::Other(Box::new(encoding.new_decoder_with_bom_removal()));
         let coding = match (Encoding::for_bom(head), head) {
             (Some((encoding, _)), _) => other(encoding),
-            // Half of the bytes of plain text are zero in UTF-16.
+            // In UTF-16, every other byte of ASCII text is zero.
             (None, [first, 0, ..]) if *first != 0 => other(UTF_16LE),
             (None, [0, second, ..]) if *second != 0 => other(UTF_16BE),
             (None, _) => Coding::Utf8 { has_letters: false, rest: Vec::new() },
@@ -83,7 +83,8 @@ impl Text {
         if error.is_none() || is_begun && !is_last {
             return;
         }
-        // One byte that is no letter among letters of UTF-8 is a slip; the first letter of all names another encoding.
+        // An invalid byte after valid non-ASCII UTF-8 is just corruption; as the first non-ASCII byte, it indicates
+        // another encoding.
         let encoding = if *has_letters { UTF_8 } else { guess(rest) };
         let rest = std::mem::take(rest);
         let mut decoder = encoding.new_decoder_without_bom_handling();
@@ -91,7 +92,7 @@ impl Text {
         self.coding = Coding::Other(Box::new(decoder));
     }
 
-    /// Gives the text behind `begin` its line ends.
+    /// Normalises the line endings in the text after `begin`.
     fn end_lines(&mut self, begin: usize, is_last: bool, text: &mut String) {
         if std::mem::take(&mut self.held) {
             text.insert(begin, '\r');
@@ -116,7 +117,7 @@ impl Text {
     }
 }
 
-/// What the letters are most likely written in.
+/// Guesses the most likely encoding.
 fn guess(letters: &[u8]) -> &'static Encoding {
     let mut detector = EncodingDetector::new(Iso2022JpDetection::Deny);
     detector.feed(letters, true);
@@ -124,7 +125,7 @@ fn guess(letters: &[u8]) -> &'static Encoding {
 }
 
 fn decode(decoder: &mut Decoder, bytes: &[u8], is_last: bool, text: &mut String) {
-    // With so much room one call takes all.
+    // With this much space, one call decodes everything.
     text.reserve(decoder.max_utf8_buffer_length(bytes.len()).unwrap_or(bytes.len() * 4 + 16));
     let _ = decoder.decode_to_string(bytes, text, is_last);
 }
