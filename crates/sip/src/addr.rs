@@ -1,4 +1,5 @@
-//! `name-addr` and `addr-spec` with parameters: From, To, Contact, Route, Refer-To and their kin (RFC 3261 §20.10).
+//! `name-addr` and `addr-spec` with parameters: From, To, Contact, Route, Refer-To and similar headers (RFC 3261
+//! §20.10).
 
 use crate::param::{Params, find_outside_quotes, trim, trim_start};
 use crate::uri::Uri;
@@ -31,11 +32,11 @@ impl<'a> NameAddr<'a> {
                 if !(tail.is_empty() || tail.starts_with(';')) || !is_display(display) {
                     return None;
                 }
-                // Blanks within the brackets are not lawful (RFC 4475 §3.1.2.14); `Uri::parse` refuses them.
+                // Whitespace inside the brackets is illegal (RFC 4475 §3.1.2.14); `Uri::parse` rejects it.
                 Self { display, uri: &rest[..close], params: Params::new(tail) }
             }
             None => {
-                // Some leave the brackets out behind a name in quotes, which can be read in one way only.
+                // Some peers omit the brackets after a quoted name, which is unambiguous.
                 let (display, text) = text.split_at(quoted_length(text)?);
                 let (uri, params) = text.split_at(memchr(b';', text.as_bytes()).unwrap_or(text.len()));
                 // A bare URI with a comma or question mark would be ambiguous, so it must be bracketed.
@@ -82,9 +83,10 @@ fn find_open_angle(text: &str) -> Option<usize> {
     if text.starts_with('<') { Some(0) } else { find_outside_quotes(text, b'<') }
 }
 
-/// A single quoted string, or words without what would need quotes (RFC 4475 §3.1.2.15).
+/// Whether this is a valid display name: one quoted string, or words without characters that need quoting (RFC 4475
+/// §3.1.2.15).
 ///
-/// Words may hold more than the tokens of the RFC's grammar: phones write names with accents and brackets unquoted.
+/// More lenient than the RFC's token grammar, because phones send names with accents and brackets unquoted.
 fn is_display(display: &str) -> bool {
     if display.starts_with('"') {
         return quoted_length(display) == Some(display.len());
@@ -92,7 +94,7 @@ fn is_display(display: &str) -> bool {
     !display.bytes().any(|byte| matches!(byte, b'"' | b',' | b';' | b'>'))
 }
 
-/// The length of the quoted string that a text begins with: 0 if it begins with none, `None` if that never ends.
+/// The length of a leading quoted string: 0 if there is none, `None` if it is unterminated.
 fn quoted_length(text: &str) -> Option<usize> {
     if !text.starts_with('"') {
         return Some(0);

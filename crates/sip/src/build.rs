@@ -18,7 +18,8 @@ pub struct Builder {
     out: Vec<u8>,
 }
 
-/// Room for the headers of a usual request, and for a usual response without a body; both are then seldom grown.
+/// Initial capacities for a typical request's headers and a typical response without a body, so that they rarely
+/// reallocate.
 const REQUEST_ROOM: usize = 1_024;
 const RESPONSE_ROOM: usize = 768;
 
@@ -47,7 +48,7 @@ impl Builder {
         Self::request_as(method.token(), uri)
     }
 
-    /// Begins a request with the method's own text: for extension methods that we pass on.
+    /// Begins a request with the method given as text, for extension methods that we forward.
     #[must_use]
     pub fn request_as(method: &str, uri: &str) -> Self {
         let mut builder = Self { out: Vec::with_capacity(REQUEST_ROOM) };
@@ -68,7 +69,7 @@ impl Builder {
         Self::status_as(code, status::reason(code).as_bytes())
     }
 
-    /// Begins a response with a reason phrase of its own.
+    /// Begins a response with a custom reason phrase.
     #[must_use]
     pub fn status_as(code: u16, reason: &[u8]) -> Self {
         let mut builder = Self { out: Vec::with_capacity(RESPONSE_ROOM) };
@@ -113,8 +114,8 @@ impl Builder {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// Copies the line of the topmost Via and says in it where the request came from: `received` where the sent-by is
-    /// another address or `rport` was asked for, and `rport` in the latter case (RFC 3581 §4).
+    /// Copies the topmost Via line and adds the request's source: `received` if the sent-by differs or `rport` was
+    /// requested, and the `rport` value in the latter case (RFC 3581 §4).
     fn top_via(&mut self, request: &Message, field: &Field, source: Option<SocketAddr>) {
         let text = std::str::from_utf8(request.field_value(field)).unwrap_or("");
         let end = find_outside_quotes(text, b',').unwrap_or(text.len());
@@ -156,7 +157,7 @@ impl Builder {
         self.end_via(source, &text[end..]);
     }
 
-    /// Says in a Via which address its request came from, and adds what follows it in its line.
+    /// Appends `received` to a Via, then the rest of its line.
     fn end_via(&mut self, source: SocketAddr, rest: &str) {
         self.push_str(";received=");
         match source.ip() {
@@ -173,7 +174,7 @@ impl Builder {
         self.push_str("\r\n");
     }
 
-    /// Adds a header of ours.
+    /// Adds a header.
     #[must_use]
     pub fn header(mut self, name: Name, value: impl Display) -> Self {
         self.add(name, value);
@@ -194,7 +195,7 @@ impl Builder {
         self.end_line(from);
     }
 
-    /// [`Self::add`] of a value that is in pieces, which are written without going through `Display`.
+    /// Like [`Self::add`], but concatenates string pieces without going through `Display`.
     pub fn add_pieces(&mut self, name: Name, pieces: &[&str]) {
         self.push_str(name.text());
         self.push_str(": ");
@@ -205,7 +206,7 @@ impl Builder {
         self.end_line(from);
     }
 
-    /// [`Self::add`] of a number.
+    /// Like [`Self::add`], for a number.
     pub fn add_number(&mut self, name: Name, number: u32) {
         self.push_str(name.text());
         self.push_str(": ");
@@ -213,7 +214,7 @@ impl Builder {
         self.push_str("\r\n");
     }
 
-    /// [`Self::add`] of CSeq.
+    /// Adds a CSeq header.
     pub fn add_cseq(&mut self, number: u32, method: &str) {
         self.push_str("CSeq: ");
         self.push_number(number);
@@ -306,7 +307,7 @@ impl Builder {
         self.into_bytes()
     }
 
-    /// Ends a message with a body; an empty one is as none.
+    /// Ends a message with a body; an empty body is treated as none.
     #[must_use]
     pub fn finish_with(mut self, content_type: &str, body: &[u8]) -> Bytes {
         if body.is_empty() {
@@ -316,7 +317,7 @@ impl Builder {
         let length = &digits[from..];
         self.add_pieces(Name::ContentType, &[content_type]);
         let pieces: [&[u8]; 4] = [b"Content-Length: ", length, b"\r\n\r\n", body];
-        // If it has to grow, then to what it will be.
+        // If the buffer must grow, grow it to the exact final size.
         self.out.reserve_exact(pieces.iter().map(|piece| piece.len()).sum());
         for piece in pieces {
             self.out.extend_from_slice(piece);
@@ -324,16 +325,16 @@ impl Builder {
         self.into_bytes()
     }
 
-    /// Messages are kept while they may have to be sent again, so they are not kept with much room to spare.
+    /// Trims spare capacity, because messages are kept for retransmission.
     fn into_bytes(self) -> Bytes {
         let spare = self.out.capacity() - self.out.len();
-        // A copy, since allocators shrink in place without giving anything back.
+        // Copy, because allocators shrink in place without freeing memory.
         if spare > self.out.len() / 4 { Bytes::copy_from_slice(&self.out) } else { Bytes::from(self.out) }
     }
 }
 
-/// Where `rport` without a value ends in the parameters of a Via (RFC 3581 §3), if they hold nothing that has to be read with care or
-/// taken out.
+/// Fast path: the offset after a valueless `rport` in a Via's parameters (RFC 3581 §3). `None` if they need careful
+/// parsing or contain something to remove.
 fn asks_for_port(params: &[u8]) -> Option<usize> {
     if memchr2(b'"', b'<', params).is_some() || memchr2(b' ', b'\t', params).is_some() {
         return None;

@@ -1,7 +1,7 @@
-//! Dialogs (RFC 3261 §12): what two user agents remember of each other between requests.
+//! Dialogs (RFC 3261 §12): the state that two user agents keep between requests.
 //!
-//! A [`Dialog`] writes our in-dialog requests and judges the order of theirs. It is small and serialises, because it is
-//! the heart of a call's checkpoint. It never sends, and keeps no transaction.
+//! A [`Dialog`] builds our in-dialog requests and checks the order of the peer's. It is small and serialisable, because
+//! it is the core of a call's checkpoint. It never sends and holds no transactions.
 
 use crate::addr::NameAddr;
 use crate::build::Builder;
@@ -15,10 +15,10 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::{self, Display};
 use std::sync::Arc;
 
-/// How far ahead of use CSeq numbers are reserved: a node that takes over continues behind the reservation.
+/// The number of CSeq values reserved ahead of use. A node that takes over continues after the reservation.
 pub const RESERVED_SEQS: u32 = 16;
 
-/// How far behind the reservation it continues: what the old owner sent in its last moments, it may have sent without one.
+/// The gap left after the reservation on takeover, because the previous owner's last requests may have exceeded it.
 pub const TAKEOVER_GAP: u32 = 1_000;
 
 /// One dialog, early or confirmed.
@@ -26,7 +26,7 @@ pub const TAKEOVER_GAP: u32 = 1_000;
 pub struct Dialog {
     names: Names,
     local_seq: u32,
-    /// No number above this is used before it has been raised.
+    /// The highest reserved CSeq; it is raised before any higher number is used.
     ceiling: u32,
     remote_seq: Option<u32>,
     /// Route values, in the order in which our requests carry them.
@@ -36,22 +36,22 @@ pub struct Dialog {
     early: bool,
 }
 
-/// What names a dialog, and stays as long as it does: Call-ID, From and To of our requests as they are written, tag included, our tag and
-/// theirs. One text, which copies of the dialog share.
+/// A dialog's immutable identifiers: Call-ID, the From and To of our requests including tags, and the local and remote
+/// tags. Stored as one string that clones share.
 #[derive(Clone, PartialEq, Eq)]
 struct Names {
     text: Arc<str>,
-    /// Where each of the five ends.
+    /// The end offset of each of the five parts.
     ends: [u32; 5],
 }
 
 impl Names {
-    /// Each of the five is put together of pieces.
+    /// Concatenates each of the five parts from its pieces.
     fn new(parts: [&[&str]; 5]) -> Self {
         let mut text = String::with_capacity(parts.iter().copied().flatten().map(|piece| piece.len()).sum());
         let ends = parts.map(|pieces| {
             pieces.iter().for_each(|piece| text.push_str(piece));
-            // Parts of messages, of which none is longer than 64 KB.
+            // The parts come from messages, which are at most 64 KB.
             u32::try_from(text.len()).unwrap_or(u32::MAX)
         });
         Self { text: text.into(), ends }
@@ -63,7 +63,7 @@ impl Names {
     }
 }
 
-/// As five texts.
+/// Serialised as five strings.
 impl Serialize for Names {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         [0, 1, 2, 3, 4].map(|at| self.part(at)).serialize(to)
@@ -77,7 +77,7 @@ impl<'de> Deserialize<'de> for Names {
     }
 }
 
-/// What a dialog needs of the request that it begins with.
+/// The fields that a dialog needs from its initial request.
 struct Asked<'a> {
     uri: &'a str,
     call_id: &'a str,
@@ -129,7 +129,7 @@ impl Dialog {
         Self::of_answer(&asked, response)
     }
 
-    /// [`Self::uac`] of a request that was not parsed again.
+    /// Like [`Self::uac`], for a sent request that was not parsed again.
     #[must_use]
     pub fn uac_of(request: &Sent, response: &Message) -> Option<Self> {
         let (uri, call_id, from, tag) = (request.uri(), request.call_id(), request.from(), request.from_tag());
@@ -143,7 +143,7 @@ impl Dialog {
             return None;
         }
         let local_seq = asked.number;
-        // A provisional response without Contact still names a dialog; its requests go where the INVITE went.
+        // A provisional response without Contact still creates a dialog; its requests go where the INVITE went.
         let target = response.contact().map_or(asked.uri, |contact| contact.uri);
         Some(Self {
             names: Names::new([
@@ -168,7 +168,7 @@ impl Dialog {
         self.early = false;
     }
 
-    /// A 2xx to our INVITE came: the route set is taken anew from it (RFC 3261 §13.2.2.4), the target too.
+    /// Handles a 2xx to our INVITE, which replaces the route set (RFC 3261 §13.2.2.4) and the target.
     pub fn confirm_as_uac(&mut self, response: &Message) {
         if self.early {
             self.route_set = reversed_routes(response);
@@ -177,9 +177,10 @@ impl Dialog {
         self.refresh_target(response);
     }
 
-    /// Takes the Contact of a target refresh: INVITE, UPDATE, SUBSCRIBE, NOTIFY, REFER and their 2xx (RFC 3261 §12.2).
+    /// Applies the Contact of a target refresh: INVITE, UPDATE, SUBSCRIBE, NOTIFY, REFER and their 2xx (RFC 3261
+    /// §12.2).
     ///
-    /// Whether the target changed.
+    /// Returns whether the target changed.
     pub fn refresh_target(&mut self, message: &Message) -> bool {
         match message.contact() {
             Some(contact) if contact.uri != &*self.remote_target => {
@@ -190,12 +191,12 @@ impl Dialog {
         }
     }
 
-    /// Judges the order of a request that came in the dialog, and remembers its number (RFC 3261 §12.2.2).
+    /// Checks the order of an incoming in-dialog request and stores its CSeq (RFC 3261 §12.2.2).
     ///
-    /// ACK and CANCEL carry the number of their INVITE and are not judged.
+    /// ACK and CANCEL carry their INVITE's number and are not checked.
     ///
     /// # Errors
-    /// 500 for a number below the last one.
+    /// 500 if the number is lower than the previous one.
     pub fn accept(&mut self, cseq: CSeq) -> Result<(), Reject> {
         if matches!(cseq.method, Method::Ack | Method::Cancel) {
             return Ok(());
@@ -224,8 +225,7 @@ impl Dialog {
         builder
     }
 
-    /// The number of the next request, for one that is written elsewhere: after a challenge the same request goes out again
-    /// (RFC 3261 §22.2).
+    /// Allocates the next CSeq for a request built elsewhere, such as one resent after a challenge (RFC 3261 §22.2).
     pub fn next_seq(&mut self) -> u32 {
         self.local_seq = self.local_seq.saturating_add(1);
         if self.local_seq > self.ceiling {
@@ -234,7 +234,8 @@ impl Dialog {
         self.local_seq
     }
 
-    /// Writes the ACK of a 2xx to our INVITE of number `invite_seq` (RFC 3261 §13.2.2.4). `via` has a branch of its own.
+    /// Writes the ACK of a 2xx to our INVITE of number `invite_seq` (RFC 3261 §13.2.2.4). `via` has a branch of its
+    /// own.
     #[must_use]
     pub fn ack(&self, invite_seq: u32, via: impl Display, max_forwards: u8) -> Builder {
         self.write(Method::Ack.token(), invite_seq, via, max_forwards)
@@ -259,7 +260,7 @@ impl Dialog {
         builder
     }
 
-    /// The first route's URI if that router does not know loose routing: it then is the Request-URI (RFC 3261 §12.2.1.1).
+    /// The first route's URI if it is a strict router, in which case it becomes the Request-URI (RFC 3261 §12.2.1.1).
     fn strict_router(&self) -> Option<&str> {
         let route = NameAddr::parse(self.route_set.first()?)?;
         let loose = route.parsed_uri().is_some_and(|uri| uri.params.has("lr"));
@@ -275,8 +276,8 @@ impl Dialog {
         self.route_set.first().and_then(|route| NameAddr::parse(route)).map_or(&self.remote_target, |route| route.uri)
     }
 
-    /// A node takes the call over from a checkpoint: continue behind every number that the old owner may have used. `spare`
-    /// more are left out, for one who took it over in between and whose checkpoint was lost with it.
+    /// After a takeover from a checkpoint, skips every CSeq that the previous owner may have used. `spare` more are
+    /// skipped for an intermediate owner whose checkpoint was lost with it.
     pub fn take_over(&mut self, spare: u32) {
         self.local_seq = self.ceiling.saturating_add(TAKEOVER_GAP - 1).saturating_add(spare);
         self.ceiling = self.local_seq.saturating_add(RESERVED_SEQS);
@@ -315,19 +316,19 @@ impl Dialog {
         self.names.part(3)
     }
 
-    /// Their tag; empty for an RFC 2543 peer.
+    /// The remote tag; empty for an RFC 2543 peer.
     #[must_use]
     pub fn remote_tag(&self) -> &str {
         self.names.part(4)
     }
 
-    /// What our requests have in From.
+    /// The From value of our requests.
     #[must_use]
     pub fn local(&self) -> &str {
         self.names.part(1)
     }
 
-    /// What our requests have in To.
+    /// The To value of our requests.
     #[must_use]
     pub fn remote(&self) -> &str {
         self.names.part(2)
@@ -339,19 +340,19 @@ impl Dialog {
         self.local_seq
     }
 
-    /// The reservation that a checkpoint has to carry; it is raised now and then by [`Self::request`].
+    /// The CSeq reservation that a checkpoint must contain. [`Self::request`] raises it occasionally.
     #[must_use]
     pub const fn ceiling(&self) -> u32 {
         self.ceiling
     }
 
-    /// The number of the last request that came, if any came.
+    /// The CSeq of the last request received, if any.
     #[must_use]
     pub const fn remote_seq(&self) -> Option<u32> {
         self.remote_seq
     }
 
-    /// The URI that our requests name.
+    /// The remote target URI of our requests.
     #[must_use]
     pub fn remote_target(&self) -> &str {
         &self.remote_target
@@ -368,7 +369,7 @@ impl Dialog {
         self.secure
     }
 
-    /// Whether no 2xx has gone yet.
+    /// Whether the dialog is not yet confirmed by a 2xx.
     #[must_use]
     pub const fn is_early(&self) -> bool {
         self.early
@@ -385,7 +386,7 @@ fn reversed_routes(response: &Message) -> Box<[Box<str>]> {
     routes.into_boxed_slice()
 }
 
-/// Shows no number and no address.
+/// Omits phone numbers and addresses.
 impl fmt::Debug for Dialog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Dialog({}, seq {})", if self.early { "early" } else { "confirmed" }, self.local_seq)

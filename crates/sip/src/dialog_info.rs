@@ -1,22 +1,23 @@
-//! What somebody's calls are at, as phones read it for their lamps (RFC 4235).
+//! Dialog state documents for busy lamp fields (BLF, RFC 4235).
 
-/// The type of such a body.
+/// The body's content type.
 pub const DIALOG_INFO: &str = "application/dialog-info+xml";
 
-/// How far a dialog is, as RFC 4235 §3.7.1 has it.
+/// A dialog's state (RFC 4235 §3.7.1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Progress {
-    /// There is none: phones put the lamp out.
+    /// No dialog; phones turn the lamp off.
     Terminated,
-    /// Its user calls, and nobody has answered.
+    /// The user is making a call that is not yet answered.
     Proceeding,
-    /// Its user is called.
+    /// The user's phone is ringing.
     Early,
-    /// It is answered.
+    /// The call is answered.
     Confirmed,
 }
 
-/// The whole state of `entity`, which a subscriber has asked for by this URI. `version` rises with each that it is told.
+/// Builds the full state of `entity`, the URI that the subscriber requested. `version` increases with each
+/// notification.
 #[must_use]
 pub fn dialog_info(entity: &str, version: u32, progress: Progress) -> String {
     let (state, direction) = match progress {
@@ -33,7 +34,7 @@ pub fn dialog_info(entity: &str, version: u32, progress: Progress) -> String {
     )
 }
 
-/// As it may stand in an attribute.
+/// Escapes text for an XML attribute.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for one in text.chars() {

@@ -1,11 +1,11 @@
-//! Digest authentication (RFC 3261 §22, RFC 7616, RFC 8760), both as the one who asks and as the one who answers.
+//! Digest authentication (RFC 3261 §22, RFC 7616, RFC 8760), as both server and client.
 //!
-//! [`Challenger`] asks without keeping state: its nonces prove themselves. [`Challenge`] answers a peer's question.
-//! `auth-int` and the `-sess` algorithms are neither offered nor answered: no phone or carrier uses them, and the body
-//! that `auth-int` protects is one that a back-to-back user agent rewrites.
+//! [`Challenger`] issues challenges statelessly, using signed nonces. [`Challenge`] answers a peer's challenge.
+//! `auth-int` and the `-sess` algorithms are neither offered nor answered: no phone or carrier uses them, and a B2BUA
+//! rewrites the body that `auth-int` protects.
 //!
-//! The typed headers of rsip are not used here: they keep neither the raw text of quoted values nor unknown parameters,
-//! and a digest is made over the raw text.
+//! rsip's typed headers are not used, because they keep neither the raw text of quoted values nor unknown parameters,
+//! and a digest is computed over the raw text.
 
 mod challenger;
 mod client;

@@ -1,4 +1,4 @@
-//! Where a message came from and where it goes: a transport, two addresses and, for streams, the connection.
+//! A message's flow: its transport, two addresses and, for streams, the connection.
 
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -16,13 +16,13 @@ pub enum Transport {
 }
 
 impl Transport {
-    /// Whether it is a WebSocket (RFC 7118), which hardly anybody but a browser opens.
+    /// Whether it is a WebSocket (RFC 7118), which in practice means a browser.
     #[must_use]
     pub const fn is_web(self) -> bool {
         matches!(self, Self::Ws | Self::Wss)
     }
 
-    /// Whether nobody on the way can read what it carries.
+    /// Whether the transport is encrypted.
     #[must_use]
     pub const fn is_secure(self) -> bool {
         matches!(self, Self::Tls | Self::Wss)
@@ -78,33 +78,34 @@ impl Transport {
     }
 }
 
-/// One way between us and a peer.
+/// A transport path between us and a peer.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Flow {
-    /// How.
+    /// The transport protocol.
     pub transport: Transport,
-    /// Our address: the listener that the message came to, or that sends.
+    /// Our address: the listener that receives or sends.
     pub local: SocketAddr,
     /// The peer's address.
     pub remote: SocketAddr,
     /// For streams: which connection, unique in this process; 0 where there is none yet.
     pub connection: u64,
-    /// The node of the cluster whose socket it is; 0 where that is the node that reads this.
+    /// The cluster node that owns the socket; 0 means the local node.
     pub edge: u64,
 }
 
 impl Flow {
-    /// As [`Self::connection`]: the newest connection that the peer's host has opened to the edge node, if there is one.
+    /// As [`Self::connection`]: the newest connection that the peer's host has opened to the edge node, if there is
+    /// one.
     pub const ANY_CONNECTION: u64 = u64::MAX;
 
-    /// A way from a listener of this node, without a connection.
+    /// A flow from a local listener, without a connection.
     #[must_use]
     pub const fn new(transport: Transport, local: SocketAddr, remote: SocketAddr) -> Self {
         Self { transport, local, remote, connection: 0, edge: 0 }
     }
 
-    /// The way from one call of a cluster to another. It has no socket: the name of the call stands in the Request-URI of a request and
-    /// in the branch of a response, and leads there wherever that call lives. Messages may get lost on it.
+    /// The pseudo-flow between two calls in a cluster. It has no socket: messages are routed by the call ID in a
+    /// request's Request-URI or a response's branch, to whichever node has that call. Delivery is unreliable.
     #[must_use]
     pub const fn between_calls() -> Self {
         let nowhere = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -118,7 +119,7 @@ impl Flow {
     }
 }
 
-/// Shows no address: flows end up in log lines.
+/// Omits addresses, because flows appear in logs.
 impl fmt::Debug for Flow {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Flow({}#{})", self.transport.param(), self.connection)

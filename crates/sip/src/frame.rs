@@ -1,7 +1,7 @@
-//! Cuts a stream into messages (RFC 3261 §18.3).
+//! Splits a byte stream into SIP messages (RFC 3261 §18.3).
 //!
-//! On a stream only Content-Length says where a message ends, so a message without one, or with a doubtful one, cannot be
-//! skipped: the connection has to be closed. The framer looks at nothing else; [`crate::Message::parse`] reads the rest.
+//! On a stream, only Content-Length marks the end of a message. A message with a missing or invalid one cannot be
+//! skipped, so the connection must be closed. The framer reads nothing else; [`crate::Message::parse`] does the rest.
 
 use crate::name::Name;
 use crate::peek::next_header;
@@ -13,7 +13,7 @@ pub const MAX_HEADERS: usize = 16 * 1024;
 /// Longest message that a stream may carry, in bytes.
 pub const MAX_MESSAGE: usize = crate::message::MAX_MESSAGE;
 
-/// What came out of the stream.
+/// A unit read from the stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Frame {
     /// One whole message.
@@ -24,7 +24,7 @@ pub enum Frame {
     Ping,
 }
 
-/// Why the stream can be followed no longer. The connection is closed.
+/// Why the stream can no longer be framed. The connection must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The header section is longer than [`MAX_HEADERS`].
@@ -36,7 +36,7 @@ pub enum FrameError {
     /// No Content-Length.
     #[error("no Content-Length")]
     NoContentLength,
-    /// Content-Length is no number, or there are two that differ.
+    /// Content-Length is not a number, or there are two that differ.
     #[error("bad Content-Length")]
     BadContentLength,
 }
@@ -45,7 +45,7 @@ pub enum FrameError {
 #[derive(Debug, Default)]
 pub struct Framer {
     buffer: BytesMut,
-    /// Bytes of the buffer in which no end of a header section was found.
+    /// Bytes already searched for the end of the header section.
     scanned: usize,
     /// Length of the message at the front of the buffer, once its headers are complete.
     length: Option<usize>,
@@ -53,13 +53,13 @@ pub struct Framer {
 }
 
 impl Framer {
-    /// At the beginning of a stream.
+    /// Creates a framer for a new stream.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Where the shell reads bytes into; to be followed by [`Self::next_frame`] until it answers `None`.
+    /// The buffer for the I/O layer to read into. Afterwards, call [`Self::next_frame`] until it returns `None`.
     pub fn buffer(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
@@ -69,16 +69,16 @@ impl Framer {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Whether a message has begun and is not complete: the shell then has patience for a while only.
+    /// Whether a message is incomplete, in which case the I/O layer applies a timeout.
     #[must_use]
     pub fn is_partial(&self) -> bool {
         !self.buffer.is_empty()
     }
 
-    /// The next piece, `None` if more bytes are needed.
+    /// The next frame, or `None` if more bytes are needed.
     ///
     /// # Errors
-    /// [`FrameError`]: the stream has to be closed. Every further call errs as well.
+    /// [`FrameError`]: the stream must be closed. All further calls fail too.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         if self.length.is_none()
             && let Some(frame) = self.line_end()

@@ -1,4 +1,4 @@
-//! Single values that decisions need: CSeq, RAck, Session-Expires, Reason, Replaces and their kin.
+//! Parsers for individual header values: CSeq, RAck, Session-Expires, Reason, Replaces and others.
 
 use crate::method::Method;
 use crate::param::{Params, decimal};
@@ -35,7 +35,7 @@ pub enum Refresher {
 pub struct SessionExpires {
     /// The interval in seconds.
     pub seconds: u32,
-    /// Who refreshes, if it was said.
+    /// The refresher, if specified.
     pub refresher: Option<Refresher>,
 }
 
@@ -59,7 +59,7 @@ pub struct Replaces<'a> {
     pub to_tag: &'a str,
     /// The tag at the other party.
     pub from_tag: &'a str,
-    /// Only if it is early.
+    /// Replace the dialog only if it is early.
     pub early_only: bool,
 }
 
@@ -73,7 +73,7 @@ impl CSeq {
     }
 }
 
-/// Exactly two words, nearly always with one blank in between.
+/// Splits exactly two words, with a fast path for a single space between them.
 fn two_words(text: &str) -> Option<(&str, &str)> {
     let end = text.bytes().position(|byte| !byte.is_ascii_graphic())?;
     if let (first, Some(second)) = (&text[..end], text[end..].strip_prefix(' '))
@@ -141,8 +141,8 @@ impl<'a> Replaces<'a> {
     }
 }
 
-/// Seconds as Expires and the `expires` parameter of a Contact say them: a value that is too large is the largest, one
-/// that makes no sense counts as an hour (RFC 3261 §10.2.1.1).
+/// Parses the seconds in Expires or a Contact's `expires` parameter. Too large a value saturates, and a malformed one
+/// counts as an hour (RFC 3261 §10.2.1.1).
 #[must_use]
 pub fn expires_seconds(text: &str) -> u32 {
     let text = text.trim();

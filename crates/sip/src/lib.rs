@@ -1,11 +1,11 @@
-//! SIP as pure code: bytes in, bytes out, time handed in.
+//! Sans-I/O SIP: bytes in, bytes out, with time passed in.
 //!
-//! From the bottom: [`message`] indexes raw bytes and [`build`] writes them; [`uri`], [`addr`], [`via`], [`header`] and
-//! [`multipart`] read single values on demand; [`peek`] finds what a dispatcher needs without allocating; [`frame`] cuts a
-//! stream into messages. Above stand the machines: [`transaction`], [`dialog`], [`session_timer`], [`digest`], [`locate`]
-//! and, with [`sdp`], offer and answer.
+//! At the bottom, [`message`] indexes raw bytes and [`build`] writes them; [`uri`], [`addr`], [`via`], [`header`] and
+//! [`multipart`] parse individual values on demand; [`peek`] extracts what a dispatcher needs without allocating; and
+//! [`frame`] splits a stream into messages. On top are the state machines: [`transaction`], [`dialog`],
+//! [`session_timer`], [`digest`], [`locate`] and offer/answer in [`sdp`].
 //!
-//! This crate never opens a socket, reads a clock or draws a random number. It alone may name `rsip`.
+//! This crate never opens a socket, reads a clock or generates randomness. It is the only crate that may use `rsip`.
 
 pub mod addr;
 pub mod build;

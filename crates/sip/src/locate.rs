@@ -1,8 +1,8 @@
-//! Where a request for a URI goes: which names to look up in DNS, and in which order to try what comes back (RFC 3263 §4).
+//! SIP server location (RFC 3263 §4): which DNS names to look up for a URI, and the order in which to try the results.
 //!
-//! [`Locate`] is pure: the shell takes [`Locate::next_query`], asks a resolver, hands the result to [`Locate::answer`],
-//! and reads [`Locate::targets`] when no query is left. A name that does not exist is an answer without records; that nobody
-//! could say whether it does is [`Answer::Unknown`].
+//! [`Locate`] is pure: the I/O layer takes [`Locate::next_query`], queries a resolver, passes the result to
+//! [`Locate::answer`], and reads [`Locate::targets`] when no queries remain. A nonexistent name is an answer without
+//! records; a failed lookup is [`Answer::Unknown`].
 
 mod order;
 
@@ -12,12 +12,12 @@ use order::{Shuffle, by_priority};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
-/// Most queries for one URI; what would need more ends with the targets found so far.
+/// Maximum DNS queries per URI; the search then ends with the targets found so far.
 pub const MAX_QUERIES: usize = 24;
-/// Most targets that are worth trying.
+/// Maximum number of targets.
 pub const MAX_TARGETS: usize = 16;
 
-/// A question for the resolver. Names have no dot at the end.
+/// A DNS query. Names have no trailing dot.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Query {
     /// NAPTR records of a domain.
@@ -37,7 +37,7 @@ pub enum Answer {
     Srv(Vec<Srv>),
     /// For [`Query::Host`].
     Host(Vec<IpAddr>),
-    /// For any: no name server has said whether there are such records (RFC 2308 §7).
+    /// For any query: the lookup failed, so it is unknown whether such records exist (RFC 2308 §7).
     Unknown,
 }
 
@@ -65,16 +65,16 @@ pub struct Srv {
     pub weight: u16,
     /// The port.
     pub port: u16,
-    /// The host; `.` or empty says that the service is decidedly not there.
+    /// The host; `.` or empty means that the service is explicitly unavailable.
     pub target: String,
 }
 
-/// One place to try.
+/// A destination to try.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Target {
-    /// How.
+    /// The transport protocol.
     pub transport: Transport,
-    /// Where.
+    /// The address and port.
     pub address: SocketAddr,
 }
 
@@ -90,7 +90,7 @@ enum Step {
 #[derive(Clone, Debug)]
 pub struct Locate {
     steps: VecDeque<Step>,
-    /// What the look-ups under way were made for.
+    /// The step whose query is in progress.
     asked: Option<Step>,
     /// The domain itself, tried when no SRV record was found for it (RFC 3263 §4.2).
     fallback: Option<(String, u16, Transport)>,
@@ -102,10 +102,10 @@ pub struct Locate {
 }
 
 impl Locate {
-    /// Begins the search for a SIP URI. `supported` lists our transports, most wanted first; `seed` spreads the load over
-    /// SRV records of equal priority.
+    /// Begins the search for a SIP URI. `supported` lists our transports in order of preference, and `seed` spreads the
+    /// load over SRV records of equal priority.
     ///
-    /// Without targets and queries from the start if the URI's scheme or transport is none of ours.
+    /// There are no targets or queries if the URI's scheme or transport is unsupported.
     #[must_use]
     pub fn uri(uri: &Uri<'_>, supported: &[Transport], seed: u64) -> Self {
         let secure = uri.scheme == Scheme::Sips;
@@ -113,7 +113,7 @@ impl Locate {
         if !matches!(uri.scheme, Scheme::Sip | Scheme::Sips) {
             return locate;
         }
-        // `maddr` names another place to send to (RFC 3261 §19.1.1).
+        // `maddr` overrides the host (RFC 3261 §19.1.1).
         let host = uri.params.get("maddr").filter(|maddr| !maddr.is_empty()).unwrap_or(uri.host);
         match uri.params.get("transport") {
             None => locate.begin(host, uri.port, None),
@@ -184,7 +184,7 @@ impl Locate {
         });
     }
 
-    /// The next question; `None` when the search is over, or while an answer is awaited.
+    /// The next query; `None` when the search is over or an answer is pending.
     pub fn next_query(&mut self) -> Option<Query> {
         if self.asked.is_some() || self.queries >= MAX_QUERIES || self.targets.len() >= MAX_TARGETS {
             return None;
@@ -200,13 +200,14 @@ impl Locate {
         Some(query)
     }
 
-    /// The answer to the last question. One of another kind counts as empty.
+    /// Supplies the answer to the last query. An answer of the wrong kind counts as empty.
     pub fn answer(&mut self, answer: Answer) {
         match (self.asked.take(), answer) {
             (Some(Step::Naptr { domain }), Answer::Naptr(records)) => self.naptr(&domain, records),
             (Some(Step::Naptr { domain }), _) => self.naptr(&domain, Vec::new()),
             (Some(Step::Srv { transport, .. }), Answer::Srv(records)) => self.srv(transport, records),
-            // Only where there are no SRV records is the domain a host itself (RFC 3263 §4.2): usually it is a web site.
+            // Fall back to the domain itself only if it certainly has no SRV records (RFC 3263 §4.2); it is usually a
+            // web site.
             (Some(Step::Srv { .. }), Answer::Unknown) => self.fallback = None,
             (Some(Step::Host { port, transport, .. }), Answer::Host(addresses)) => {
                 for ip in addresses {
@@ -216,7 +217,7 @@ impl Locate {
             (Some(Step::Srv { .. } | Step::Host { .. }) | None, _) => {}
         }
         if self.steps.is_empty() && self.targets.is_empty() {
-            // Nothing led anywhere: the domain may still be a host itself.
+            // No targets were found, so try the domain itself as a host.
             if let Some((name, port, transport)) = self.fallback.take() {
                 self.steps.push_back(Step::Host { name, port, transport });
             }
@@ -231,7 +232,7 @@ impl Locate {
             self.steps.push_back(Step::Srv { name, transport });
         }
         if self.steps.is_empty() {
-            // RFC 3263 §4.1: without NAPTR, an SRV query for each transport that we speak.
+            // RFC 3263 §4.1: without NAPTR, query SRV for each supported transport.
             for transport in self.supported.clone() {
                 self.steps.push_back(Step::Srv { name: srv_name(transport, domain), transport });
             }
@@ -257,7 +258,7 @@ impl Locate {
         }
     }
 
-    /// The hosts whose addresses will be asked for, first choice first.
+    /// The hosts still to be resolved, in order of preference.
     pub fn hosts(&self) -> impl Iterator<Item = &str> {
         self.steps.iter().filter_map(|step| match step {
             Step::Host { name, .. } => Some(name.as_str()),
@@ -265,7 +266,7 @@ impl Locate {
         })
     }
 
-    /// What was found so far, first choice first.
+    /// The targets found so far, in order of preference.
     #[must_use]
     pub fn targets(&self) -> &[Target] {
         &self.targets

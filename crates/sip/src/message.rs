@@ -1,7 +1,7 @@
 //! A SIP message as an index over its raw bytes.
 //!
-//! Nothing is decoded before it is asked for, and nothing that we do not touch is ever re-written: a header's bytes are
-//! those that came in. Whether the message *makes sense* is the business of [`crate::message::Message::check`].
+//! Values are decoded on demand, and headers that we do not modify keep their original bytes. Semantic validation is
+//! done by [`crate::message::Message::check`].
 
 mod charset;
 mod check;
@@ -28,10 +28,10 @@ use text::Text;
 
 /// The largest message that we read: the largest UDP payload there is.
 pub const MAX_MESSAGE: usize = 65_535;
-/// The most header lines that we index.
+/// Maximum number of header lines.
 pub const MAX_FIELDS: usize = 256;
 
-/// A range of bytes of a message, which [`MAX_MESSAGE`] lets 16 bits count.
+/// A byte range in a message; [`MAX_MESSAGE`] ensures that it fits 16 bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Span {
     start: u16,
@@ -63,7 +63,7 @@ pub enum Start {
     },
 }
 
-/// One header line (after unfolding): which header, and where its name and value stand.
+/// One unfolded header line: its kind and the spans of its name and value.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
     /// Which header.
@@ -72,7 +72,7 @@ pub struct Field {
     value: Span,
 }
 
-/// A message that framing and the line structure found whole.
+/// A message with valid framing and line structure.
 #[derive(Clone)]
 pub struct Message {
     text: Text,
@@ -82,67 +82,68 @@ pub struct Message {
     second: Span,
     version: Span,
     fields: Vec<Field>,
-    /// A bit for each [`Name`] that is there, and for each that is there more than once.
+    /// Bit sets of the [`Name`]s that are present, and of those that occur more than once.
     present: u64,
     repeated: u64,
     /// Whether a CR in the header section is followed by anything but LF.
     has_lone_cr: bool,
     known: Known,
     body: Span,
-    /// What Content-Length said, if it was there and a number.
+    /// The Content-Length, if present and numeric.
     declared_body: Option<u64>,
     /// Bytes after the header section, which a datagram may have more of than Content-Length declares.
     available_body: u16,
-    /// The address that a request came from, once the transport has said so.
+    /// A request's source address, once the transport has set it.
     source: Option<SocketAddr>,
-    /// Names that its sender has proved to be its own.
+    /// The sender's names as authenticated by its TLS certificate.
     proven: Option<Arc<[Box<str>]>>,
-    /// Where names came in another character set.
+    /// The original From and To, if display names were converted from another character set.
     written: Option<Box<Written>>,
 }
 
 impl Message {
-    /// Reads one message: a whole datagram, or exactly what [`crate::peek`] or a framer cut from a stream.
+    /// Parses one message: a whole datagram, or exactly what [`crate::peek`] or a framer cut from a stream.
     ///
     /// Folded lines are joined. A datagram's bytes past Content-Length are dropped (RFC 3261 §18.3).
     ///
     /// # Errors
-    /// [`ParseError`] if it cannot be answered at all: no start line, no header section.
+    /// [`ParseError`] if no response is possible, because there is no start line or header section.
     pub fn parse(bytes: Bytes) -> Result<Self, ParseError> {
         parse::parse(bytes)
     }
 
-    /// Notes where a request came from, so that its responses carry `received` and `rport` in the topmost Via
-    /// (RFC 3261 §18.2.1, RFC 3581 §4).
+    /// Sets a request's source address, so that its responses carry `received` and `rport` in the topmost Via (RFC 3261
+    /// §18.2.1, RFC 3581 §4).
     #[must_use]
     pub fn from_source(mut self, source: SocketAddr) -> Self {
         self.source = Some(source);
         self
     }
 
-    /// The address that it came from, if that was noted.
+    /// The source address, if set.
     #[must_use]
     pub fn source(&self) -> Option<SocketAddr> {
         self.source
     }
 
-    /// Notes the names, in small letters, that the certificate of its connection has proved to be the sender's (RFC 5922 §7.1).
+    /// Sets the sender's lowercase names as authenticated by the connection's certificate (RFC 5922 §7.1).
     #[must_use]
     pub fn proven_by(mut self, names: Option<Arc<[Box<str>]>>) -> Self {
         self.proven = names;
         self
     }
 
-    /// The names of [`Message::proven_by`]; none but over TLS.
+    /// The names set by [`Message::proven_by`]; empty except over TLS.
     #[must_use]
     pub fn proven(&self) -> &[Box<str>] {
         self.proven.as_deref().unwrap_or_default()
     }
 
-    /// Checks what RFC 3261 demands of every message: version, mandatory headers, their syntax and agreement.
+    /// Checks RFC 3261's requirements for every message: the version, and the presence, syntax and consistency of
+    /// mandatory headers.
     ///
     /// # Errors
-    /// [`Reject`]: the response that a request deserves; a response with an error is dropped.
+    /// [`Reject`]: the response to send for an invalid request. An invalid response is dropped.
     pub fn check(&self) -> Result<(), Reject> {
         check::check(self)
     }
@@ -219,8 +220,8 @@ impl Message {
         field.value.of(self.bytes())
     }
 
-    /// [`Self::field_value`] as its sender wrote it, where names came in another character set than UTF-8: From and To, which
-    /// a response repeats.
+    /// Like [`Self::field_value`], but returns From and To in their original character set, because a response must
+    /// echo them.
     pub(crate) fn written_value(&self, field: &Field) -> &[u8] {
         match (&self.written, field.name) {
             (Some(written), Name::From) => &written.from,
@@ -241,7 +242,7 @@ impl Message {
         fields.iter().filter(move |field| field.name == name).filter_map(|field| self.text.get(field.value))
     }
 
-    /// Whether a line of that name is there, whatever it holds.
+    /// Whether the header is present, whatever its value.
     #[must_use]
     pub fn has(&self, name: Name) -> bool {
         self.present & bit(name) != 0
@@ -267,7 +268,7 @@ impl Message {
         self.values(name).any(|value| value.eq_ignore_ascii_case(token))
     }
 
-    /// The body, as long as Content-Length says.
+    /// The body, limited to Content-Length.
     #[must_use]
     pub fn body(&self) -> Bytes {
         self.bytes().slice(self.body.range())
@@ -284,7 +285,7 @@ impl Message {
         self.text.get(span).unwrap_or("")
     }
 
-    /// Where `part`, which was read from this message, stands in it; any empty text stands at the beginning.
+    /// The span of `part`, a slice of this message. An empty slice maps to offset zero.
     fn span_of(&self, part: &str) -> Span {
         let start = part.as_ptr().addr().wrapping_sub(self.bytes().as_ptr().addr());
         match (u16::try_from(start), u16::try_from(start.wrapping_add(part.len()))) {
@@ -298,7 +299,7 @@ const fn bit(name: Name) -> u64 {
     1 << (name as u32)
 }
 
-/// Shows no number and no address.
+/// Omits phone numbers and addresses.
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.start {

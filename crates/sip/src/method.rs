@@ -21,7 +21,7 @@ pub enum Method {
     Subscribe,
     Notify,
     Publish,
-    /// An extension method; it is forwarded within a dialog or refused with 405.
+    /// An extension method, forwarded within a dialog or rejected with 405.
     Other,
 }
 
@@ -48,7 +48,7 @@ impl Method {
         }
     }
 
-    /// The token; empty for [`Method::Other`], whose text only its message knows.
+    /// The token; empty for [`Method::Other`], whose text is only in the message.
     #[must_use]
     pub const fn token(self) -> &'static str {
         match self {

@@ -1,6 +1,6 @@
-//! Bodies of several parts (RFC 2046 §5.1, RFC 5621): the session description is found, the rest is kept as it came.
+//! Multipart bodies (RFC 2046 §5.1, RFC 5621): finds the SDP and leaves the other parts unchanged.
 //!
-//! Parts within parts are not looked into: nobody puts a session description there.
+//! Nested multiparts are not searched, because SDP is never put there in practice.
 
 use crate::message::Message;
 use crate::name::Name;
@@ -9,17 +9,17 @@ use bytes::Bytes;
 use memchr::memmem;
 use std::ops::Range;
 
-/// Most parts of a body; one with more is not read as parts at all.
+/// Maximum number of parts; a body with more is not parsed as multipart.
 pub const MAX_PARTS: usize = 16;
 
-/// A body in parts.
+/// A multipart body.
 #[derive(Clone, Debug)]
 pub struct Multipart {
     body: Bytes,
     parts: Vec<Part>,
 }
 
-/// Where one part stands in the body.
+/// The byte ranges of one part.
 #[derive(Clone, Debug)]
 struct Part {
     headers: Range<usize>,
@@ -44,13 +44,13 @@ impl Multipart {
         Some(Self { body, parts })
     }
 
-    /// How many parts there are.
+    /// The number of parts.
     #[must_use]
     pub fn len(&self) -> usize {
         self.parts.len()
     }
 
-    /// Whether there is none.
+    /// Whether there are no parts.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.parts.is_empty()
@@ -72,15 +72,15 @@ impl Multipart {
         self.parts.get(part).map_or_else(Bytes::new, |part| self.body.slice(part.content.clone()))
     }
 
-    /// The first part that is a session description.
+    /// The index of the first SDP part.
     #[must_use]
     pub fn sdp(&self) -> Option<usize> {
         (0..self.parts.len()).find(|part| is_sdp(self.content_type(*part)))
     }
 
-    /// The body with the content of one part replaced and everything else byte for byte as it came.
+    /// The body with one part's content replaced and everything else unchanged.
     ///
-    /// A Content-Length within the part, which would now lie, is left out.
+    /// A Content-Length within that part is dropped, because it would now be wrong.
     #[must_use]
     pub fn replace(&self, part: usize, content: &[u8]) -> Vec<u8> {
         let Some(part) = self.parts.get(part) else { return self.body.to_vec() };
@@ -100,7 +100,7 @@ impl Multipart {
 }
 
 impl Message {
-    /// The session description: the body itself, or the part of it that is one.
+    /// The SDP: the whole body, or its SDP part.
     #[must_use]
     pub fn sdp(&self) -> Option<Bytes> {
         let content_type = self.get(Name::ContentType).filter(|_| self.has_body())?;
@@ -111,14 +111,14 @@ impl Message {
         multipart.sdp().map(|part| multipart.content(part))
     }
 
-    /// Whether the body is a session description, or has one among its parts.
+    /// Whether the body is SDP or has an SDP part.
     #[must_use]
     pub fn has_sdp(&self) -> bool {
         self.sdp().is_some()
     }
 }
 
-/// Whether a Content-Type value says `application/sdp`.
+/// Whether a Content-Type value is `application/sdp`.
 #[must_use]
 pub fn is_sdp(content_type: &str) -> bool {
     content_type.split(';').next().unwrap_or("").trim().eq_ignore_ascii_case("application/sdp")

@@ -1,6 +1,6 @@
 //! Header names, long and compact (RFC 3261 §7.3.3 and the IANA registry).
 
-/// A header that some decision reads; any other is [`Name::Other`] and passes through with the text it came with.
+/// A header that we interpret. Any other is [`Name::Other`] and passes through unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 #[allow(missing_docs, reason = "the names are the RFCs' own")]
 pub enum Name {
@@ -117,7 +117,7 @@ const NAMES: [(Name, &str, u8); 53] = [
     (Name::WwwAuthenticate, "WWW-Authenticate", 0),
 ];
 
-/// Whose compact form each letter is.
+/// The header for each compact-form letter.
 const COMPACT: [Name; 26] = {
     let mut letters = [Name::Other; 26];
     let mut at = 0;
@@ -131,8 +131,7 @@ const COMPACT: [Name; 26] = {
     letters
 };
 
-/// Where in [`NAMES`] the one name stands that a text of this [`slot`] can be. A name that shared another's slot would
-/// not compile.
+/// Maps each [`slot`] to the index in [`NAMES`] of its only candidate. A collision fails to compile.
 const SLOTS: [u8; SLOTS_LEN] = {
     let mut slots = [u8::MAX; SLOTS_LEN];
     let mut at = 0;
@@ -145,7 +144,7 @@ const SLOTS: [u8; SLOTS_LEN] = {
     slots
 };
 
-/// A number from length, first and last letter, in any case, that no two names have in common.
+/// A case-insensitive perfect hash of a name's length, first letter and last letter.
 const fn slot(text: &[u8]) -> usize {
     let (first, last) = (text[0] | 0x20, text[text.len() - 1] | 0x20);
     (text.len() + last as usize + first as usize * 22) % SLOTS_LEN
@@ -164,7 +163,7 @@ impl Name {
                 COMPACT.get(usize::from(at)).copied().unwrap_or(Self::Other)
             }
             _ => match NAMES.get(usize::from(SLOTS[slot(text)])) {
-                // Nearly everyone writes the canonical case, which is compared at once.
+                // Try an exact comparison first, since nearly all peers use the canonical case.
                 Some((name, long, _)) if long.as_bytes() == text || long.as_bytes().eq_ignore_ascii_case(text) => *name,
                 Some(_) | None => Self::Other,
             },

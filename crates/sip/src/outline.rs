@@ -1,53 +1,53 @@
-//! What a message is that we have written, for whoever counts it, draws it or keeps a copy: nobody has to read it again for that.
+//! A summary of an outgoing message, so that metrics, SIP traces and capture need not parse it again.
 
 use crate::method::Method;
 use memchr::memmem::Finder;
 use std::sync::LazyLock;
 
-/// See the module.
+/// The key properties of an outgoing message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Outline {
-    /// That of a request, or of the request that a response answers.
+    /// The method of the request, or of the request that a response answers.
     pub method: Method,
     /// The status of a response.
     pub code: Option<u16>,
-    /// Somebody who keeps a copy has to look for what must not be kept: the proof of a password, or keys of SRTP. There is none where
-    /// this is not set.
+    /// The message may contain digest credentials or SRTP keys, which must be redacted before it is stored. If false,
+    /// it has none.
     pub has_secret: bool,
-    /// A request that begins something within a dialog, and does not only end what was begun before (ACK, PRACK).
+    /// An in-dialog request that starts something new, unlike ACK and PRACK.
     pub is_within: bool,
 }
 
 impl Outline {
-    /// Of a request without credentials, written as `bytes`.
+    /// The outline of a request without credentials, serialised as `bytes`.
     #[must_use]
     pub fn request(method: Method, bytes: &[u8]) -> Self {
-        // The others may also be sent to somebody who knows of no dialog yet.
+        // Other methods can also be sent outside a dialog.
         let is_within = matches!(method, Method::Bye | Method::Update | Method::Info | Method::Refer | Method::Notify);
         Self { method, code: None, has_secret: has_key(bytes), is_within }
     }
 
-    /// Of a response to a request of this method, written as `bytes`.
+    /// The outline of a response to `method`, serialised as `bytes`.
     #[must_use]
     pub fn response(method: Method, code: u16, bytes: &[u8]) -> Self {
         Self { method, code: Some(code), has_secret: has_key(bytes), is_within: false }
     }
 
-    /// The same of a request that is sent within a dialog.
+    /// Marks the request as sent within a dialog.
     #[must_use]
     pub const fn within(self) -> Self {
         Self { is_within: !matches!(self.method, Method::Ack | Method::Prack), ..self }
     }
 
-    /// The same; it carries credentials if it `proves` who we are.
+    /// Marks the request as carrying credentials if `proves` is true.
     #[must_use]
     pub const fn proving(self, proves: bool) -> Self {
         Self { has_secret: self.has_secret || proves, ..self }
     }
 }
 
-/// Whether a message has a description with keys (RFC 4568 §9.1), also wrapped as in RFC 5939. All of it is searched: a body may end with an empty line, as a message
-/// without one does.
+/// Whether a message has a description with keys (RFC 4568 §9.1), also wrapped as in RFC 5939. All of it is searched: a
+/// body may end with an empty line, as a message without one does.
 fn has_key(message: &[u8]) -> bool {
     static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"crypto"));
     KEY.find(message).is_some()

@@ -7,7 +7,7 @@ use memchr::{memchr, memchr2, memchr3};
 pub struct Params<'a>(&'a str);
 
 impl<'a> Params<'a> {
-    /// Over text such as `;lr;transport=tcp`; a missing first `;` is forgiven.
+    /// Wraps text such as `;lr;transport=tcp`. The first `;` is optional.
     #[must_use]
     pub fn new(text: &'a str) -> Self {
         Self(text)
@@ -29,7 +29,8 @@ impl<'a> Params<'a> {
     /// The value of `name` in any case; `Some("")` for a parameter without a value.
     #[must_use]
     pub fn get(self, name: &str) -> Option<&'a str> {
-        // Quotes hide separators, and white space beyond ASCII is rare: such lists are read piece by piece.
+        // Use the slow path for quotes, which can hide separators, and for rare non-ASCII text, which can contain
+        // whitespace.
         if name.is_empty() || !self.0.is_ascii() || memchr2(b'"', b'<', self.0.as_bytes()).is_some() {
             return self.iter().find(|(n, _)| n.eq_ignore_ascii_case(name)).map(|(_, value)| value.unwrap_or(""));
         }
@@ -67,7 +68,7 @@ fn value_of<'a>(piece: &'a str, name: &str) -> Option<&'a str> {
     }
 }
 
-/// [`str::trim`], which nearly always finds nothing to do.
+/// [`str::trim`] with a fast path for the usual case of nothing to trim.
 #[inline]
 pub(crate) fn trim(text: &str) -> &str {
     match text.as_bytes() {
@@ -78,7 +79,7 @@ pub(crate) fn trim(text: &str) -> &str {
     }
 }
 
-/// [`str::trim_start`], which nearly always finds nothing to do.
+/// [`str::trim_start`] with a fast path for the usual case of nothing to trim.
 #[inline]
 pub(crate) fn trim_start(text: &str) -> &str {
     if text.as_bytes().first().is_none_or(u8::is_ascii_graphic) { text } else { text.trim_start() }
@@ -110,7 +111,7 @@ pub fn find_outside_quotes(text: &str, wanted: u8) -> Option<usize> {
 
 /// [`find_outside_quotes`] in bytes that need not be UTF-8.
 pub(crate) fn find_outside_quotes_in(text: &[u8], wanted: u8) -> Option<usize> {
-    // Most values have none, or nothing before it that could hide it.
+    // Fast path: most values have no match, or no quote or bracket before it.
     let first = memchr(wanted, text)?;
     if memchr2(b'"', b'<', &text[..first]).is_none() {
         return Some(first);
@@ -119,7 +120,7 @@ pub(crate) fn find_outside_quotes_in(text: &[u8], wanted: u8) -> Option<usize> {
     let mut at = 0;
     loop {
         let rest = &text[at..];
-        // From one byte that means something to the next.
+        // Skip to the next significant byte.
         at += if angled { memchr2(b'"', b'>', rest) } else { memchr3(wanted, b'"', b'<', rest) }?;
         match text[at] {
             b'"' => at = end_of_quoted(text, at + 1)?,
@@ -130,7 +131,7 @@ pub(crate) fn find_outside_quotes_in(text: &[u8], wanted: u8) -> Option<usize> {
     }
 }
 
-/// Where the quoted string ends that begins before `from`.
+/// The end of the quoted string that opened just before `from`.
 fn end_of_quoted(text: &[u8], from: usize) -> Option<usize> {
     let mut at = from;
     loop {
@@ -142,11 +143,11 @@ fn end_of_quoted(text: &[u8], from: usize) -> Option<usize> {
     }
 }
 
-/// A number of digits only: no sign, no blank, not empty.
+/// Parses a non-empty string of digits, without sign or whitespace.
 ///
-/// For the types of whole numbers only.
+/// For integer types only.
 pub(crate) fn decimal<T: std::str::FromStr>(text: &str) -> Option<T> {
-    // A sign is the only thing but digits that the standard library takes.
+    // A leading sign is the only non-digit that the standard library accepts.
     if text.as_bytes().first().is_some_and(u8::is_ascii_digit) { text.parse().ok() } else { None }
 }
 

@@ -1,11 +1,11 @@
-//! What a dispatcher needs of a message, found without parsing or allocating.
+//! Extracts the values needed to dispatch a message, without parsing or allocating.
 
 use crate::method::Method;
 use crate::param::{decimal, find_outside_quotes_in};
 use memchr::memchr;
 
-/// The few values that say whose message this is. Each is looked for when it is asked for: most messages are known by one of them,
-/// and that stands near the top.
+/// The values that identify a message's call or transaction. Each is searched for on demand, since most messages need
+/// only one, near the top.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Peek<'a> {
     /// The method of a request; `None` for a response.
@@ -14,11 +14,11 @@ pub struct Peek<'a> {
     pub code: Option<u16>,
     /// What follows the first line.
     rest: &'a [u8],
-    /// The values of [`ALL`], in its order, once they were looked for together.
+    /// The cached values of [`ALL`], in its order, if they were scanned together.
     found: Option<[&'a [u8]; ALL.len()]>,
 }
 
-/// A header that is looked for: its name, its compact form, 0 if it has none, and its place in [`ALL`].
+/// A header to search for: its name, its compact form (0 if none) and its index in [`ALL`].
 #[derive(Clone, Copy)]
 struct Wanted(&'static [u8], u8, usize);
 
@@ -45,7 +45,7 @@ impl Wanted {
 }
 
 impl<'a> Peek<'a> {
-    /// Reads the first line. `None` if it is no SIP start line.
+    /// Reads the first line. `None` if it is not a SIP start line.
     #[must_use]
     pub fn of(bytes: &'a [u8]) -> Option<Self> {
         let lead = bytes.iter().take_while(|b| matches!(b, b'\r' | b'\n')).count();
@@ -53,7 +53,7 @@ impl<'a> Peek<'a> {
         Some(Self { rest, ..Self::start(line)? })
     }
 
-    /// The same, with all values looked for in one go: for whoever needs most of them, as for an initial INVITE.
+    /// Finds all values in one pass, for callers that need most of them, as for an initial INVITE.
     #[must_use]
     pub fn whole(self) -> Self {
         let mut found = [None; ALL.len()];
@@ -115,7 +115,7 @@ impl<'a> Peek<'a> {
         tag(self.value(TO))
     }
 
-    /// The tag that the recipient of an INVITE has given the dialog that it is to replace (RFC 3891); empty if there is none.
+    /// The `to-tag` in Replaces: the recipient's tag of the dialog to replace (RFC 3891). Empty if there is none.
     #[must_use]
     pub fn replaced_tag(&self) -> &'a [u8] {
         param(self.value(REPLACES), b"to-tag")

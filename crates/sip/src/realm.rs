@@ -1,20 +1,20 @@
-//! Where an IP address means something. It never asks a network.
+//! Classifies IP addresses by scope, without network access.
 
 use std::net::IpAddr;
 
-/// How far an address reaches.
+/// The scope of an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Realm {
-    /// Everywhere.
+    /// Globally routable.
     Internet,
     /// Within one company or one carrier (RFC 1918, RFC 4193, RFC 6598).
     Private,
-    /// On one link (RFC 3927) or host, or nowhere.
+    /// Link-local (RFC 3927), loopback or unspecified.
     Here,
 }
 
 impl Realm {
-    /// Of an address.
+    /// Classifies an address.
     #[must_use]
     pub fn of(ip: IpAddr) -> Self {
         let (is_private, is_here) = match ip.to_canonical() {
@@ -33,7 +33,8 @@ impl Realm {
         }
     }
 
-    /// Whether one who names `named` and is seen at `seen` is behind a NAT: its address means nothing here.
+    /// Whether a peer that signals `named` but is seen at `seen` is behind a NAT, so that `named` is unreachable from
+    /// here.
     #[must_use]
     pub fn hides(named: IpAddr, seen: IpAddr) -> bool {
         Self::of(named) != Self::of(seen) && Self::of(named) != Self::Internet

@@ -1,8 +1,8 @@
-//! Session descriptions (RFC 8866) and the offer/answer model (RFC 3264).
+//! SDP (RFC 8866) and the offer/answer model (RFC 3264).
 //!
-//! [`Session`] reads a body and keeps its bytes, [`rewrite()`] makes of it the body that a back-to-back user agent with a
-//! media relay sends on, and [`OfferAnswer`] holds one leg to the offer/answer rules. A line that nobody has a reason to
-//! change leaves as it came, byte for byte. This module never resolves a name, opens a port or chooses an address.
+//! [`Session`] parses a body and keeps its bytes, [`rewrite()`] produces the body that a B2BUA with a media relay
+//! forwards, and [`OfferAnswer`] enforces the offer/answer rules on one leg. Lines that need no change are forwarded
+//! byte for byte. This module never resolves a name, opens a port or chooses an address.
 
 mod address;
 mod align;
@@ -45,13 +45,13 @@ pub use session::{RemoteOrigin, Session};
 
 /// Longest body that is read, in bytes.
 pub const MAX_BYTES: usize = 64 * 1024;
-/// Most lines of a body.
+/// Maximum lines per body.
 pub const MAX_LINES: usize = 512;
-/// Most media descriptions (`m=` lines) of a body.
+/// Maximum media descriptions (`m=` lines) per body.
 pub const MAX_MEDIA: usize = 16;
-/// Most formats of one media description.
+/// Maximum formats per media description.
 pub const MAX_FORMATS: usize = 64;
-/// Most early answers (forks) that one offer keeps.
+/// Maximum early answers (forks) kept per offer.
 pub const MAX_FORKS: usize = 8;
 
 /// Why a session description cannot be read, written or exchanged.
@@ -93,16 +93,16 @@ pub enum Error {
         /// Number of the line, from 1.
         line: u16,
     },
-    /// No media is left that can pass, by the codec policy or since it needs what no relay does: a SIP answer of 488.
+    /// No usable media remains, because of the codec policy or because it cannot be relayed: 488.
     #[error("no media in common")]
     NoCommonCodec,
-    /// Media that has to be encrypted comes without keys that can be used: a SIP answer of 488.
+    /// Encryption is required, but the SDP has no usable keys: 488.
     #[error("encrypted media is required, but the SDP has no usable keys")]
     NoKeys,
-    /// An offer meets one of our own that is still open: a SIP answer of 491.
+    /// An offer arrived while ours is pending (glare): 491.
     #[error("offer while an offer of ours is open")]
     Glare,
-    /// An offer meets an earlier one that has no answer yet: a SIP answer of 500 with Retry-After (RFC 3261 §14.2).
+    /// An offer arrived before we answered the previous one: 500 with Retry-After (RFC 3261 §14.2).
     #[error("offer while an earlier offer is unanswered")]
     Unanswered,
     /// An answer without an offer.
@@ -122,7 +122,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The SIP status code with which to refuse a request whose body has this error.
+    /// The SIP status code for rejecting a request whose body has this error.
     #[must_use]
     pub const fn status(&self) -> u16 {
         match self {

@@ -1,11 +1,11 @@
-//! A request of ours as it went out: the few values that a dialog is formed from, found without parsing all of it again.
+//! A request that we sent, with the few values needed to create a dialog extracted without a full parse.
 
 use crate::message::Message;
 use crate::peek::Peek;
 use bytes::Bytes;
 use std::ops::Range;
 
-/// See the module.
+/// A sent request and the spans of its dialog-forming values.
 #[derive(Clone, Debug)]
 pub struct Sent {
     bytes: Bytes,
@@ -16,7 +16,7 @@ pub struct Sent {
     number: u32,
 }
 
-/// Where a value stands; a request that we send is shorter than 64 KB.
+/// A value's byte range. Our requests are shorter than 64 KB.
 #[derive(Clone, Copy, Debug)]
 struct Place(u16, u16);
 
@@ -35,7 +35,7 @@ impl Place {
 }
 
 impl Sent {
-    /// Reads a request; `None` if it is none, or not text where it has to be.
+    /// Indexes a request; `None` if it is not a request or a needed value is not UTF-8.
     #[must_use]
     pub fn of(bytes: Bytes) -> Option<Self> {
         let peek = Peek::of(&bytes).filter(|peek| peek.method.is_some())?.whole();
@@ -50,7 +50,7 @@ impl Sent {
         Some(Self { uri, from, tag, call_id, number, bytes })
     }
 
-    /// The same without what no dialog is formed from: it is no message any more, and a fifth as long.
+    /// A copy with only the dialog-forming values. It is a fifth of the size and no longer a valid message.
     #[must_use]
     pub fn condensed(&self) -> Self {
         let parts = [self.uri, self.from, self.call_id].map(|place| self.bytes.get(place.range()).unwrap_or_default());
@@ -77,7 +77,7 @@ impl Sent {
         self.bytes.get(place.range()).and_then(|part| std::str::from_utf8(part).ok()).unwrap_or("")
     }
 
-    /// All of it.
+    /// The raw bytes.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes

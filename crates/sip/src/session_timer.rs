@@ -1,6 +1,7 @@
-//! Session timers (RFC 4028): whether a session still lives is asked of the other side now and then.
+//! Session timers (RFC 4028): periodic refreshes that check whether a session is still alive.
 //!
-//! [`Policy`] negotiates, [`SessionTimer`] counts. Neither sends: the owner writes the headers, the refresh and the BYE.
+//! [`Policy`] negotiates and [`SessionTimer`] tracks the time. Neither sends anything; the owner writes the headers,
+//! the refresh and the BYE.
 
 use crate::header::{Refresher, SessionExpires};
 use crate::message::Message;
@@ -8,19 +9,19 @@ use crate::name::Name;
 use clock::Instant;
 use std::time::Duration;
 
-/// The least interval that RFC 4028 §4 allows, in seconds.
+/// The minimum interval that RFC 4028 §4 allows, in seconds.
 pub const LEAST_SECONDS: u32 = 90;
-/// What an agent without wishes asks for, in seconds.
+/// The default interval, in seconds.
 pub const USUAL_SECONDS: u32 = 1_800;
-/// Longest interval that we believe, in seconds; a longer one is as none.
+/// The longest accepted interval, in seconds; a longer one is ignored.
 const MOST_SECONDS: u32 = 7 * 24 * 3_600;
 
-/// What we want of session timers on a leg.
+/// Our session timer settings for a leg.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Policy {
     /// The interval that we ask for, in seconds.
     pub seconds: u32,
-    /// The least that we agree to, in seconds.
+    /// The minimum that we accept, in seconds.
     pub min_seconds: u32,
 }
 
@@ -37,26 +38,26 @@ pub struct TooSmall {
     pub min_seconds: u32,
 }
 
-/// What goes into our 2xx, and what runs from then on.
+/// The negotiated values for our 2xx, and the resulting timer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Agreed {
     /// Interval and refresher: the value of Session-Expires.
     pub session_expires: SessionExpires,
     /// Whether the 2xx carries `Require: timer`, which it must when the UAC refreshes (RFC 4028 §9).
     pub require: bool,
-    /// The clock.
+    /// The running timer.
     pub timer: SessionTimer,
 }
 
 impl Policy {
-    /// The Session-Expires and Min-SE values, in seconds, that our request carries beside `Supported: timer`.
+    /// The Session-Expires and Min-SE values, in seconds, that our request carries along with `Supported: timer`.
     #[must_use]
     pub fn offer(&self) -> (SessionExpires, u32) {
         let min = self.min_seconds.max(LEAST_SECONDS);
         (SessionExpires { seconds: self.seconds.max(min), refresher: None }, min)
     }
 
-    /// A 422 came: what the next attempt asks for (RFC 4028 §7.3). `None` if it names no greater minimum than ours.
+    /// The policy for a retry after a 422 (RFC 4028 §7.3). `None` if the response's minimum is no greater than ours.
     #[must_use]
     pub fn after_422(&self, response: &Message) -> Option<Self> {
         let min = response.min_se().filter(|min| *min <= MOST_SECONDS)?;
@@ -77,14 +78,14 @@ impl Policy {
         let least = request.min_se().filter(|min| *min <= MOST_SECONDS).unwrap_or(0).max(ours);
         let seconds = match asked {
             Some(asked) if asked.seconds < ours && supports => return Err(TooSmall { min_seconds: ours }),
-            // An interval may be lowered by the UAS down to the minimum, and never raised, unless it is below the minimum
-            // of a UAC that cannot be told so.
+            // The UAS may lower the interval to the minimum but never raise it, except when it is below the minimum and
+            // the UAC does not support 422.
             Some(asked) => asked.seconds.min(self.seconds.max(least)).max(ours),
             None => self.seconds.max(least),
         };
         let refresher = match asked.and_then(|asked| asked.refresher) {
             Some(refresher) if supports => refresher,
-            // A UAC that can do it itself is left to do it; another cannot.
+            // The UAC refreshes if it supports timers; otherwise we do.
             None if supports => Refresher::Uac,
             Some(_) | None => Refresher::Uas,
         };
@@ -95,7 +96,7 @@ impl Policy {
         })
     }
 
-    /// A 2xx to our request came: what runs from now on, if anything (RFC 4028 §7.2).
+    /// The timer that results from a 2xx to our request, if any (RFC 4028 §7.2).
     #[must_use]
     pub fn answered(&self, now: Instant, response: &Message) -> Option<SessionTimer> {
         let agreed = response.session_expires()?;
@@ -117,20 +118,20 @@ pub enum Expiry {
     Expired,
 }
 
-/// The clock of one leg's session. Every 2xx to an INVITE or UPDATE brings a new one.
+/// The session timer of one leg. Every 2xx to an INVITE or UPDATE replaces it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct SessionTimer {
     started: Instant,
     seconds: u32,
     we_refresh: bool,
-    /// When we refresh next; `None` once it was sent, or where the other side does it.
+    /// When we refresh next; `None` once the refresh is sent, or if the peer refreshes.
     refresh_at: Option<Instant>,
     /// The end of the grace period, once it has begun.
     overdue_until: Option<Instant>,
 }
 
 impl SessionTimer {
-    /// Starts to count; also after a takeover, from the two values of the checkpoint.
+    /// Starts the timer. Also used after a takeover, with the two values from the checkpoint.
     #[must_use]
     pub fn new(now: Instant, seconds: u32, we_refresh: bool) -> Self {
         let half = now + Duration::from_millis(u64::from(seconds) * 500);
@@ -156,7 +157,7 @@ impl SessionTimer {
         Some(self.refresh_at.map_or(end, |refresh| refresh.min(end)))
     }
 
-    /// Time has come.
+    /// Handles a timer expiry.
     pub fn handle_timeout(&mut self, now: Instant) -> Expiry {
         if now >= self.expires_at() {
             return Expiry::Expired;
@@ -168,7 +169,8 @@ impl SessionTimer {
         Expiry::Nothing
     }
 
-    /// The refresh could not go out or was refused for now (491, 503): [`Expiry::Refresh`] comes again after `wait`.
+    /// The refresh could not be sent or was temporarily rejected (491, 503). [`Expiry::Refresh`] fires again after
+    /// `wait`.
     pub fn retry_after(&mut self, now: Instant, wait: Duration) {
         self.refresh_at = Some(now + wait);
     }

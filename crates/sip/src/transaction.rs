@@ -1,9 +1,9 @@
-//! The transactions of RFC 3261 §17, as RFC 6026 corrects them, and the two retransmissions that RFC 3261 and RFC 3262
-//! lay upon the UAS core.
+//! The transactions of RFC 3261 §17 as corrected by RFC 6026, and the two retransmissions that RFC 3261 and RFC 3262
+//! assign to the UAS core.
 //!
-//! Each machine is owned by a call, which performs what [`Action`] says and calls back at [`ClientInvite::poll_timeout`]
-//! and its like. A machine holds the last bytes it sent for as long as it may have to send them again, and no longer. It
-//! never matches messages to itself: whose message it is, the owner has found by branch and method beforehand.
+//! Each state machine is owned by a call, which performs the returned [`Action`] and calls back at the time given by
+//! [`ClientInvite::poll_timeout`] and its equivalents. A machine keeps the last bytes it sent only while it may have to
+//! retransmit them. It does not match messages; the owner does that by branch and method.
 
 mod answer;
 mod client_invite;
@@ -28,17 +28,17 @@ use bytes::Bytes;
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use = "the machine has already moved on"]
 pub enum Action {
-    /// Nothing: the message was a retransmission, or came at the wrong time.
+    /// Nothing: the message was a retransmission or arrived in the wrong state.
     Nothing,
-    /// Send these bytes where the transaction's messages go.
+    /// Send these bytes to the transaction's destination.
     Send(Bytes),
-    /// Act on the message that was handed in.
+    /// Process the message that was passed in.
     Deliver,
-    /// Send these bytes (the ACK of a failure), then act on the response that was handed in.
+    /// Send these bytes (the ACK of a failure), then process the response that was passed in.
     SendAndDeliver(Bytes),
-    /// The other side never answered (timers B, F, H, 64·T1): the machine is over, and the owner has to react.
+    /// The peer never responded (timers B, F, H, 64·T1). The transaction has terminated, and the owner must react.
     Timeout,
-    /// The machine is over; nothing else happened.
+    /// The transaction has terminated normally.
     Over,
 }
 

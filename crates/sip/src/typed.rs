@@ -1,8 +1,8 @@
-//! What a body is and which body a peer takes: the headers that rsip reads well, read by it on demand.
+//! Body type and Accept handling, using rsip on demand for the headers that it parses well.
 //!
-//! This is the only place where rsip meets the wire. Its message parser is not used: it refuses IPv6, `tel:`, folding and
-//! extension methods. Of its typed headers those are used here that carry no URI and no digest. Where rsip cannot read a
-//! value the answer is the lenient one. None of its types leaves this file.
+//! This is the only place where rsip sees wire data. Its message parser is not used, because it rejects IPv6, `tel:`,
+//! folding and extension methods. Only typed headers without a URI or digest are used. If rsip cannot parse a value, we
+//! take the lenient interpretation. No rsip type leaves this file.
 
 use crate::message::Message;
 use crate::name::Name;
@@ -11,21 +11,22 @@ use rsip::headers::UntypedHeader as _;
 use rsip::headers::typed::MediaType;
 
 impl Message {
-    /// Whether the sender takes a session description in the response: without it, an INVITE deserves 406.
+    /// Whether the sender accepts SDP in the response. If not, an INVITE should get a 406.
     #[must_use]
     pub fn accepts_sdp(&self) -> bool {
         let Some(line) = self.get(Name::Accept) else { return true };
         let accepted = rsip::headers::Accept::new(self.values(Name::Accept).collect::<Vec<_>>().join(", ")).typed();
         match accepted {
             Ok(list) if !line.is_empty() => list.0.iter().any(takes_sdp),
-            // An empty Accept says that no format is taken (RFC 3261 §20.1).
+            // An empty Accept means that no format is accepted (RFC 3261 §20.1).
             Ok(_) | Err(_) => !line.is_empty(),
         }
     }
 
-    /// Whether the body must be understood and is none of `supported` (such as `application/sdp`): 415 (RFC 3261 §8.2.3).
+    /// Whether the body must be understood but is not among `supported` (such as `application/sdp`), which calls for a
+    /// 415 (RFC 3261 §8.2.3).
     ///
-    /// A `multipart/…` body counts as understood. One with `handling=optional` may be ignored, and is never refused.
+    /// A `multipart/…` body counts as understood. One with `handling=optional` may be ignored and is never rejected.
     #[must_use]
     pub fn body_is_unsupported(&self, supported: &[&str]) -> bool {
         if !self.has_body() {

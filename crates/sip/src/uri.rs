@@ -5,7 +5,7 @@ use crate::param::{Params, decimal};
 use memchr::memchr;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// What stands before the first colon.
+/// The URI scheme.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[allow(missing_docs, reason = "the names are the RFCs' own")]
 pub enum Scheme {
@@ -21,7 +21,8 @@ pub enum Scheme {
 pub struct Uri<'a> {
     /// The scheme.
     pub scheme: Scheme,
-    /// The user part of a SIP URI, escapes untouched; the number of a `tel:` URI; what follows `urn:` or another scheme.
+    /// The user part of a SIP URI, escapes untouched; the number of a `tel:` URI; what follows `urn:` or another
+    /// scheme.
     pub user: Option<&'a str>,
     /// The host of a SIP URI, IPv6 in brackets; empty for the others.
     pub host: &'a str,
@@ -33,16 +34,16 @@ pub struct Uri<'a> {
     pub headers: &'a str,
 }
 
-/// Control characters, blanks, brackets and quotes: what no URI holds.
+/// Control characters, spaces, angle brackets and quotes, which no URI may contain.
 const FORBIDDEN: u8 = 1;
-/// What a host name or an IPv4 address is made of.
+/// Characters of a host name or IPv4 address.
 const HOST: u8 = 2;
-/// The signs that part a URI, each a bit, so that one pass over it says which need not be looked for.
+/// One bit per delimiter, so that a single pass shows which need not be searched for.
 const AT: u8 = 4;
 const SEMICOLON: u8 = 8;
 const QUESTION: u8 = 16;
 
-/// What each byte is to a URI.
+/// The class of each byte.
 const CLASSES: [u8; 256] = {
     let mut table = [0; 256];
     let mut byte = 0_u8;
@@ -102,13 +103,13 @@ impl<'a> Uri<'a> {
     /// `seen` are the classes of the whole URI's bytes.
     fn parse_sip(scheme: Scheme, rest: &'a str, seen: u8) -> Option<Self> {
         let (mut user, mut tail) = (None, rest);
-        // The user part may hold `;` and `?` (RFC 3261 §25.1 user-unreserved), so the `@` is looked for first.
-        // A second one is a URI that two readers would read in two ways.
+        // The user part may contain `;` and `?` (RFC 3261 §25.1 user-unreserved), so find the `@` first. A second `@`
+        // would make the URI ambiguous.
         if seen & AT != 0 {
             let (info, host) = cut(rest, b'@');
             tail = host.get(1..)?;
             let end = info.bytes().position(|byte| byte == b':').unwrap_or(info.len());
-            // Nothing before the `@` is how some carriers hide a caller: as if there were no `@`.
+            // Some carriers hide the caller with an empty user part; treat it as no user.
             user = Some(&info[..end]).filter(|user| !user.is_empty());
             if (end == 0 && !info.is_empty()) || memchr(b'@', tail.as_bytes()).is_some() {
                 return None;
@@ -152,7 +153,7 @@ impl<'a> Uri<'a> {
             })
     }
 
-    /// The user part with `%xx` undone and parameters of the user part (`;npdi…`) cut off.
+    /// The percent-decoded user part without its parameters (`;npdi…`).
     ///
     /// `None` if there is no user or it does not decode to UTF-8.
     #[must_use]
@@ -163,7 +164,7 @@ impl<'a> Uri<'a> {
     }
 }
 
-/// Undoes `%xx`, `%00` included; `None` for a broken escape or what is not UTF-8 afterwards.
+/// Percent-decodes text, including `%00`; `None` for an invalid escape or a result that is not UTF-8.
 #[must_use]
 pub fn unescape(text: &str) -> Option<String> {
     if !text.contains('%') {
@@ -192,7 +193,7 @@ pub fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
         (host, rest)
     } else {
         let end = text.bytes().position(|byte| CLASSES[usize::from(byte)] != HOST).unwrap_or(text.len());
-        // A byte of a longer character ends the host as well, and is no colon.
+        // A multibyte character also ends the host, and then fails the colon check.
         (text.get(..end).filter(|host| !host.is_empty())?, &text[end..])
     };
     if rest.is_empty() {

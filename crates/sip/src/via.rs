@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 /// What every branch since RFC 3261 begins with.
 pub const MAGIC_COOKIE: &str = "z9hG4bK";
 
-/// One hop of a message's way, over borrowed text.
+/// One Via value, borrowed from the message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Via<'a> {
     /// `UDP`, `TCP`, … as written.
@@ -35,7 +35,7 @@ impl<'a> Via<'a> {
         if transport.is_empty() {
             return None;
         }
-        // What the transport ends with is one blank.
+        // Skip the single space or tab that ends the transport.
         let sent_by = trim(&sent_by[1..]);
         let (host, port) = split_sent_by(sent_by)?;
         Some(Self { transport, host, port, params: Params::new(params) })

@@ -1,4 +1,4 @@
-//! The side that asks: stateless nonces and the check of an answer.
+//! The server side: stateless nonces and verification of digest responses.
 
 use super::credentials::Credentials;
 use super::params::quoted;
@@ -12,10 +12,10 @@ use std::time::Duration;
 
 /// Hexadecimal digits of the time in a nonce.
 const TIME_DIGITS: usize = 10;
-/// Hexadecimal digits of the proof in a nonce.
+/// Hexadecimal digits of the HMAC in a nonce.
 const PROOF_DIGITS: usize = 32;
 
-/// Asks for a digest and checks it, remembering nothing: any node with the same secret accepts the nonce.
+/// Issues and verifies digest challenges statelessly: any node with the same secret accepts the nonce.
 #[derive(Clone)]
 pub struct Challenger {
     secret: [u8; 32],
@@ -23,25 +23,25 @@ pub struct Challenger {
     lifetime: Duration,
 }
 
-/// What came of checking credentials.
+/// The result of verifying credentials.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Verdict {
-    /// The peer knows the secret. `nc` is the nonce count, for a caller that wants to refuse replays.
+    /// The credentials are valid. `nc` is the nonce count, for replay detection.
     Valid {
         /// The nonce count; `None` from an RFC 2069 client.
         nc: Option<u32>,
     },
-    /// The peer knows the secret, but its nonce is too old or not ours (we restarted), or it used a weaker algorithm than it
-    /// must: challenge again with `stale=true` (RFC 7616 §3.3).
+    /// The password is right, but the nonce is expired or not ours (we restarted), or the algorithm is too weak.
+    /// Challenge again with `stale=true` (RFC 7616 §3.3).
     Stale,
-    /// Wrong secret, another realm, an algorithm that we hold no secret for: challenge again, or 403.
+    /// Wrong password, wrong realm, or an algorithm for which we have no HA1. Challenge again or send 403.
     Wrong,
-    /// The values make no sense together (RFC 7616 §3.4): 400.
+    /// The parameters are inconsistent (RFC 7616 §3.4): 400.
     Malformed,
 }
 
 impl Challenger {
-    /// Asks for `realm`; a nonce is good for `lifetime`. All nodes of a cluster share `secret`.
+    /// Creates a challenger for `realm` with nonces valid for `lifetime`. All nodes of a cluster share `secret`.
     #[must_use]
     pub fn new(secret: [u8; 32], realm: &str, lifetime: Duration) -> Self {
         Self { secret, realm: realm.into(), lifetime }
@@ -53,10 +53,10 @@ impl Challenger {
         &self.realm
     }
 
-    /// The value of WWW-Authenticate or Proxy-Authenticate: one challenge, never a choice.
+    /// The value of WWW-Authenticate or Proxy-Authenticate, always with a single challenge.
     ///
-    /// RFC 8760 §2.3 lets a server offer several. Many peers cannot take that: of two challenges sofia-sip (FreeSWITCH) and
-    /// Twinkle answer the last alone, others the first, and some give up at any that is not MD5.
+    /// RFC 8760 §2.3 allows several, but many peers mishandle that: sofia-sip (FreeSWITCH) and Twinkle answer only the
+    /// last, others only the first, and some give up on any that is not MD5.
     #[must_use]
     pub fn challenge(&self, wall: Wall, algorithm: Algorithm, stale: bool) -> String {
         let (realm, nonce) = (quoted(&self.realm), self.nonce(wall.0 / 1_000));
@@ -64,8 +64,8 @@ impl Challenger {
         format!("Digest realm=\"{realm}\", nonce=\"{nonce}\", algorithm={algorithm}, qop=\"auth\"{stale}")
     }
 
-    /// Checks `credentials` for a request of `method` to `request_uri` against the user's secret. `least` is the weakest
-    /// algorithm that the user may answer with.
+    /// Checks `credentials` for a request of `method` to `request_uri` against the user's secret. `least` is the
+    /// weakest algorithm that the user may answer with.
     #[must_use]
     pub fn verify(
         &self,
@@ -102,7 +102,7 @@ impl Challenger {
     /// Whether we made the nonce, and not too long ago.
     fn is_fresh(&self, nonce: &str, wall: Wall) -> bool {
         let now = wall.0 / 1_000;
-        // Clocks of nodes differ a little, so a nonce may come from shortly ahead.
+        // Allow for clock skew between nodes: a nonce may be slightly in the future.
         self.made_at(nonce)
             .is_some_and(|made| now.saturating_sub(made) <= self.lifetime.as_secs() && made <= now.saturating_add(60))
     }
@@ -113,7 +113,7 @@ impl Challenger {
         time + &proof
     }
 
-    /// When a nonce was made, in seconds since 1970; `None` if not by us.
+    /// When a nonce was issued, in seconds since 1970; `None` if it is not ours.
     fn made_at(&self, nonce: &str) -> Option<u64> {
         let (time, proof) = nonce.split_at_checked(TIME_DIGITS)?;
         let seconds = u64::from_str_radix(time, 16).ok()?;
@@ -156,8 +156,9 @@ fn qop_of<'a>(credentials: &Credentials<'a>) -> Result<Qop<'a>, Verdict> {
     }
 }
 
-/// Whether the digest was made for this Request-URI: for the same number or name. Everything else may change on the way, the host
-/// too, and some sign the server alone (RFC 7616 §3.4.6 leaves the check to us). A digest that was overheard calls no other number.
+/// Whether the digest was computed for the same number or name as this Request-URI, so that a captured digest cannot
+/// call another number. Everything else, including the host, may change in transit, and some clients sign only the
+/// server (RFC 7616 §3.4.6 leaves the check to us).
 fn same_resource(signed: &str, request_uri: &str) -> bool {
     if signed == request_uri {
         return true;

@@ -1,4 +1,4 @@
-//! The side that answers a 401 or 407.
+//! The client side, which answers a 401 or 407.
 
 use super::params::{digest_params, pairs, quoted};
 use super::response::Input;
@@ -43,8 +43,8 @@ impl Challenge {
         best
     }
 
-    /// The strongest challenge of each realm that a response names and that we can answer: a proxy which has asked several at
-    /// once hands on what each of them wants (RFC 3261 §16.7 step 7).
+    /// The strongest supported challenge for each realm in a response. A forking proxy forwards the challenges of all
+    /// its branches (RFC 3261 §16.7 step 7).
     #[must_use]
     pub fn all(response: &Message) -> Vec<Self> {
         let mut all: Vec<Self> = Vec::new();
@@ -91,19 +91,20 @@ impl Challenge {
         })
     }
 
-    /// Whether the credentials were right and only the nonce was old: answering again makes sense.
+    /// Whether the credentials were right and only the nonce had expired, so a retry is worthwhile.
     #[must_use]
     pub const fn is_stale(&self) -> bool {
         self.stale
     }
 
-    /// Whether `other` comes from the same realm and kind: answering it again with the same password is useless unless stale.
+    /// Whether `other` comes from the same realm and kind: answering it again with the same password is useless unless
+    /// stale.
     #[must_use]
     pub fn same_realm(&self, other: &Self) -> bool {
         self.proxy == other.proxy && self.realm == other.realm
     }
 
-    /// Whether `other` has the nonce that this one had.
+    /// Whether `other` has the same realm and nonce.
     #[must_use]
     pub fn same_nonce(&self, other: &Self) -> bool {
         self.same_realm(other) && self.nonce == other.nonce
@@ -115,13 +116,14 @@ impl Challenge {
         if self.proxy { Name::ProxyAuthorization } else { Name::Authorization }
     }
 
-    /// Answers for one request. `cnonce_seed` is random, and new for every answer.
+    /// Builds the credentials for one request. `cnonce_seed` must be random and new each time.
     pub fn authorize(&mut self, username: &str, password: &str, method: &str, uri: &str, cnonce_seed: u64) -> String {
         let ha1 = Ha1::of_password(username, &self.realm, password);
         self.authorize_with(username, &ha1, method, uri, cnonce_seed)
     }
 
-    /// [`Self::authorize`] from the stored secret. Answers with an empty digest if the secret lacks the algorithm.
+    /// Like [`Self::authorize`], from a stored HA1. If the HA1 lacks the algorithm, the response is computed from an
+    /// empty one and fails.
     pub fn authorize_with(&mut self, username: &str, ha1: &Ha1, method: &str, uri: &str, cnonce_seed: u64) -> String {
         self.nc = self.nc.saturating_add(1);
         let nc = format!("{:08x}", self.nc);
@@ -162,7 +164,8 @@ pub fn answer(
     Some((challenge.header(), value))
 }
 
-/// Some servers join challenges with commas, against RFC 3261 §20.44: cut before each piece that begins with a scheme.
+/// Splits challenges that some servers join with commas, contrary to RFC 3261 §20.44, before each piece that starts
+/// with a scheme.
 fn split_challenges(line: &str) -> Vec<&str> {
     let mut starts = vec![0];
     let mut at = 0;
@@ -176,7 +179,7 @@ fn split_challenges(line: &str) -> Vec<&str> {
     starts.windows(2).map(|pair| line[pair[0]..pair[1]].trim_end_matches([',', ' '])).collect()
 }
 
-/// Shows no nonce.
+/// Omits the nonce.
 impl fmt::Debug for Challenge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Challenge({})", self.algorithm.token())

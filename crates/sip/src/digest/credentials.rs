@@ -1,4 +1,4 @@
-//! What a peer answered: the value of Authorization or Proxy-Authorization (RFC 7616 §3.4).
+//! A peer's credentials: the value of Authorization or Proxy-Authorization (RFC 7616 §3.4).
 
 use super::params::{digest_params, pairs, unquoted};
 use crate::message::Message;
@@ -11,7 +11,7 @@ pub struct Credentials<'a> {
     username: &'a str,
     /// The protection domain.
     pub realm: &'a str,
-    /// Our nonce, given back.
+    /// Our nonce, echoed.
     pub nonce: &'a str,
     /// The URI that the digest covers.
     pub uri: &'a str,
@@ -28,7 +28,7 @@ pub struct Credentials<'a> {
 }
 
 impl<'a> Credentials<'a> {
-    /// Reads a header value. `None` for another scheme, a missing or doubled mandatory parameter.
+    /// Parses a header value. `None` for another scheme, or a missing or duplicate mandatory parameter.
     #[must_use]
     pub fn parse(value: &'a str) -> Option<Self> {
         let mut read = Self::default();
@@ -66,13 +66,13 @@ impl<'a> Credentials<'a> {
         message.lines(name).filter_map(Self::parse).find(|credentials| credentials.realm == realm)
     }
 
-    /// The user name, escapes undone: the key for looking up the [`super::Ha1`].
+    /// The unescaped username, used to look up the [`super::Ha1`].
     #[must_use]
     pub fn username(&self) -> String {
         unquoted(self.username)
     }
 
-    /// The algorithm, if it is one that we speak.
+    /// The algorithm, if we support it.
     #[must_use]
     pub fn known_algorithm(&self) -> Option<Algorithm> {
         match self.algorithm {
@@ -82,7 +82,7 @@ impl<'a> Credentials<'a> {
     }
 }
 
-/// Shows nothing: user names are numbers.
+/// Omits all fields, because usernames are often phone numbers.
 impl std::fmt::Debug for Credentials<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Credentials(..)")

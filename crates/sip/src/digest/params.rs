@@ -2,7 +2,7 @@
 
 use crate::param::split_outside_quotes;
 
-/// The parameters behind the scheme `Digest`; `None` for another scheme.
+/// The parameters after the scheme `Digest`; `None` for another scheme.
 pub(super) fn digest_params(value: &str) -> Option<&str> {
     let value = value.trim_start();
     let (scheme, rest) = value.split_once([' ', '\t'])?;
@@ -22,7 +22,7 @@ fn inner(value: &str) -> &str {
     value.strip_prefix('"').and_then(|v| v.strip_suffix('"')).unwrap_or(value)
 }
 
-/// What stands between quotes for `text`: quotes and backslashes escaped, line ends dropped.
+/// Escapes `text` for a quoted string: quotes and backslashes are escaped, and line breaks dropped.
 pub(super) fn quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars().filter(|c| !c.is_control()) {

@@ -23,7 +23,7 @@ impl Input<'_> {
     }
 }
 
-/// Compares without telling by its duration where the difference is. Hexadecimal digits in any case.
+/// Compares hexadecimal digests case-insensitively, in constant time.
 pub(super) fn same_digest(a: &str, b: &str) -> bool {
     let difference =
         a.bytes().zip(b.bytes()).fold(0, |sum, (a, b)| sum | (a.to_ascii_lowercase() ^ b.to_ascii_lowercase()));

@@ -1,4 +1,4 @@
-//! The order of SRV records (RFC 2782): by priority, and by lot among equals, weighted.
+//! Orders SRV records by priority, then by weighted random selection (RFC 2782).
 
 use super::Srv;
 
@@ -18,7 +18,7 @@ impl Shuffle {
 }
 
 pub(super) fn by_priority(mut records: Vec<Srv>, shuffle: &mut Shuffle) -> Vec<Srv> {
-    // Weight zero stands first in its group, so that it is drawn only when the lot falls on zero itself.
+    // Zero weights go first in their group, so they are selected only when zero is drawn.
     records.sort_by_key(|record| (record.priority, record.weight != 0));
     let mut ordered = Vec::with_capacity(records.len());
     while let Some(first) = records.first() {

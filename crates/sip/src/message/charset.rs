@@ -1,18 +1,18 @@
-//! Names in ISO 8859-1, as older exchanges in Europe write them where RFC 3261 §7.3.1 wants UTF-8. Only people read them, so
-//! the call goes on with the name that was meant.
+//! Converts display names in ISO 8859-1, which older European exchanges send although RFC 3261 §7.3.1 requires UTF-8.
+//! They are only for display, so the call continues with the converted name.
 
 use super::{Field, MAX_MESSAGE};
 use crate::name::Name;
 use bytes::Bytes;
 
-/// From and To as they came: a response repeats them byte for byte (RFC 3261 §8.2.6.2).
+/// The original From and To, which a response must echo byte for byte (RFC 3261 §8.2.6.2).
 #[derive(Clone, Debug)]
 pub(super) struct Written {
     pub(super) from: Bytes,
     pub(super) to: Bytes,
 }
 
-/// Headers whose values begin with the name of somebody.
+/// Whether a header's value can start with a display name.
 const fn names_people(name: Name) -> bool {
     matches!(
         name,
@@ -29,7 +29,8 @@ const fn names_people(name: Name) -> bool {
     )
 }
 
-/// The same message with those values in UTF-8; `None` if none is in another character set, or it would become too large.
+/// The same message with those values in UTF-8; `None` if none is in another character set, or it would become too
+/// large.
 pub(super) fn in_utf8(bytes: &Bytes, fields: &[Field]) -> Option<(Bytes, Box<Written>)> {
     let foreign = |field: &&Field| names_people(field.name) && std::str::from_utf8(field.value.of(bytes)).is_err();
     let mut out = Vec::new();

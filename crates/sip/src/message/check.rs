@@ -1,4 +1,4 @@
-//! What RFC 3261 demands of a message before anyone acts on it.
+//! Validates a message against RFC 3261 before it is processed.
 
 use super::text::Text;
 use super::{Field, Message, Start, bit};
@@ -8,7 +8,7 @@ use crate::name::Name;
 use crate::uri::{Scheme, Uri};
 use crate::via::{MAGIC_COOKIE, Via};
 
-/// A refusal as SIP says it: the status and a reason phrase that names what is wrong.
+/// A SIP rejection: the status code and a reason phrase that names the problem.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Reject {
     /// The status code of the response.
@@ -39,7 +39,7 @@ fn version(message: &Message) -> Result<(), Reject> {
     }
 }
 
-/// No line without a name, no text that a reader after us would read in another way.
+/// Rejects lines without a name, and text that a downstream parser could interpret differently.
 fn lines(message: &Message) -> Result<(), Reject> {
     let others = if message.has(Name::Other) { &message.fields[..] } else { &[] };
     for field in others.iter().filter(|field| field.name == Name::Other) {
@@ -48,24 +48,24 @@ fn lines(message: &Message) -> Result<(), Reject> {
             return Err(reject(400, "Malformed header line"));
         }
     }
-    // Whoever takes a lone CR for a line end would read another header in what we pass on.
+    // A parser that treats a lone CR as a line break would see an extra header in what we forward.
     if message.has_lone_cr {
         return Err(reject(400, "Malformed header line"));
     }
     if matches!(message.text, Text::Whole(_)) {
         return Ok(());
     }
-    // `Message::lines` leaves out what is not UTF-8, so nothing that decides anything may hide there.
+    // `Message::lines` skips non-UTF-8 values, so no significant header may be hidden that way.
     let hidden = |field: &Field| !is_prose(field.name) && message.text.get(field.value).is_none();
     if message.fields.iter().any(hidden) { Err(reject(400, "Header is not UTF-8")) } else { Ok(()) }
 }
 
-/// Headers that only people read: old exchanges write them in the characters of their country.
+/// Purely informational headers, which old exchanges write in their local character set.
 const fn is_prose(name: Name) -> bool {
     matches!(name, Name::Other | Name::Subject | Name::UserAgent | Name::Server | Name::Warning | Name::Reason)
 }
 
-/// RFC 3261 §8.1.1: To, From, CSeq and Call-ID are there, and those and a few more only once.
+/// RFC 3261 §8.1.1: To, From, CSeq and Call-ID must be present, and they and a few others must not be repeated.
 fn mandatory(message: &Message) -> Result<(), Reject> {
     for (name, is_mandatory, missing, doubled) in [
         (Name::From, true, "Missing From", "More than one From"),
@@ -94,7 +94,8 @@ fn addresses(message: &Message) -> Result<(), Reject> {
         return Err(reject(400, "Missing Via"));
     }
     let top = message.known.via.ok_or(reject(400, "Malformed Via"))?;
-    // The cookie promises a unique branch; alone it would make all such requests one transaction (RFC 4475 §3.2.1).
+    // The magic cookie promises a unique branch; on its own, it would make all such requests one transaction (RFC 4475
+    // §3.2.1).
     if top.branch(message) == MAGIC_COOKIE {
         return Err(reject(400, "Malformed branch"));
     }
@@ -108,7 +109,7 @@ fn addresses(message: &Message) -> Result<(), Reject> {
         (Name::Route, "Malformed Route"),
         (Name::RecordRoute, "Malformed Record-Route"),
     ] {
-        // `*` is the lawful Contact of a REGISTER that removes every binding (RFC 3261 §10.2.2).
+        // `*` is a valid Contact in a REGISTER that removes all bindings (RFC 3261 §10.2.2).
         let wildcard = |value: &&str| name == Name::Contact && *value == "*" && message.method() == Method::Register;
         for value in message.values(name).filter(|value| !wildcard(value)) {
             NameAddr::parse(value).ok_or(reject(400, reason))?;
@@ -151,7 +152,7 @@ fn request(message: &Message) -> Result<(), Reject> {
     if uri.scheme == Scheme::Other {
         return Err(reject(416, "Unsupported URI Scheme"));
     }
-    // Headers in a Request-URI are not lawful (RFC 4475 §3.1.2.11).
+    // Headers are not allowed in a Request-URI (RFC 4475 §3.1.2.11).
     if !uri.headers.is_empty() {
         return Err(reject(400, "Headers in Request-URI"));
     }

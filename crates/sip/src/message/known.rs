@@ -1,6 +1,6 @@
-//! What is read of every message again and again, found once: From, To, the topmost Via and CSeq.
+//! Caches the frequently read values of a message: From, To, the topmost Via and CSeq.
 //!
-//! Only places are kept, never copies; what [`crate::addr`] and [`crate::via`] read is what stands here.
+//! Only spans are stored, never copies. They hold what [`crate::addr`] and [`crate::via`] parsed.
 
 use super::{Message, Span};
 use crate::addr::NameAddr;
@@ -18,7 +18,7 @@ pub(super) struct Known {
     pub(super) cseq: Option<CSeq>,
 }
 
-/// Where the parts of a From or To stand.
+/// The spans of a From or To value's parts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AddressAt {
     display: Span,
@@ -28,7 +28,7 @@ pub(super) struct AddressAt {
     tag: Span,
 }
 
-/// Where the parts of a Via stand.
+/// The spans of a Via's parts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ViaAt {
     transport: Span,

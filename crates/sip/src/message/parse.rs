@@ -1,4 +1,4 @@
-//! From bytes to the index: start line, header lines, body.
+//! Indexes a message's bytes: start line, header lines and body.
 
 use super::charset::{self, Written};
 use super::known::Known;
@@ -10,13 +10,13 @@ use crate::param::decimal;
 use bytes::{Buf as _, Bytes};
 use memchr::memchr;
 
-/// For how many header lines there is room at first.
+/// Initial capacity for header lines.
 const USUAL_FIELDS: usize = 20;
 
-/// Why bytes are not a message that could be answered.
+/// Why the bytes are not a message that can be answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseError {
-    /// Nothing but line ends: a keep-alive (RFC 5626 §3.5.1), not an error of anyone.
+    /// Only line breaks: a keepalive (RFC 5626 §3.5.1) rather than an error.
     #[error("keep-alive")]
     KeepAlive,
     /// Larger than [`MAX_MESSAGE`].
@@ -60,13 +60,13 @@ pub(super) fn parse(bytes: Bytes) -> Result<Message, ParseError> {
     Ok(whole(found, text, None))
 }
 
-/// The message that an index makes of its bytes.
+/// Builds the message from its index and bytes.
 fn whole(index: Index, text: Text, written: Option<Box<Written>>) -> Message {
     let bytes = text.bytes();
     let available = bytes.len() - index.body;
     let length =
         index.declared.map_or(available, |length| usize::try_from(length).unwrap_or(usize::MAX).min(available));
-    // Each CR that ends a line was counted with it, so any more stands alone.
+    // Every CR in a line ending was counted, so any others are lone CRs.
     let has_lone_cr = memchr::memchr_iter(b'\r', &bytes[..index.body]).count() != index.line_ends;
     let (start, first, second, version) = index.start;
     let mut message = Message {
@@ -91,7 +91,7 @@ fn whole(index: Index, text: Text, written: Option<Box<Written>>) -> Message {
     message
 }
 
-/// What one pass over the header section finds.
+/// The result of one pass over the header section.
 struct Index {
     start: (Start, Span, Span, Span),
     fields: Vec<Field>,
@@ -112,7 +112,7 @@ fn index(bytes: &[u8]) -> Result<Option<Index>, ParseError> {
     let start = start_line(bytes, line)?;
     let mut fields = Vec::with_capacity(USUAL_FIELDS);
     let (mut present, mut repeated, mut declared) = (0, 0, None);
-    // A datagram cut short in its headers ends the section as an empty line would; `check` then misses what is missing.
+    // A datagram truncated in its headers ends the section like an empty line; `check` then reports what is missing.
     while let Some(line) = lines.next() {
         if line.start == line.end {
             break;
@@ -232,7 +232,7 @@ fn start_line(bytes: &[u8], line: Span) -> Result<(Start, Span, Span, Span), Par
     ))
 }
 
-/// Whether a byte may stand in a token (RFC 3261 §25.1).
+/// Whether a byte is allowed in a token (RFC 3261 §25.1).
 pub(crate) const fn is_token(byte: u8) -> bool {
     TOKEN[byte as usize]
 }
@@ -248,7 +248,7 @@ const TOKEN: [bool; 256] = {
     table
 };
 
-/// A line without a colon becomes a field with an empty name, which `check` refuses.
+/// Indexes one header line. A line without a colon gets an empty name, which `check` rejects.
 fn field(bytes: &[u8], line: Span) -> Field {
     let text = line.of(bytes);
     let base = usize::from(line.start);

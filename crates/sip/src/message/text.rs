@@ -1,7 +1,7 @@
-//! The bytes of a message, and whether they are text.
+//! A message's bytes, with their UTF-8 status.
 //!
-//! A message is looked over once. If all of it is UTF-8, as nearly always, each part of it is text from then on; else each
-//! part is looked at when it is asked for, since one odd header or a binary body spoils only itself.
+//! A message is validated once. If it is all UTF-8, as it nearly always is, no part needs checking again. Otherwise
+//! each part is checked on access, so that one odd header or a binary body affects only itself.
 
 use super::Span;
 use bytes::Bytes;
@@ -20,7 +20,7 @@ impl Text {
         if !bytes.is_ascii() && std::str::from_utf8(&bytes).is_err() {
             return Self::Parts(bytes);
         }
-        // It cannot fail any more, and what it took it would not give back.
+        // Validated above, because a failed conversion would not return the bytes.
         ByteString::try_from(bytes).map_or(Self::Parts(Bytes::new()), Self::Whole)
     }
 
@@ -31,7 +31,7 @@ impl Text {
         }
     }
 
-    /// A part, if it is text.
+    /// A span's text, if it is UTF-8.
     pub(super) fn get(&self, span: Span) -> Option<&str> {
         match self {
             Self::Whole(text) => text.get(span.range()),

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 /// Where media goes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Host<'a> {
-    /// An address. A family that does not fit the `IP4` or `IP6` before it is forgiven.
+    /// An IP address. A mismatch with the preceding `IP4` or `IP6` is tolerated.
     Ip(IpAddr),
     /// A name that the caller has to resolve before it can send.
     Name(&'a str),

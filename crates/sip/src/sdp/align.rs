@@ -1,5 +1,5 @@
-//! As many `m=` lines as the other description has, in its order (RFC 3264 §6, §8). Not every user agent keeps to that, and
-//! what it means is plain. It never changes a line.
+//! Aligns an SDP's `m=` lines with the other SDP's in number and order (RFC 3264 §6, §8). Some user agents break this
+//! rule although their intent is clear. No line is ever modified.
 
 use super::Error;
 use super::media::Media;
@@ -13,11 +13,11 @@ pub fn media_count(body: &[u8]) -> usize {
     memchr::memmem::find_iter(body, b"m=").filter(|at| *at == 0 || body[at - 1] == b'\n').count()
 }
 
-/// The answer with a line for each of the offer's: those that it leaves out are refused, those that nobody offered are left
-/// out.
+/// Aligns an answer with its offer. Omitted streams are marked as rejected, and streams that were not offered are
+/// dropped.
 ///
 /// # Errors
-/// [`Error::MediaCount`] if it takes no line of the offer, and means something all the same.
+/// [`Error::MediaCount`] if the answer accepts no offered stream and is not simply a rejection.
 pub fn answering(offer: &Session, answer: Session) -> Result<Session, Error> {
     let is_alike = |(offered, said): (Media<'_>, Media<'_>)| is_same_kind(&offered, &said);
     if offer.media_count() == answer.media_count() && offer.medias().zip(answer.medias()).all(is_alike) {
@@ -45,7 +45,8 @@ pub fn answering(offer: &Session, answer: Session) -> Result<Session, Error> {
     Session::from_bytes(out.into())
 }
 
-/// An offer that has no fewer lines than `former`, the description before it on the same leg: what is gone is refused.
+/// Pads an offer to at least as many streams as `former`, the previous SDP on the leg. Missing streams are marked as
+/// rejected.
 #[must_use]
 pub fn following(offer: Session, former: &Session) -> Session {
     if offer.media_count() >= former.media_count() {
@@ -73,7 +74,7 @@ pub fn with_audio_at(session: &Session, index: usize, like: &Session) -> Option<
     Session::from_bytes(out.into()).ok()
 }
 
-/// Whether an answer's line can be meant for an offered one.
+/// Whether an answer's `m=` line can correspond to an offered one.
 fn is_same_kind(offered: &Media<'_>, said: &Media<'_>) -> bool {
     offered.kind().eq_ignore_ascii_case(said.kind()) && offered.is_rtp() == said.is_rtp()
 }
@@ -90,7 +91,7 @@ pub(super) fn push(out: &mut Vec<u8>, line: &[u8]) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// A stream of this kind with port 0; it needs a format, which nobody reads.
+/// Appends a rejected stream (port 0) of this kind. A format is required but ignored.
 fn refuse(out: &mut Vec<u8>, media: &Media<'_>) {
     refuse_as(out, media, media.proto());
 }

@@ -1,4 +1,4 @@
-//! The description that we give on one leg: its `o=` line and when its version moves on (RFC 3264 §8).
+//! Our SDP on one leg: its `o=` line and version numbering (RFC 3264 §8).
 
 use super::Error;
 use super::origin::Origin;
@@ -9,10 +9,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// How many descriptions the old owner of a leg may have written behind its last checkpoint.
+/// The number of SDP versions that a leg's previous owner may have sent after its last checkpoint.
 const RESERVED_VERSIONS: u64 = 16;
 
-/// What we last said on a leg, so that the next description can say whether it differs. Part of a checkpoint.
+/// The last SDP we sent on a leg, kept to detect whether the next one differs. Part of a checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LocalDescription {
     id: u64,
@@ -34,7 +34,7 @@ impl LocalDescription {
         self.id
     }
 
-    /// The version of the last description, 1 before and at the first.
+    /// The version of the last SDP; 1 until the second.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.version
@@ -46,8 +46,8 @@ impl LocalDescription {
         self.last.as_ref()
     }
 
-    /// Writes `session` for this leg. The version moves on only if anything differs from the last description, so
-    /// that a refresh repeats itself byte for byte.
+    /// Writes `session` for this leg. The version increases only if the SDP differs from the last one, so a refresh is
+    /// byte-identical.
     ///
     /// # Errors
     /// [`Error::NoCommonCodec`]; nothing changes then.
@@ -65,12 +65,12 @@ impl LocalDescription {
         Ok(body)
     }
 
-    /// Of several descriptions that are out, this one is answered.
+    /// Makes `said` the last SDP, when it is the one answered out of several that were sent.
     pub fn recall(&mut self, said: Bytes) {
         self.last = Some(said);
     }
 
-    /// The last description was refused: the one before it, `former`, holds again (RFC 6337 §3.4), under a number of its own.
+    /// Rolls back to `former` under a new version, after the last SDP was rejected (RFC 6337 §3.4).
     pub fn take_back(&mut self, former: &Bytes) {
         self.version += 1;
         match self.numbered(former) {
@@ -79,7 +79,7 @@ impl LocalDescription {
         }
     }
 
-    /// A description of ours under the number that is its now; `None` if it is none of this leg.
+    /// One of our SDPs with its version set to the current one; `None` if it is not from this leg.
     fn numbered(&self, body: &[u8]) -> Option<Bytes> {
         let origin = format!("o={} {} ", Origin::USERNAME, self.id);
         let (head, rest) = body.split_at(memchr::memmem::find(body, origin.as_bytes())? + origin.len());
@@ -87,15 +87,14 @@ impl LocalDescription {
         Some([head, self.version.to_string().as_bytes(), &rest[end..]].concat().into())
     }
 
-    /// A node takes the leg over from a checkpoint: the next description is numbered behind every one that the old owner
-    /// may have written since, and so differs from the last. `spare` more are left out, for one who took it over in between
-    /// and whose checkpoint was lost with it.
+    /// After a takeover from a checkpoint, skips every version that the previous owner may have sent, so the next SDP
+    /// counts as changed. `spare` more are skipped for an intermediate owner whose checkpoint was lost with it.
     pub fn take_over(&mut self, spare: u32) {
         self.version = self.version.saturating_add(RESERVED_VERSIONS).saturating_add(spare.into());
     }
 
-    /// Writes our own last description again with other media addresses or directions: what a takeover, a hold or a
-    /// resume sends. `None` if nothing was written yet.
+    /// Rewrites our last SDP with other media addresses or directions, for a takeover, hold or resume. `None` if there
+    /// is none yet.
     ///
     /// # Errors
     /// As [`LocalDescription::write`].

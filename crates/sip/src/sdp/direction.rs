@@ -1,11 +1,11 @@
-//! The direction of a media stream as its sender sees it (RFC 8866 §6.7). It never decides who is on hold.
+//! The direction of a media stream from the SDP sender's point of view (RFC 8866 §6.7). Hold is not decided here.
 
 use serde::{Deserialize, Serialize};
 
-/// What the one who sent the description is willing to do with a stream.
+/// Whether the SDP's sender sends and receives a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Hash, Serialize, Deserialize)]
 pub enum Direction {
-    /// Sends and receives; what holds where nothing is said.
+    /// Sends and receives; the default.
     #[default]
     SendRecv,
     /// Sends and does not receive.
@@ -17,7 +17,7 @@ pub enum Direction {
 }
 
 impl Direction {
-    /// From the name of the attribute; `None` if it is another one.
+    /// Parses a direction attribute's name; `None` for any other attribute.
     #[must_use]
     pub fn from_attribute(name: &str) -> Option<Self> {
         Some(match name {

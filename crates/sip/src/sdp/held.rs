@@ -1,5 +1,5 @@
-//! Holds: an answer keeps to that of its offer (RFC 3264 §6.1), and a party that is on hold can be described as one that talks. Only
-//! directions change; every other line stays as it came.
+//! Hold handling: limits an answer's directions to its offer's (RFC 3264 §6.1), and takes a party's SDP off hold. Only
+//! direction attributes change.
 
 use super::Error;
 use super::align::{answering, push};
@@ -7,8 +7,8 @@ use super::direction::Direction;
 use super::session::Session;
 use smallvec::SmallVec;
 
-/// An answer that has the streams of its offer and does no more than that allows (RFC 3264 §6, §6.1). Some user agents answer a hold
-/// as if it were none, which must not end it at the next refresh.
+/// Aligns an answer with its offer and limits its directions to those that the offer allows (RFC 3264 §6, §6.1). Some
+/// user agents ignore a hold in their answer, which must not end the hold at the next refresh.
 ///
 /// # Errors
 /// As [`answering`].
@@ -23,8 +23,8 @@ pub fn agreeing(offer: &Session, answer: Session) -> Result<Session, Error> {
     if said().eq(right.iter().copied()) { Ok(answer) } else { with_directions(&answer, &right) }
 }
 
-/// A description whose sender takes part: whoever is put on hold to be transferred has answered that hold, and would otherwise offer it
-/// to the next party.
+/// Sets all directions to `sendrecv`. A party put on hold for a transfer has answered that hold, which would otherwise
+/// be offered to the next party.
 #[must_use]
 pub fn resumed(session: Session) -> Session {
     let body = session.body();
@@ -43,7 +43,7 @@ pub fn resumed(session: Session) -> Session {
     Session::from_bytes(out.into()).unwrap_or(session)
 }
 
-/// The description with these directions, one a stream, in place of all that it says of them.
+/// Replaces all direction attributes with the given ones, one per stream.
 fn with_directions(session: &Session, directions: &[Direction]) -> Result<Session, Error> {
     let body = session.body();
     let mut out = Vec::with_capacity(body.len() + 32);

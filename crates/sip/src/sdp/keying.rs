@@ -1,5 +1,5 @@
-//! How a stream is keyed: what a description says of that (RFC 4568 §9.1, RFC 8122 §5), and what takes its place on another leg. Each
-//! leg of a back-to-back user agent may be encrypted by itself. It never looks into a key.
+//! SRTP keying attributes (RFC 4568 §9.1, RFC 8122 §5) and their replacement on another leg, since a B2BUA may encrypt
+//! each leg separately. Keys are never decoded here.
 
 use smallvec::SmallVec;
 use std::fmt;
@@ -46,8 +46,8 @@ impl<'a> Crypto<'a> {
         self.key.split(';').map(str::trim).filter(|key| !key.is_empty())
     }
 
-    /// Whether it asks for nothing but SRTP as everybody does it. Whoever cannot do what a session parameter asks for must not take the
-    /// line (RFC 4568 §6.3); but `WSH` speaks of the sender alone, and what begins with a hyphen may be passed over.
+    /// Whether the line needs only standard SRTP. A line with an unsupported session parameter must not be accepted
+    /// (RFC 4568 §6.3), but `WSH` only concerns the sender, and parameters starting with a hyphen are optional.
     #[must_use]
     pub fn is_plain(&self) -> bool {
         let says_nothing = |parameter: &str| {
@@ -64,14 +64,14 @@ fn word(text: &str) -> Option<(&str, &str)> {
     (!text.is_empty()).then(|| text.split_once([' ', '\t']).unwrap_or((text, "")))
 }
 
-/// What a stream says of its keys on the leg that it is written for, in place of all that the other leg said of its own.
+/// A stream's keying on the outgoing leg, which replaces the other leg's keying attributes.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Keying {
     /// The transport protocol, such as `RTP/SAVP`.
     pub proto: String,
-    /// Attributes without their `a=`. One that the other leg wrote as well gives way to them.
+    /// Attributes without their `a=`. They override the other leg's attributes of the same name.
     pub attributes: SmallVec<[String; 4]>,
-    /// Names of further attributes that mean nothing on this leg.
+    /// Names of further attributes to remove on this leg.
     pub strips: &'static [&'static str],
 }
 
@@ -120,8 +120,8 @@ pub fn without_keys(body: &[u8]) -> Vec<u8> {
     body.split_inclusive(|byte| *byte == b'\n').filter(|line| !has_key(line)).collect::<Vec<_>>().concat()
 }
 
-/// Attributes of a DTLS handshake (RFC 8122, RFC 4145, RFC 8842). Beside plain RTP, or SRTP with keys of its own, they offer
-/// one that no relay passes.
+/// Whether an attribute is for DTLS (RFC 8122, RFC 4145, RFC 8842). With plain RTP or SDES-SRTP, these offer a
+/// handshake that the relay does not forward.
 pub(super) fn is_dtls(name: &str) -> bool {
     matches!(name, "fingerprint" | "setup" | "connection" | "tls-id" | "dtls-id")
 }

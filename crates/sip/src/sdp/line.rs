@@ -1,4 +1,4 @@
-//! The lines of a body: where each begins and ends. It never looks at what a value means.
+//! Splits an SDP body into lines, without interpreting values.
 
 use super::direction::Direction;
 use super::{Error, MAX_BYTES, MAX_LINES};
@@ -20,7 +20,7 @@ impl Line {
         &body[self.start as usize..self.end as usize]
     }
 
-    /// The value as text; empty where it is not UTF-8, so that such a line is kept but never understood.
+    /// The value as text; empty if it is not UTF-8, so such a line is kept but never interpreted.
     pub(super) fn text(self, body: &[u8]) -> &str {
         std::str::from_utf8(self.value(body)).unwrap_or_default()
     }
@@ -30,7 +30,8 @@ impl Line {
         &body[self.start as usize - 2..self.end as usize]
     }
 
-    /// The value of an `a=` line with this name; empty where there is none. Only a line that has the name is decoded.
+    /// The value if this is an `a=` line with this name; empty for an attribute without a value. Only a matching line
+    /// is decoded.
     pub(super) fn named<'a>(self, body: &'a [u8], name: &str) -> Option<&'a str> {
         let rest = self.value(body).strip_prefix(name.as_bytes()).filter(|_| self.letter == b'a')?;
         match rest {
@@ -40,7 +41,7 @@ impl Line {
         }
     }
 
-    /// The direction that an `a=` line says, if it says one.
+    /// The direction, if this is a direction attribute.
     pub(super) fn direction(self, body: &[u8]) -> Option<Direction> {
         // All four names have eight letters.
         (self.letter == b'a' && self.end - self.start == 8).then(|| Direction::from_attribute(self.text(body)))?
@@ -76,8 +77,8 @@ pub(super) fn split(body: &[u8]) -> Result<Vec<Line>, Error> {
     Ok(lines)
 }
 
-/// A line without its CR, and without the blanks and zero bytes that some user agents leave behind it. A value that is a blank, as
-/// in `s= `, stays (RFC 8866 §5.3).
+/// Strips the CR and the trailing spaces and NULs that some user agents leave. A value that is just a space, as in `s=
+/// `, is kept (RFC 8866 §5.3).
 fn trimmed(raw: &[u8]) -> &[u8] {
     let until = |is_end: fn(&u8) -> bool| &raw[..raw.iter().rposition(|byte| !is_end(byte)).map_or(0, |last| last + 1)];
     match until(|byte| matches!(byte, b'\r' | b' ' | b'\t' | 0)) {
@@ -91,7 +92,7 @@ fn one(raw: &[u8], start: usize, index: usize) -> Result<Line, Error> {
     let bad = Error::Line { line: number(index) };
     match raw {
         [letter, b'=', value @ ..] if letter.is_ascii_alphabetic() => {
-            // A bare CR or a NUL would let a value pretend to be two lines to the next reader.
+            // A bare CR or NUL could make the next parser see two lines.
             if value.iter().any(|byte| matches!(byte, b'\r' | 0)) {
                 return Err(bad);
             }
@@ -102,7 +103,7 @@ fn one(raw: &[u8], start: usize, index: usize) -> Result<Line, Error> {
     }
 }
 
-/// The number of a line as people count.
+/// The 1-based line number.
 fn number(index: usize) -> u16 {
     u16::try_from(index.saturating_add(1)).unwrap_or(u16::MAX)
 }

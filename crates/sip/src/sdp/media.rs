@@ -14,13 +14,13 @@ use std::net::SocketAddr;
 #[derive(Clone, Copy)]
 pub struct Media<'a> {
     body: &'a [u8],
-    /// What is said of all media, before the first `m=`.
+    /// The session-level lines, before the first `m=`.
     of_all: &'a [Line],
     lines: &'a [Line],
     head: Head,
 }
 
-/// What an `m=` line says, read once: `audio 4000[/2] RTP/AVP 0 8`. Places count from the beginning of its value.
+/// A parsed `m=` line: `audio 4000[/2] RTP/AVP 0 8`. Offsets are relative to its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Head {
     /// Its index among the lines of the body.
@@ -30,7 +30,7 @@ pub(super) struct Head {
     port_count: u16,
     proto: (u16, u16),
     is_rtp: bool,
-    /// The lines below it have a say in this, so it is known last.
+    /// Set last, because it depends on the following lines.
     pub(super) protocol: Protocol,
 }
 
@@ -114,7 +114,7 @@ impl<'a> Media<'a> {
         self.is_rtp() && self.kind().eq_ignore_ascii_case("audio")
     }
 
-    /// How its packets are to be taken.
+    /// The class of its transport protocol.
     #[must_use]
     pub const fn protocol(&self) -> Protocol {
         self.head.protocol
@@ -132,8 +132,8 @@ impl<'a> Media<'a> {
         self.own_connection().or_else(|| self.connection_in(self.of_all))
     }
 
-    /// What the sender of the description does, an old-style hold address counted as "does not receive". Browsers write that one where they
-    /// do not know yet how they are met.
+    /// The SDP sender's direction. An old-style hold address counts as not receiving, except with DTLS-SRTP, because
+    /// browsers use that address until they know their own.
     #[must_use]
     pub fn direction(&self) -> Direction {
         let said = self.said_direction().or_else(|| self.direction_in(self.of_all)).unwrap_or_default();
@@ -148,7 +148,7 @@ impl<'a> Media<'a> {
         Some(SocketAddr::new(self.connection()?.ip()?, port))
     }
 
-    /// Where the sender takes RTP if that is no address: the name of its host, or `None` where nothing is said, and the port.
+    /// The RTP destination if it is not an IP address: the host name (`None` if absent) and the port.
     #[must_use]
     pub fn unknown_host(&self) -> Option<(Option<&'a str>, u16)> {
         let port = Some(self.port()).filter(|port| *port != 0)?;
@@ -159,8 +159,8 @@ impl<'a> Media<'a> {
         }
     }
 
-    /// Where to send RTCP: with `mux` negotiated by both sides (RFC 5761) to the RTP port, else where `a=rtcp` says
-    /// (RFC 3605), else to the port after RTP.
+    /// The RTCP destination: the RTP port if both sides negotiated `mux` (RFC 5761), else the `a=rtcp` address (RFC
+    /// 3605), else the port after RTP.
     #[must_use]
     pub fn rtcp_address(&self, mux: bool) -> Option<SocketAddr> {
         let rtp = self.rtp_address()?;
@@ -187,12 +187,12 @@ impl<'a> Media<'a> {
         self.formats().filter_map(move |format| media.payload(format))
     }
 
-    /// What one of its formats means; `None` for one that is neither static nor mapped.
+    /// Resolves one of its formats; `None` if it is neither static nor mapped.
     pub(super) fn payload(&self, format: &str) -> Option<Payload<'a>> {
         Payload::read(format, self.of_format("rtpmap", format), self.of_format("fmtp", format))
     }
 
-    /// The value of the first attribute `name` that speaks of `format`, without the format.
+    /// The value of the first attribute `name` for `format`, without the format.
     fn of_format(&self, name: &'static str, format: &str) -> Option<&'a str> {
         self.values(name).find_map(|value| {
             let (number, rest) = value.trim_start().split_once([' ', '\t'])?;
@@ -219,7 +219,7 @@ impl<'a> Media<'a> {
         self.attribute("maxptime")?.trim().parse().ok()
     }
 
-    /// `b=` lines: kind and figure, kbit/s for `AS`, bit/s for `TIAS`.
+    /// The `b=` lines as type and value: kbit/s for `AS`, bit/s for `TIAS`.
     pub fn bandwidths(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         let body = self.body;
         self.lines.iter().filter(|line| line.letter == b'b').filter_map(move |line| line.text(body).split_once(':'))

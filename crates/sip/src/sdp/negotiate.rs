@@ -58,7 +58,7 @@ pub fn negotiated<'a>(offer: &'a Session, answer: &'a Session, index: usize) -> 
     })
 }
 
-/// What [`Negotiated::codec`] would say of the answerer's side, without working out the rest.
+/// The answerer's side of [`Negotiated::codec`], without computing the rest.
 #[must_use]
 pub fn common_codec<'a>(offer: &Session, answer: &'a Session, index: usize) -> Option<Payload<'a>> {
     let (a, b) = (offer.media(index)?, answer.media(index)?);

@@ -1,7 +1,8 @@
-//! The offer/answer machine of one leg (RFC 3264, RFC 6337). It never looks inside a body beyond counting its media.
+//! The offer/answer state machine of one leg (RFC 3264, RFC 6337). It only counts a body's media and does not otherwise
+//! inspect it.
 //!
-//! A late offer needs nothing special: an INVITE without a body leaves the machine alone, the 200 brings an offer from
-//! whoever sends it, and the ACK the answer.
+//! A late offer needs no special handling: an INVITE without a body leaves the state unchanged, the 200 carries the
+//! offer, and the ACK the answer.
 
 use super::align::media_count;
 use super::{Error, MAX_FORKS};
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-/// Whose offer is open.
+/// Which side has an offer pending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub enum State {
     /// No offer is open.
@@ -28,7 +29,7 @@ pub enum Answered {
     New,
     /// The same answer again, as a 200 repeats that of a 183.
     Repeated,
-    /// An answer unlike the one before it, or from another fork: the media has to follow it.
+    /// A different answer from the previous one, or one from another fork; the media must be updated.
     Changed,
 }
 
@@ -43,11 +44,11 @@ struct Early {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct OfferAnswer {
     state: State,
-    /// Our description that both sides agreed on.
+    /// Our negotiated SDP.
     local: Option<Bytes>,
-    /// The other side's description that both sides agreed on.
+    /// The peer's negotiated SDP.
     remote: Option<Bytes>,
-    /// The offer that is open, or that early answers may still come to.
+    /// The offer that is pending or may still get early answers.
     offer: Option<Bytes>,
     /// Answers of forks before the final response.
     early: SmallVec<[Early; 1]>,
@@ -60,25 +61,25 @@ impl OfferAnswer {
         Self::default()
     }
 
-    /// Whose offer is open.
+    /// Which side has an offer pending.
     #[must_use]
     pub const fn state(&self) -> State {
         self.state
     }
 
-    /// Our description in force, once agreed.
+    /// Our active SDP, once negotiated.
     #[must_use]
     pub const fn local(&self) -> Option<&Bytes> {
         self.local.as_ref()
     }
 
-    /// The other side's description in force, once agreed.
+    /// The peer's active SDP, once negotiated.
     #[must_use]
     pub const fn remote(&self) -> Option<&Bytes> {
         self.remote.as_ref()
     }
 
-    /// The open offer, whoever made it.
+    /// The pending offer, from either side.
     #[must_use]
     pub fn open_offer(&self) -> Option<&Bytes> {
         self.offer.as_ref().filter(|_| self.state != State::Stable)
@@ -120,7 +121,7 @@ impl OfferAnswer {
     /// We answer the other side's offer, in a 2xx, an ACK or a reliable provisional response.
     ///
     /// # Errors
-    /// [`Error::NoOffer`], or [`Error::MediaCount`] if the answer has not as many `m=` lines as the offer.
+    /// [`Error::NoOffer`], or [`Error::MediaCount`] if the answer and the offer have different numbers of `m=` lines.
     pub fn local_answer(&mut self, body: Bytes) -> Result<(), Error> {
         let offer = self.offer_in(State::RemoteOffer)?;
         same_count(&offer, &body)?;
@@ -130,8 +131,8 @@ impl OfferAnswer {
         Ok(())
     }
 
-    /// The other side answers our offer for good, from the fork with this To tag: in a 2xx, an ACK, a 2xx to PRACK or
-    /// UPDATE. A different fork may do so after one has answered reliably; the last word counts.
+    /// Handles the final answer to our offer from the fork with this To tag: in a 2xx, an ACK, or a 2xx to PRACK or
+    /// UPDATE. Another fork may answer after one has answered reliably; the last answer wins.
     ///
     /// # Errors
     /// [`Error::NoOffer`], or [`Error::MediaCount`].
@@ -141,9 +142,9 @@ impl OfferAnswer {
         Ok(answered)
     }
 
-    /// The other side answers in a provisional response from the fork with this To tag. An unreliable one is a preview
-    /// of what the 2xx will say; a `reliable` one (RFC 3262 §5) closes the offer, so that UPDATE may follow, while
-    /// other forks may still answer theirs.
+    /// Handles an answer in a provisional response from the fork with this To tag. An unreliable one previews the
+    /// answer in the 2xx. A `reliable` one (RFC 3262 §5) completes the exchange, so that UPDATE may follow, although
+    /// other forks may still answer.
     ///
     /// # Errors
     /// [`Error::NoOffer`], [`Error::MediaCount`], or [`Error::TooManyForks`].
@@ -161,11 +162,11 @@ impl OfferAnswer {
         Ok(answered)
     }
 
-    /// A 2xx without a body, from the fork with this To tag, to the request that carried our offer: its early answer is
-    /// the answer. Does nothing where no offer of ours waits.
+    /// Handles a 2xx without a body to the request that carried our offer: the early answer of the fork with this To
+    /// tag becomes final. Does nothing if we have no offer pending.
     ///
     /// # Errors
-    /// [`Error::NoOffer`] if this fork never answered our offer: the call has no media.
+    /// [`Error::NoOffer`] if this fork never answered our offer, so the call has no media.
     pub fn confirm(&mut self, tag: &str) -> Result<(), Error> {
         match self.early(tag).cloned() {
             Some(body) => self.finish(body),
@@ -176,7 +177,8 @@ impl OfferAnswer {
         Ok(())
     }
 
-    /// The open offer was refused or its request failed: what was agreed before stays in force (RFC 6337 §3.4).
+    /// The pending offer was rejected or its request failed; the previously negotiated SDP stays active (RFC 6337
+    /// §3.4).
     pub fn reject(&mut self) {
         self.state = State::Stable;
         self.offer = None;
@@ -199,10 +201,10 @@ impl OfferAnswer {
         self.offer.clone().filter(|_| self.state == state).ok_or(Error::NoOffer)
     }
 
-    /// Checks an answer to our offer, and compares it with what was said before.
+    /// Validates an answer to our offer and compares it with earlier ones.
     fn note(&self, tag: &str, body: &Bytes) -> Result<Answered, Error> {
         if self.state == State::Stable && self.offer.is_none() {
-            // A 2xx that repeats the answer after the exchange ended is a retransmission, not a fault.
+            // A 2xx that repeats the answer after the exchange ended is a retransmission, not an error.
             let repeated = self.remote.as_ref() == Some(body);
             return if repeated { Ok(Answered::Repeated) } else { Err(Error::NoOffer) };
         }

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 pub struct Origin {
     /// Fixed for a leg.
     pub id: u64,
-    /// Greater by one with each description that differs from the last.
+    /// Incremented for each SDP that differs from the last.
     pub version: u64,
     /// The relay's address.
     pub address: IpAddr,

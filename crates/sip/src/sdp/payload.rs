@@ -1,4 +1,4 @@
-//! RTP payload types: the static table of RFC 3551 and what `a=rtpmap` and `a=fmtp` say. It never ranks codecs.
+//! RTP payload types: the static table of RFC 3551, `a=rtpmap` and `a=fmtp`. Codecs are not ranked here.
 
 use codec::codec_name;
 
@@ -7,18 +7,18 @@ use codec::codec_name;
 pub struct Payload<'a> {
     /// The payload type, 0–127.
     pub number: u8,
-    /// The encoding's registered name, or as written where nobody knows it; to be compared without regard to case.
+    /// The encoding's registered name, or the name as written if it is unknown. Compare case-insensitively.
     pub name: &'a str,
     /// Clock rate in Hz.
     pub clock: u32,
-    /// Audio channels; 1 where nothing is said.
+    /// Audio channels; defaults to 1.
     pub channels: u8,
     /// The format's parameters.
     pub fmtp: Option<&'a str>,
 }
 
 impl<'a> Payload<'a> {
-    /// Reads a format with what `a=rtpmap` and `a=fmtp` say of it; `None` for one that is neither static nor mapped.
+    /// Resolves a format from its `a=rtpmap` and `a=fmtp` values; `None` if it is neither static nor mapped.
     pub(super) fn read(format: &str, map: Option<&'a str>, fmtp: Option<&'a str>) -> Option<Self> {
         let number: u8 = format.parse().ok().filter(|number| *number < 128)?;
         Some(Self { fmtp, ..resolve(number, map)? })
@@ -38,18 +38,18 @@ impl<'a> Payload<'a> {
     }
 }
 
-/// What a number stands for, with what its `a=rtpmap` says of it.
+/// Resolves a payload type number and its optional `a=rtpmap` value.
 fn resolve(number: u8, map: Option<&str>) -> Option<Payload<'_>> {
     match (map.and_then(|map| read_map(number, map)), fixed(number)) {
-        // A static type is what its number says, unless its line names another codec that is known: some user agents write
-        // a name, a rate or a number of channels of their own there.
+        // A static type keeps its standard meaning unless its line names another known codec. Some user agents write a
+        // nonstandard name, rate or channel count.
         (Some(mapped), Some(fixed)) if is_other(mapped.name, fixed.name) => Some(mapped),
         (_, Some(fixed)) => Some(fixed),
         (mapped, None) => mapped,
     }
 }
 
-/// What the value of an `a=rtpmap` should have said, where it says it in a way of its own.
+/// The standard form of an `a=rtpmap` value, if the value is nonstandard.
 pub(super) fn corrected(value: &str) -> Option<Payload<'_>> {
     let (format, map) = value.trim_start().split_once([' ', '\t'])?;
     let number = format.parse().ok().filter(|number| *number < 128)?;
@@ -78,11 +78,11 @@ fn is_other(name: &str, fixed: &str) -> bool {
     !name.eq_ignore_ascii_case(fixed) && codec_name(name).is_some()
 }
 
-/// The static assignments of RFC 3551 §6 that are still met.
+/// The static assignments of RFC 3551 §6 that are still in use.
 fn fixed(number: u8) -> Option<Payload<'static>> {
     let (name, clock, channels) = match number {
         0 => ("PCMU", 8000, 1),
-        // Reserved since RFC 3551, and what it was before to those who still use it: G.721, now G.726 at 32 kbit/s.
+        // Reserved since RFC 3551, but still used with its old meaning: G.721, now G.726 at 32 kbit/s.
         2 => ("G726-32", 8000, 1),
         3 => ("GSM", 8000, 1),
         4 => ("G723", 8000, 1),
@@ -101,7 +101,7 @@ fn fixed(number: u8) -> Option<Payload<'static>> {
         16 => ("DVI4", 11025, 1),
         17 => ("DVI4", 22050, 1),
         18 => ("G729", 8000, 1),
-        // As 2: comfort noise of some gateways.
+        // Also reserved, but some gateways use it for comfort noise.
         19 => ("CN", 8000, 1),
         25 => ("CelB", 90000, 1),
         26 => ("JPEG", 90000, 1),

@@ -21,7 +21,7 @@ pub struct MediaAddress {
 pub enum Target {
     /// The relay stands between.
     Relay(MediaAddress),
-    /// It goes from end to end, all its lines as they came.
+    /// It bypasses the relay, with all its lines unchanged.
     Pass,
     /// It is refused with port 0.
     Reject,
@@ -30,18 +30,18 @@ pub enum Target {
 /// How to rewrite a description.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Rewrite<'a> {
-    /// What becomes of each media description, by its index. A missing one is refused; one that its sender has
-    /// refused stays so.
+    /// The handling of each media description, by index. One without an entry is rejected, as is one that its sender
+    /// rejected.
     pub media: &'a [Target],
     /// The codecs that may pass, in order of preference; `None` lets all pass.
     pub codecs: Option<&'a [Arc<str>]>,
-    /// Says this direction for every live stream, in place of what the description says: hold and resume of our own.
+    /// Overrides the direction of every live stream, for our own hold and resume.
     pub direction: Option<Direction>,
-    /// The offer that the description answers: no stream is told to do more than that allows (RFC 3264 §6.1). Some user agents
-    /// answer a hold as if it were none, and some hang up on such an answer.
+    /// The offer that this SDP answers, which limits each stream's direction (RFC 3264 §6.1). Some user agents ignore a
+    /// hold in their answer, and others hang up on such an answer.
     pub offer: Option<&'a Session>,
-    /// How each stream is keyed on the leg that the new description is for; what its sender says of that passes where nothing stands.
-    /// Unless it is empty, no key of the sender passes, in the session part or in any stream.
+    /// How each stream is keyed on the leg that the new description is for; what its sender says of that passes where
+    /// nothing stands. Unless it is empty, no key of the sender passes, in the session part or in any stream.
     pub keying: &'a [Option<Keying>],
     /// Further attributes of the session, without their `a=`.
     pub session: &'a [String],

@@ -1,24 +1,24 @@
-//! What the third word of an `m=` line means for whoever stands between the ends. It never looks into a packet.
+//! Classifies the protocol field of an `m=` line for the relay, without inspecting packets.
 
 /// The transport protocol of a media stream (RFC 8866 §5.14), as far as a relay has to know it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Protocol {
     /// RTP in the clear.
     Rtp,
-    /// SRTP whose keys are in the description (RFC 4568).
+    /// SRTP with keys in the SDP (SDES, RFC 4568).
     Srtp,
     /// SRTP whose keys come out of a DTLS handshake on the same port (RFC 5764).
     DtlsSrtp,
     /// Other datagrams: T.38 over UDPTL, BFCP, data channels.
     Datagrams,
-    /// A connection of its own from end to end: TCP, MSRP, or what is not known.
+    /// A direct end-to-end connection: TCP, MSRP or an unknown protocol.
     Connection,
 }
 
 impl Protocol {
-    /// From the word of the `m=` line, and whether the lines below it have a fingerprint, and keys.
+    /// Classifies the `m=` line's protocol, given whether the media has a fingerprint and SDES keys.
     pub(super) fn of(proto: &str, has_fingerprint: impl Fn() -> bool, has_keys: impl Fn() -> bool) -> Self {
-        // Nearly all.
+        // Fast path for the usual case.
         if proto == "RTP/AVP" {
             return Self::Rtp;
         }
@@ -30,14 +30,14 @@ impl Protocol {
         if !has(&["RTP", "SRTP"]) {
             return Self::Datagrams;
         }
-        // Before RFC 5764 was out, and in browsers long after, the handshake was told by the fingerprint alone.
+        // Before RFC 5764, and in browsers long after, DTLS was signalled by the fingerprint alone.
         if has(&["TLS", "DTLS"]) || (has(&["SAVP", "SAVPF"]) && has_fingerprint() && !has_keys()) {
             return Self::DtlsSrtp;
         }
         if has(&["SAVP", "SAVPF", "SRTP"]) { Self::Srtp } else { Self::Rtp }
     }
 
-    /// Whether a DTLS handshake may stand before its packets.
+    /// Whether the protocol may use a DTLS handshake.
     #[must_use]
     pub const fn may_use_dtls(self) -> bool {
         !matches!(self, Self::Rtp | Self::Srtp)

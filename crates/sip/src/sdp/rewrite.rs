@@ -1,9 +1,9 @@
 //! Makes of one leg's description the one for the other leg, with the media relay in between.
 //!
-//! Changed are `o=`, the addresses and ports in `c=`, `m=` and `a=rtcp`, what the codec policy removes, names of codecs that
-//! are not the registered ones, and what cannot work through a relay: ICE, BUNDLE, and a DTLS handshake beside plain RTP. Where the legs
-//! are encrypted each by itself, keys change as well.
-//! A refused stream loses its attributes. Every other line keeps its bytes and its place. It never reorders lines.
+//! Changed are `o=`, the addresses and ports in `c=`, `m=` and `a=rtcp`, what the codec policy removes, names of codecs
+//! that are not the registered ones, and what cannot work through a relay: ICE, BUNDLE, and a DTLS handshake beside
+//! plain RTP. Where the legs are encrypted each by itself, keys change as well. A refused stream loses its attributes.
+//! Every other line keeps its bytes and its place. It never reorders lines.
 
 use super::Error;
 use super::address::{Host, write_ip};
@@ -22,10 +22,10 @@ use smallvec::SmallVec;
 use std::io::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
-/// Writes the new description. The same input always gives the same bytes.
+/// Writes the new SDP. The same input always gives the same bytes.
 ///
 /// # Errors
-/// [`Error::NoCommonCodec`] if no media stays alive, and some was so before.
+/// [`Error::NoCommonCodec`] if the input had live media and none remains.
 pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result<Bytes, Error> {
     if let Some(leg) = &plan.dtls_leg {
         return leg.write(session, origin, plan);
@@ -51,7 +51,7 @@ pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result
 /// What was decided for one media description.
 struct Fate<'a> {
     target: Target,
-    /// The formats that stay, if a policy had a say.
+    /// The remaining formats, if a codec policy applied.
     formats: Option<Formats<'a>>,
     /// What the offer allows.
     allows: Direction,
@@ -117,7 +117,8 @@ impl<'a> Writer<'a, '_> {
         self.attributes(self.plan.session);
     }
 
-    /// A media description that goes from end to end; the session's address is no longer the one that it meant.
+    /// Writes a media description that bypasses the relay. It needs its own `c=`, because the session's address has
+    /// changed.
     fn passed(&mut self, media: &Media<'a>) {
         let inherited = self.session.session_lines().iter().find(|line| line.letter == b'c');
         let mut missing = inherited.filter(|_| media.own_connection().is_none());
@@ -183,14 +184,14 @@ impl<'a> Writer<'a, '_> {
         }
     }
 
-    /// The address that the media needs in a `c=` of its own and has none.
+    /// The address for a media-level `c=`, if one is needed and missing.
     fn connection_to_add(&self, media: &Media<'a>, ip: IpAddr) -> Option<IpAddr> {
         let inherits = self.session.connection().is_some() && ip == self.origin.address;
         (media.own_connection().is_none() && !inherits).then_some(ip)
     }
 
-    /// The direction to write in place of what is there: one that the plan asks for, what is left of one that is not allowed,
-    /// or the hold that only an address of 0.0.0.0 expressed, which would be lost with that address.
+    /// The replacement direction, if any: the plan's override, the direction limited by the offer, or a hold expressed
+    /// only by the address 0.0.0.0, which the rewrite would lose.
     fn direction_to_say(&self, media: &Media<'a>, allowed: Direction) -> Option<Direction> {
         let held = media.connection().is_some_and(Host::is_hold);
         let said = media.direction();
@@ -205,14 +206,14 @@ impl<'a> Writer<'a, '_> {
         !(replaced || bundle || is_rekeyed || is_ice(name) || (is_dtls(name) && !self.uses_dtls()))
     }
 
-    /// Whether any media may need what the session says of a DTLS handshake.
+    /// Whether any media may need the session-level DTLS attributes.
     fn uses_dtls(&self) -> bool {
         let has_own = |index: usize| self.plan.keying.get(index).is_some_and(Option::is_some);
         let mut medias = self.session.medias().enumerate();
         medias.any(|(index, media)| media.protocol().may_use_dtls() && !has_own(index))
     }
 
-    /// `a=rtpmap`: the registered name in place of one that the next reader may not know.
+    /// Writes `a=rtpmap` with the registered codec name, since the peer may not know a nonstandard one.
     fn rtpmap(&mut self, line: Line, value: &str) {
         let Some(payload) = payload::corrected(value) else { return self.line(line) };
         let _ = write!(self.out, "a=rtpmap:{} {}/{}", payload.number, payload.name, payload.clock);
@@ -264,7 +265,7 @@ impl<'a> Writer<'a, '_> {
         }
     }
 
-    /// Attributes of our own.
+    /// Writes our own attributes.
     fn attributes(&mut self, attributes: &[String]) {
         for attribute in attributes {
             let _ = write!(self.out, "a={attribute}\r\n");
@@ -280,7 +281,7 @@ impl<'a> Writer<'a, '_> {
     }
 }
 
-/// The RTCP address to write: where the sender wrote one and does not multiplex, and where it is not the next port.
+/// The address for `a=rtcp`, if the sender had one and does not multiplex, or if RTCP is not on the next port.
 fn rtcp_to_say(media: &Media<'_>, address: MediaAddress) -> Option<SocketAddr> {
     if !media.is_rtp() {
         return None;
@@ -300,8 +301,8 @@ fn keeps(name: &str, value: &str, fate: &Fate<'_>) -> bool {
     !of_removed && !is_ice(name) && name != "bundle-only" && fate.keying.is_none_or(|keying| keying.keeps(name, value))
 }
 
-/// Attributes that name addresses of the other leg's user agent, or checks that a relay does not answer: ICE (RFC 8839)
-/// and its forerunners.
+/// Whether an attribute belongs to ICE (RFC 8839) or its predecessors. These expose the other leg's addresses or
+/// request checks that the relay does not answer.
 fn is_ice(name: &str) -> bool {
     name.starts_with("ice-") || matches!(name, "candidate" | "remote-candidates" | "end-of-candidates" | "alt" | "altc")
 }

@@ -1,4 +1,4 @@
-//! Descriptions as user agents in the field write them, with documentation addresses, for tests.
+//! SDP samples from real user agents, with documentation addresses, for tests.
 
 /// A pjsip softphone: RTCP attribute, TIAS bandwidth, G.729 without rtpmap trouble, DTMF on 101.
 pub(super) const PJSIP: &str = "v=0\r\n\
@@ -114,7 +114,7 @@ pub(super) const WEBRTC: &str = "v=0\r\n\
     a=rtpmap:126 telephone-event/8000\r\n\
     a=ssrc:3570614608 cname:4TOk42mSjXCkVIa6\r\n";
 
-/// A gateway that goes over to fax: the audio ended, T.38 in its place.
+/// A gateway switching to fax: the audio is disabled and T.38 replaces it.
 pub(super) const T38: &str = "v=0\r\n\
     o=gw 20023 20024 IN IP4 192.0.2.50\r\n\
     s=SIP Call\r\n\
@@ -158,7 +158,7 @@ pub(super) struct Random(pub(super) u64);
 impl Random {
     /// A number below `limit`.
     pub(super) fn below(&mut self, limit: usize) -> usize {
-        // xorshift64*: enough to wander through inputs.
+        // xorshift64*, good enough for generating test inputs.
         self.0 ^= self.0 >> 12;
         self.0 ^= self.0 << 25;
         self.0 ^= self.0 >> 27;

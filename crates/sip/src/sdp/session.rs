@@ -22,7 +22,7 @@ pub struct Session {
     media: SmallVec<[Head; 2]>,
 }
 
-/// The `o=` line of somebody else (RFC 8866 §5.2). Identifiers stay text: some are longer than 64 bits.
+/// A peer's `o=` line (RFC 8866 §5.2). Identifiers are kept as text, because some exceed 64 bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RemoteOrigin<'a> {
     /// The user's login, often `-`.
@@ -36,14 +36,14 @@ pub struct RemoteOrigin<'a> {
 }
 
 impl fmt::Debug for Session {
-    /// Sizes only: a body may hold SRTP keys, and a log may not.
+    /// Shows sizes only, because a body may contain SRTP keys, which must not be logged.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (bytes, media) = (self.body.len(), self.media.len());
         f.debug_struct("Session").field("bytes", &bytes).field("media", &media).finish_non_exhaustive()
     }
 }
 
-/// As its body.
+/// Serialised as its body.
 impl Serialize for Session {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         self.body.serialize(to)
@@ -57,12 +57,13 @@ impl<'de> Deserialize<'de> for Session {
 }
 
 impl Session {
-    /// Reads a body and copies it.
+    /// Parses a copy of a body.
     ///
     /// # Errors
-    /// A limit of this module is passed, the body does not begin with `v=0`, or a line that matters cannot be read.
+    /// Fails if a limit of this module is exceeded, the body does not start with `v=0`, or a required line is
+    /// malformed.
     pub fn parse(body: &[u8]) -> Result<Self, Error> {
-        // Refused before the copy, so that a huge body costs nothing.
+        // Reject before copying, so that a huge body costs nothing.
         if body.len() > super::MAX_BYTES {
             return Err(Error::TooLong);
         }
@@ -124,13 +125,13 @@ impl Session {
         self.value(b't')
     }
 
-    /// The address for media that name none of their own.
+    /// The default address for media without their own.
     #[must_use]
     pub fn connection(&self) -> Option<Host<'_>> {
         Host::parse(self.value(b'c')?)
     }
 
-    /// The direction for media that name none of their own.
+    /// The default direction for media without their own.
     #[must_use]
     pub fn direction(&self) -> Direction {
         self.session_lines().iter().find_map(|line| line.direction(&self.body)).unwrap_or_default()
@@ -181,7 +182,7 @@ impl Session {
         &self.lines[usize::from(range.start)..usize::from(range.end)]
     }
 
-    /// A media description that is there: its lines go up to the next one.
+    /// The media description at a valid index. Its lines extend to the next `m=`.
     fn media_at(&self, index: usize) -> Media<'_> {
         let total = u16::try_from(self.lines.len()).unwrap_or(u16::MAX);
         let (head, next) = (self.media[index], self.media.get(index + 1).map_or(total, |next| next.line));

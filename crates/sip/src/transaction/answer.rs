@@ -1,5 +1,5 @@
-//! What the UAS core itself repeats: a 2xx until its ACK (RFC 3261 §13.3.1.4), a reliable provisional response until its
-//! PRACK (RFC 3262 §3). Both run over reliable transports as well, since a proxy behind may not have one.
+//! Retransmissions by the UAS core: a 2xx until its ACK (RFC 3261 §13.3.1.4), and a reliable provisional response until
+//! its PRACK (RFC 3262 §3). Both also apply to reliable transports, since a later hop may be unreliable.
 
 use super::resend::{Due, Resend};
 use super::{Action, Timers};
@@ -27,7 +27,7 @@ impl AnswerRetransmit {
         self.resend.as_ref().map(|resend| &resend.bytes)
     }
 
-    /// An ACK came in the dialog: whether it is the first for this answer.
+    /// Handles an in-dialog ACK and returns whether it is the first for this 2xx.
     pub fn acknowledge(&mut self, cseq: u32) -> bool {
         cseq == self.cseq && self.resend.take().is_some()
     }
@@ -38,7 +38,8 @@ impl AnswerRetransmit {
         self.resend.as_ref().map(Resend::poll_timeout)
     }
 
-    /// Time has come. [`Action::Timeout`] after 64·T1 without ACK: the dialog stands and has to be ended with BYE.
+    /// Handles a timer expiry. Returns [`Action::Timeout`] after 64·T1 without ACK; the dialog is then established and
+    /// must be ended with BYE.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         expire(&mut self.resend, now)
     }
@@ -62,17 +63,17 @@ impl ReliableProvisional {
     /// Begins with a response, carrying `RSeq: rseq` and answering `cseq`, that the caller sends now.
     #[must_use]
     pub fn new(now: Instant, response: Bytes, rseq: u32, cseq: CSeq, timers: &Timers) -> Self {
-        // RFC 3262 §3 knows no ceiling for the interval.
+        // RFC 3262 §3 sets no cap on the interval.
         Self { rseq, cseq, resend: Some(Resend::new(now, response, false, timers, u32::MAX)) }
     }
 
-    /// The number that it carries; the next in the same transaction carries one more.
+    /// The response's RSeq; the next one in the transaction is one higher.
     #[must_use]
     pub const fn rseq(&self) -> u32 {
         self.rseq
     }
 
-    /// A PRACK came: whether it acknowledges this response. If not, PRACK is answered with 481.
+    /// Handles a PRACK and returns whether it acknowledges this response. If not, the PRACK gets a 481.
     pub fn acknowledge(&mut self, rack: &RAck) -> bool {
         rack.rseq == self.rseq && rack.cseq == self.cseq && self.resend.take().is_some()
     }
@@ -83,7 +84,8 @@ impl ReliableProvisional {
         self.resend.as_ref().map(Resend::poll_timeout)
     }
 
-    /// Time has come. [`Action::Timeout`] after 64·T1 without PRACK: the INVITE is refused with a 5xx.
+    /// Handles a timer expiry. Returns [`Action::Timeout`] after 64·T1 without PRACK; the INVITE is then rejected with
+    /// a 5xx.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         expire(&mut self.resend, now)
     }

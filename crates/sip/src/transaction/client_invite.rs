@@ -19,17 +19,17 @@ pub struct ClientInvite {
 enum State {
     /// No response yet: timers A and B.
     Calling(Resend),
-    /// A provisional response came. The request is kept for ACK and CANCEL; `give_up` is set once we cancelled.
+    /// A provisional response arrived. The request is kept for ACK and CANCEL; `give_up` is set once we cancel.
     Proceeding {
         request: Bytes,
         give_up: Option<Instant>,
     },
-    /// A failure came: timer D, and the ACK for its retransmissions.
+    /// A failure response arrived. Timer D runs, and the ACK is kept for retransmissions.
     Completed {
         ack: Bytes,
         until: Instant,
     },
-    /// A 2xx came: timer M, for its retransmissions and those of other forks.
+    /// A 2xx arrived. Timer M runs, for its retransmissions and for 2xx responses of other forks.
     Accepted {
         until: Instant,
     },
@@ -40,7 +40,7 @@ impl ClientInvite {
     /// Begins with an INVITE that the caller sends now.
     #[must_use]
     pub fn new(now: Instant, request: Bytes, reliable: bool, timers: &Timers) -> Self {
-        // Timer A doubles without a ceiling; timer B ends it.
+        // Timer A doubles without a cap until timer B fires.
         let state = State::Calling(Resend::new(now, request, reliable, timers, u32::MAX));
         Self { state, timers: *timers, reliable }
     }
@@ -52,10 +52,11 @@ impl ClientInvite {
         }
     }
 
-    /// A response with our branch and CSeq INVITE came.
+    /// Handles a response with our branch and CSeq method INVITE.
     ///
-    /// Failures are acknowledged here ([`Action::SendAndDeliver`]); the ACK of a 2xx belongs to the dialog. A 2xx in the
-    /// accepted state is delivered again: it is a retransmission, which needs its ACK again, or another fork's.
+    /// Failures are acknowledged here ([`Action::SendAndDeliver`]); the ACK of a 2xx belongs to the dialog. A 2xx in
+    /// the accepted state is delivered again, because it is either a retransmission that needs another ACK or comes
+    /// from another fork.
     pub fn handle_response(&mut self, now: Instant, response: &Message) -> Action {
         let code = response.code().unwrap_or(0);
         match &mut self.state {
@@ -110,8 +111,8 @@ impl ClientInvite {
 
     /// Builds the CANCEL, which goes out in a [`super::ClientNonInvite`] of its own, to where the INVITE went.
     ///
-    /// `None` before the first provisional response (RFC 3261 §9.1: the caller waits for it) and after the final one. Once
-    /// cancelled, the machine waits 64·T1 for the final response and then ends with [`Action::Timeout`].
+    /// `None` before the first provisional response (RFC 3261 §9.1: the caller waits for it) and after the final one.
+    /// Once cancelled, the machine waits 64·T1 for the final response and then ends with [`Action::Timeout`].
     #[must_use]
     pub fn cancel(&mut self, now: Instant, reason: Option<&str>) -> Option<Bytes> {
         let until = now + self.timers.give_up();
@@ -144,7 +145,7 @@ impl ClientInvite {
         }
     }
 
-    /// Time has come. Harmless when nothing is due.
+    /// Handles a timer expiry. Safe to call when nothing is due.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         match &mut self.state {
             State::Calling(resend) => match resend.handle_timeout(now) {
@@ -160,7 +161,7 @@ impl ClientInvite {
         }
     }
 
-    /// Ends at once: the transport failed, or the owner lost interest.
+    /// Terminates immediately, because the transport failed or the owner no longer needs the transaction.
     pub fn abandon(&mut self) {
         self.state = State::Over;
     }

@@ -33,7 +33,8 @@ impl ClientNonInvite {
         Self { state, t4_ms: timers.t4_ms, reliable }
     }
 
-    /// Gives up sooner than RFC 3261 §17.1.2.2 says: for whoever waits as long itself, and has to hear something before that.
+    /// Times out earlier than RFC 3261 §17.1.2.2 specifies, so that an upstream party with the same timeout gets a
+    /// response first.
     pub fn hurry(&mut self, by: Duration) {
         if let State::Waiting(resend) = &mut self.state {
             resend.hurry(by);
@@ -47,7 +48,7 @@ impl ClientNonInvite {
         }
     }
 
-    /// A response with our branch and method came.
+    /// Handles a response with our branch and method.
     pub fn handle_response(&mut self, now: Instant, code: u16) -> Action {
         match (&mut self.state, code) {
             (State::Waiting(resend), 100..200) => {
@@ -85,7 +86,7 @@ impl ClientNonInvite {
         }
     }
 
-    /// Time has come. Harmless when nothing is due.
+    /// Handles a timer expiry. Safe to call when nothing is due.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         match &mut self.state {
             State::Waiting(resend) => match resend.handle_timeout(now) {
@@ -98,7 +99,7 @@ impl ClientNonInvite {
         }
     }
 
-    /// Ends at once: the transport failed, or the owner lost interest.
+    /// Terminates immediately, because the transport failed or the owner no longer needs the transaction.
     pub fn abandon(&mut self) {
         self.state = State::Over;
     }

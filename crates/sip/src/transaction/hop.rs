@@ -1,4 +1,4 @@
-//! The two requests that travel exactly as the INVITE did, hop by hop: ACK of a failure and CANCEL.
+//! The two hop-by-hop requests that follow the INVITE's path: the ACK of a failure, and CANCEL.
 
 use crate::build::Builder;
 use crate::message::Message;
@@ -11,13 +11,13 @@ use bytes::Bytes;
 pub fn ack_for(invite: &Message, response: &Message) -> Bytes {
     let mut ack = along(invite, Method::Ack);
     ack.copy_ref(response, &[Name::To]);
-    // An ACK cannot be challenged, so it shows the INVITE's credentials (RFC 3261 §22.1).
+    // An ACK cannot be challenged, so it repeats the INVITE's credentials (RFC 3261 §22.1).
     ack.copy_ref(invite, &[Name::Authorization, Name::ProxyAuthorization]);
     ack.finish()
 }
 
-/// The CANCEL for a request, on its own branch (RFC 3261 §9.1). `reason` has values of Reason (RFC 3326), one a line: each gets a
-/// header of its own, since some read no further than the first of a list.
+/// The CANCEL for a request, on the same branch (RFC 3261 §9.1). `reason` has one Reason value (RFC 3326) per line.
+/// Each gets its own header, since some peers read only the first value of a list.
 #[must_use]
 pub fn cancel_for(request: &Message, reason: Option<&str>) -> Bytes {
     let mut cancel = along(request, Method::Cancel);

@@ -1,11 +1,11 @@
-//! The doubling interval by which bytes go out again until somebody answers.
+//! Retransmission with exponential backoff.
 
 use super::Timers;
 use bytes::Bytes;
 use clock::Instant;
 use std::time::Duration;
 
-/// Bytes that are sent again and again, until they are dropped or time is up.
+/// A message that is retransmitted until it is dropped or times out.
 #[derive(Clone, Debug)]
 pub(super) struct Resend {
     pub(super) bytes: Bytes,
@@ -17,7 +17,7 @@ pub(super) struct Resend {
     give_up: Instant,
 }
 
-/// What a timeout of [`Resend`] came to.
+/// The result of a [`Resend`] timer expiry.
 pub(super) enum Due {
     Nothing,
     Send(Bytes),
@@ -36,7 +36,7 @@ impl Resend {
         self.interval_ms = self.cap_ms;
     }
 
-    /// Gives up sooner.
+    /// Shortens the timeout.
     pub(super) fn hurry(&mut self, by: Duration) {
         let by = u64::try_from(by.as_micros()).unwrap_or(u64::MAX);
         self.give_up = Instant::from_micros(self.give_up.as_micros().saturating_sub(by));
@@ -58,8 +58,8 @@ impl Resend {
         match self.next {
             Some(next) if now >= next => {
                 self.interval_ms = self.interval_ms.saturating_mul(2).min(self.cap_ms);
-                // From the due time and not from now: a late alarm does not stretch the schedule, but a very late one
-                // does not send a burst either.
+                // Schedule from the due time rather than from now, so that a late timer does not stretch the schedule.
+                // A very late one restarts from now to avoid a burst.
                 let interval = Duration::from_millis(u64::from(self.interval_ms));
                 let due = next + interval;
                 self.next = Some(if due > now { due } else { now + interval });

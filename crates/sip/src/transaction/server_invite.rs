@@ -40,9 +40,10 @@ impl ServerInvite {
         Self { state: State::Proceeding { last: None }, timers: *timers, reliable }
     }
 
-    /// An INVITE or ACK with the same branch came.
+    /// Handles an INVITE or ACK with the same branch.
     ///
-    /// [`Action::Deliver`] only for the ACK of a 2xx that uses the INVITE's branch (some do, against RFC 3261 §13.2.2.4).
+    /// Returns [`Action::Deliver`] only for the ACK of a 2xx that reuses the INVITE's branch, as some peers do contrary
+    /// to RFC 3261 §13.2.2.4.
     pub fn handle_request(&mut self, now: Instant, method: Method) -> Action {
         match (&mut self.state, method) {
             (State::Proceeding { last: Some(bytes) }, Method::Invite) => Action::Send(bytes.clone()),
@@ -59,7 +60,7 @@ impl ServerInvite {
         }
     }
 
-    /// Sends a response: answers [`Action::Send`], or [`Action::Nothing`] if it comes too late to be lawful.
+    /// Sends a response. Returns [`Action::Send`], or [`Action::Nothing`] if the state no longer allows it.
     pub fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> Action {
         match (&mut self.state, code) {
             (State::Proceeding { last }, 100..200) => {
@@ -91,7 +92,8 @@ impl ServerInvite {
         }
     }
 
-    /// Time has come. [`Action::Timeout`] means that the ACK of a failure never came. Harmless when nothing is due.
+    /// Handles a timer expiry. [`Action::Timeout`] means that the ACK of a failure never arrived. Safe to call when
+    /// nothing is due.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         match &mut self.state {
             State::Completed(resend) => match resend.handle_timeout(now) {
@@ -112,7 +114,7 @@ impl ServerInvite {
         matches!(self.state, State::Proceeding { .. })
     }
 
-    /// Ends at once: the transport failed, or the owner lost interest.
+    /// Terminates immediately, because the transport failed or the owner no longer needs the transaction.
     pub fn abandon(&mut self) {
         self.state = State::Over;
     }

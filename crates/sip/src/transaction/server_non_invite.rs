@@ -35,7 +35,7 @@ impl ServerNonInvite {
         Self { state: State::Open { last: None }, linger_ms }
     }
 
-    /// The same request came again.
+    /// Handles a retransmission of the request.
     pub fn handle_request(&mut self) -> Action {
         match &self.state {
             State::Open { last: Some(bytes) } | State::Completed { last: bytes, .. } => Action::Send(bytes.clone()),
@@ -43,7 +43,7 @@ impl ServerNonInvite {
         }
     }
 
-    /// Sends a response: answers [`Action::Send`], or [`Action::Nothing`] if a final one went before.
+    /// Sends a response. Returns [`Action::Send`], or [`Action::Nothing`] if a final response was already sent.
     pub fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> Action {
         match (&mut self.state, code) {
             (State::Open { last }, 100..200) => {
@@ -72,7 +72,7 @@ impl ServerNonInvite {
         }
     }
 
-    /// Time has come. Harmless when nothing is due.
+    /// Handles a timer expiry. Safe to call when nothing is due.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         match &self.state {
             State::Completed { until, .. } if now >= *until => {
@@ -89,7 +89,7 @@ impl ServerNonInvite {
         matches!(self.state, State::Open { .. })
     }
 
-    /// Ends at once: the transport failed, or the owner lost interest.
+    /// Terminates immediately, because the transport failed or the owner no longer needs the transaction.
     pub fn abandon(&mut self) {
         self.state = State::Over;
     }

@@ -1,4 +1,4 @@
-//! The intervals that every transaction timer is made of (RFC 3261 §17.1.1.1 and table 4).
+//! The base intervals of all transaction timers (RFC 3261 §17.1.1.1 and table 4).
 
 use std::time::Duration;
 
