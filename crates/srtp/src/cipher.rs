@@ -1,5 +1,5 @@
-//! The ciphers of a direction, and how the numbers of a packet go into them: AES in counter mode beside HMAC-SHA1 (RFC 3711 §4), or
-//! AES-GCM (RFC 7714).
+//! The ciphers for one direction and their per-packet IVs: AES counter mode with HMAC-SHA1 (RFC 3711 §4), or AES-GCM
+//! (RFC 7714).
 
 use crate::{Keys, Suite};
 use aes::{Aes128Enc, Aes256Enc};
@@ -10,17 +10,17 @@ use hmac::{Hmac, Mac};
 use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use sha1::Sha1;
 
-/// What keys are derived for (RFC 3711 §4.3.1): RTP, and three more RTCP.
+/// Key derivation labels (RFC 3711 §4.3.1). The RTCP labels are the RTP ones plus three.
 const RTP: u8 = 0;
 const RTCP: u8 = 3;
 const ENCRYPTION: u8 = 0;
 const AUTHENTICATION: u8 = 1;
 const SALTING: u8 = 2;
 
-/// The tag of GCM.
+/// The GCM tag length.
 pub(crate) const GCM_TAG: usize = 16;
 
-/// Which packet it is. Two that differ never have the same under one key, or both could be read.
+/// A packet's SSRC and index. Two different packets must never share these under one key, or both could be decrypted.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     pub(crate) ssrc: u32,
@@ -34,12 +34,12 @@ impl Place {
     }
 }
 
-/// Keys of RTP or of RTCP, made ready.
+/// Initialised session keys for RTP or RTCP.
 #[allow(clippy::large_enum_variant, reason = "both are large, and a direction has two")]
 pub(crate) enum Cipher {
-    /// Any length, and a tag that is made apart.
+    /// Counter mode with a separate authentication tag.
     Counter(Counter),
-    /// Both in one.
+    /// Authenticated encryption.
     Gcm(Gcm),
 }
 
@@ -57,7 +57,7 @@ impl Cipher {
         })
     }
 
-    /// Bytes of the tag.
+    /// The tag length in bytes.
     pub(crate) const fn tag(&self) -> usize {
         match self {
             Self::Counter(counter) => counter.tag,
@@ -69,7 +69,7 @@ impl Cipher {
 /// A master key, from which the others are derived.
 struct Master<'k> {
     key: &'k [u8],
-    /// 112 bits; a shorter one is filled up at its end (RFC 7714 §11).
+    /// 112 bits; a shorter salt is padded at the end (RFC 7714 §11).
     salt: u128,
     purpose: u8,
 }
@@ -80,7 +80,7 @@ impl<'k> Master<'k> {
         Self { key, salt: number(salt) << (8 * (14 - salt.len())), purpose }
     }
 
-    /// The key stream of the master key at a place that the label names: RFC 3711 §4.3.3 with a derivation rate of zero.
+    /// Derives the session key for a label (RFC 3711 §4.3.3, with a key derivation rate of zero).
     fn derive<const N: usize>(&self, label: u8) -> [u8; N] {
         let (mut derived, start) = ([0; N], (self.salt ^ u128::from(self.purpose + label) << 48) << 16);
         match self.key.first_chunk::<32>() {
@@ -95,7 +95,7 @@ impl<'k> Master<'k> {
     }
 }
 
-/// Adds the key stream that begins at this block.
+/// XORs `data` with the key stream from block `start`.
 fn apply<C: BlockCipherEncrypt + BlockSizeUser<BlockSize = U16>>(cipher: &C, start: u128, data: &mut [u8]) {
     let start = Array::from(start.to_be_bytes());
     CtrCore::<&C, Ctr128BE>::inner_iv_init(cipher, &start).apply_keystream_partial(data.into());
@@ -109,7 +109,7 @@ pub(crate) struct Counter {
     key: Aes128Enc,
     /// 112 bits.
     salt: u128,
-    /// Ready to begin with a packet.
+    /// A keyed HMAC state, cloned for each packet.
     mac: Hmac<Sha1>,
     tag: usize,
 }
@@ -125,18 +125,18 @@ impl Counter {
         }
     }
 
-    /// Encrypts what is plain, and the other way round.
+    /// Encrypts or decrypts `data`.
     pub(crate) fn turn(&self, place: Place, data: &mut [u8]) {
         apply(&self.key, (self.salt ^ place.number()) << 16, data);
     }
 
-    /// The tag of a packet and of what stands for it alone (the roll-over counter of RTP).
+    /// Computes the tag over a packet and additional authenticated data (the rollover counter for RTP).
     pub(crate) fn sign(&self, packet: &[u8], beside: &[u8], tag: &mut [u8]) {
         let whole = self.mac.clone().chain_update(packet).chain_update(beside).finalize().into_bytes();
         tag.copy_from_slice(&whole[..tag.len()]);
     }
 
-    /// Whether that is its tag; it takes as long if not.
+    /// Verifies a tag in constant time.
     pub(crate) fn is_signed(&self, packet: &[u8], beside: &[u8], tag: &[u8]) -> bool {
         self.mac.clone().chain_update(packet).chain_update(beside).verify_truncated_left(tag).is_ok()
     }
@@ -163,13 +163,14 @@ impl Gcm {
         Nonce::assume_unique_for_key(nonce)
     }
 
-    /// Encrypts `data`, and answers the tag of it and of what stays readable.
+    /// Encrypts `data` and returns the tag over it and the unencrypted `readable` part.
     pub(crate) fn seal(&self, place: Place, readable: &[u8], data: &mut [u8]) -> Option<[u8; GCM_TAG]> {
         let tag = self.key.seal_in_place_separate_tag(self.nonce(place), Aad::from(readable), data).ok()?;
         tag.as_ref().try_into().ok()
     }
 
-    /// Decrypts `data`, the tag behind it; whether that fits. Else nothing of the data is left.
+    /// Decrypts `data`, which ends with its tag, and returns whether the tag is valid. On failure the data is
+    /// destroyed.
     pub(crate) fn open(&self, place: Place, readable: &[u8], data: &mut [u8]) -> bool {
         self.key.open_in_place(self.nonce(place), Aad::from(readable), data).is_ok()
     }

@@ -1,19 +1,19 @@
-//! What sealing must know of a packet: who sends it, its number, and how much of it stays readable.
+//! The packet fields that SRTP needs: SSRC, sequence number and the length of the unencrypted header.
 
-/// The first eight bytes of RTCP stay readable (RFC 3711 §3.4).
+/// The first eight bytes of RTCP are not encrypted (RFC 3711 §3.4).
 pub(crate) const RTCP: usize = 8;
 
-/// Of an RTP packet (RFC 3550 §5.1).
+/// The relevant fields of an RTP header (RFC 3550 §5.1).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Header {
     pub(crate) ssrc: u32,
     pub(crate) sequence: u16,
-    /// Where the payload begins, behind sources and extension.
+    /// The payload offset, after the CSRCs and extension.
     pub(crate) length: usize,
 }
 
 impl Header {
-    /// `None` unless it is RTP version 2 and as long as its first byte promises.
+    /// Returns `None` unless the packet is RTP version 2 and as long as its first byte declares.
     pub(crate) fn parse(packet: &[u8]) -> Option<Self> {
         let first = *packet.first()?;
         let (sequence, ssrc) = (two(packet, 2)?, four(packet, 8)?);

@@ -1,4 +1,4 @@
-//! The master key and salt of one direction, and how descriptions write them (RFC 4568 §6.1).
+//! The master key and salt of one direction, and their SDP encoding (RFC 4568 §6.1).
 
 use crate::{Error, Suite};
 use base64::Engine;
@@ -7,15 +7,15 @@ use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Some leave the padding out.
+/// Lenient about padding, which some peers omit.
 static BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-/// Longer identifiers are allowed, and nobody uses them.
+/// Longer MKIs are allowed but not used in practice.
 pub(crate) const MAX_IDENTIFIER: usize = 8;
 
-/// What packets of one direction are sealed with.
+/// The SRTP keys for one direction.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Stored")]
 pub struct Keys {
@@ -26,7 +26,7 @@ pub struct Keys {
     identifier: Option<Identifier>,
 }
 
-/// The master key identifier (MKI), which stands in each packet where it was agreed: a number and its length, at most
+/// The master key identifier (MKI), included in each packet if negotiated: a value and its length of at most
 /// [`MAX_IDENTIFIER`] bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct Identifier {
@@ -34,7 +34,7 @@ struct Identifier {
     length: u8,
 }
 
-/// [`Keys`] as they come from elsewhere.
+/// Deserialised [`Keys`] before validation.
 #[derive(Deserialize)]
 struct Stored {
     suite: Suite,
@@ -62,11 +62,11 @@ impl Identifier {
 }
 
 impl Keys {
-    /// From a master key and the salt behind it: random bytes, or what a handshake has exported.
+    /// Creates keys from a master key followed by its salt: random bytes or DTLS-exported material.
     ///
     /// # Errors
     ///
-    /// [`Error::Length`] unless they are [`Suite::key_len`] and [`Suite::salt_len`] together.
+    /// [`Error::Length`] unless the length is [`Suite::key_len`] plus [`Suite::salt_len`].
     pub fn from_bytes(suite: Suite, material: &[u8]) -> Result<Self, Error> {
         let (wanted, given) = (suite.key_len() + suite.salt_len(), material.len());
         if wanted != given {
@@ -75,15 +75,15 @@ impl Keys {
         Ok(Self { suite, material: material.to_vec(), identifier: None })
     }
 
-    /// From the key parameters of `a=crypto`, such as `inline:…|2^20|1:4`. The lifetime is not held against anybody: it is the
-    /// business of who has set it.
+    /// Parses the key parameters of `a=crypto`, such as `inline:…|2^20|1:4`. The lifetime is not enforced; that is left
+    /// to the peer that set it.
     ///
     /// # Errors
     ///
-    /// [`Error::Parameters`] for what is none, [`Error::Length`] for keys of another suite.
+    /// [`Error::Parameters`] if they are malformed, [`Error::Length`] if the key does not fit the suite.
     pub fn from_sdes(suite: Suite, parameters: &str) -> Result<Self, Error> {
         let (method, info) = parameters.trim().split_once(':').ok_or(Error::Parameters)?;
-        // Several keys at once are told apart by a semicolon, which no base64 has.
+        // Multiple keys are separated by a semicolon, which is invalid in base64.
         if !method.eq_ignore_ascii_case("inline") {
             return Err(Error::Parameters);
         }
@@ -115,7 +115,7 @@ impl Keys {
         parameters
     }
 
-    /// How packets are sealed.
+    /// The crypto suite.
     #[must_use]
     pub const fn suite(&self) -> Suite {
         self.suite
@@ -125,7 +125,7 @@ impl Keys {
         self.material.split_at(self.suite.key_len())
     }
 
-    /// What stands in each packet to name the key: the last so many bytes of the number.
+    /// The MKI as big-endian bytes, and how many trailing bytes of it go in each packet.
     pub(crate) fn identifier(&self) -> ([u8; MAX_IDENTIFIER], usize) {
         self.identifier.map_or(([0; MAX_IDENTIFIER], 0), |id| (id.value.to_be_bytes(), usize::from(id.length)))
     }

@@ -1,5 +1,5 @@
-//! SRTP and SRTCP (RFC 3711, RFC 7714): packets of media sealed and opened in place, under keys that a description names
-//! (RFC 4568) or a handshake has brought (RFC 5764).
+//! SRTP and SRTCP (RFC 3711, RFC 7714): packets of media sealed and opened in place, under keys that a description
+//! names (RFC 4568) or a handshake has brought (RFC 5764).
 //!
 //! Ciphers and hashes come from maintained crates. Key derivation, packet layout and the replay window are implemented
 //! here: a relay must renumber streams and search for the roll-over counter of a call that it takes over, and the
@@ -34,12 +34,12 @@ pub enum Error {
         "unsupported crypto suite: use AES_CM_128_HMAC_SHA1_80, AES_CM_128_HMAC_SHA1_32, AEAD_AES_128_GCM or AEAD_AES_256_GCM"
     )]
     Suite,
-    /// Key and salt are not as long as the suite wants them.
+    /// The key and salt have the wrong length for the suite.
     #[error("the suite needs {wanted} bytes of key and salt, but {given} were given")]
     Length {
-        /// By the suite.
+        /// The length that the suite requires.
         wanted: usize,
-        /// As they came.
+        /// The length received.
         given: usize,
     },
     /// Not key parameters as in RFC 4568 §9.2, or several keys at once.
@@ -49,19 +49,19 @@ pub enum Error {
     Parameters,
 }
 
-/// Why a packet was neither sealed nor opened.
+/// Why a packet could not be protected or unprotected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
-    /// It is cut off, or no RTP or RTCP at all.
+    /// It is truncated, or not RTP or RTCP.
     #[error("truncated packet")]
     Malformed,
-    /// Its tag is not made with these keys: it is plain, sealed with others, or was changed on its way.
+    /// Authentication failed: the packet is unencrypted, uses other keys, or was modified in transit.
     #[error("authentication tag mismatch")]
     Forged,
-    /// One with its number has passed already, or it is so late that nobody knows (RFC 3711 §3.3.2).
+    /// Its index was already seen, or is too old for the replay window (RFC 3711 §3.3.2).
     #[error("replayed packet")]
     Repeated,
-    /// There is no room behind it, or the keys have sealed all that they may (RFC 3711 §9.2).
+    /// The buffer has no room for the trailer, or the keys are exhausted (RFC 3711 §9.2).
     #[error("no space for the authentication tag, or the key is exhausted")]
     Full,
 }

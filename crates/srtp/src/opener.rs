@@ -1,4 +1,4 @@
-//! Opens what has come.
+//! Unprotects incoming packets.
 
 use crate::header::{Header, RTCP, sender};
 use crate::streams::{Stream, Streams};
@@ -8,7 +8,7 @@ use crate::{Keys, Progress, Refused};
 use clock::Wall;
 use smallvec::SmallVec;
 
-/// Opens the packets of one direction: whatever it opens comes from who has the keys, and comes once.
+/// Decrypts and authenticates the packets of one direction, rejecting replays.
 pub struct Opener {
     transform: Transform,
     streams: Streams,
@@ -17,7 +17,7 @@ pub struct Opener {
 }
 
 impl Opener {
-    /// For packets under these keys. With the `progress` of another one it goes on from there; with none it begins.
+    /// Creates a context for these keys. It resumes from `progress`, or starts afresh if that is empty.
     #[must_use]
     pub fn new(keys: &Keys, progress: &Progress, now: Wall) -> Self {
         Self { transform: Transform::new(keys), streams: progress.streams(now), was_reset: false }
@@ -35,11 +35,11 @@ impl Opener {
         Self { transform: Transform::new(keys), streams: self.streams.iter().map(stream).collect(), was_reset: false }
     }
 
-    /// Opens an RTP packet in its place; answers how long it is now.
+    /// Unprotects an RTP packet in place and returns its new length.
     ///
     /// # Errors
     ///
-    /// [`Refused`]; what is left of the packet is worth nothing then.
+    /// [`Refused`]; the packet's content is then unusable.
     pub fn open_rtp(&mut self, packet: &mut [u8]) -> Result<usize, Refused> {
         let header = Header::parse(packet).ok_or(Refused::Malformed)?;
         let Some(stream) = self.streams.get(header.ssrc) else {
@@ -61,11 +61,11 @@ impl Opener {
         Ok(length)
     }
 
-    /// The same for an RTCP packet.
+    /// Unprotects an RTCP packet in place and returns its new length.
     ///
     /// # Errors
     ///
-    /// [`Refused`]; what is left of the packet is worth nothing then.
+    /// [`Refused`]; the packet's content is then unusable.
     pub fn open_rtcp(&mut self, packet: &mut [u8]) -> Result<usize, Refused> {
         let whole = Some(&*packet).filter(|packet| packet.len() >= RTCP);
         let ssrc = whole.and_then(sender).ok_or(Refused::Malformed)?;
@@ -84,8 +84,8 @@ impl Opener {
         Ok(length)
     }
 
-    /// The party has described itself anew with the same keys. Some phones then begin a stream under them once more, with the
-    /// roll-over counter at 0 (RFC 3711 §3.3.1 forbids it).
+    /// Handles a new SDP with the same keys. Some phones then restart their stream with the rollover counter at 0,
+    /// although RFC 3711 §3.3.1 forbids it.
     pub fn renew(&mut self) {
         self.streams.iter_mut().for_each(|stream| stream.is_renewed = true);
     }
@@ -95,26 +95,26 @@ impl Opener {
         std::mem::take(&mut self.was_reset)
     }
 
-    /// Whether somebody has begun to send of whom no [`Self::progress`] knows.
+    /// Whether a stream has started that no [`Self::progress`] report has included.
     #[must_use]
     pub fn has_news(&self) -> bool {
         Progress::lacks_one(&self.streams)
     }
 
-    /// How far it is.
+    /// A snapshot of the packet indices.
     pub fn progress(&mut self, now: Wall) -> Progress {
         Progress::of(now, 0, &mut self.streams)
     }
 }
 
-/// Opens a packet of a stream whose roll-over counter is only supposed: the one that fits is it. The first packets of a stream may be
-/// lost just before its sequence numbers begin again.
+/// Unprotects a packet whose rollover counter is uncertain, by trying candidates until one authenticates. A stream's
+/// first packets may be lost just before its sequence number wraps.
 fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header: Header) -> Result<usize, Refused> {
     let begin = u64::from(header.sequence);
     let has_come = stream.rtp.highest() > 0;
     let near = stream.expected.unwrap_or(if has_come { stream.rtp.highest() } else { begin });
     let first = nearest(near, header.sequence).unwrap_or(begin);
-    // Only after a first round: else it would open again what has been.
+    // Allow a restart only after the first rollover; before that it would permit replays.
     let anew = Some(begin).filter(|_| stream.is_renewed && (stream.rtp.is_empty() || stream.rtp.highest() >= ROUND));
     let guesses = [
         (stream.rtp, Some(first)),

@@ -1,4 +1,4 @@
-//! How far the streams under a key have come, for whoever goes on with them elsewhere.
+//! A snapshot of the packet indices under a key, so that another node can continue the streams.
 
 use crate::streams::{Stream, Streams};
 use crate::window::Window;
@@ -6,18 +6,18 @@ use clock::Wall;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-/// Rates that are taken over less time say nothing.
+/// The minimum interval for measuring a packet rate.
 const LEAST_MS: u64 = 5_000;
-/// So many of them are told: a call talks with one.
+/// Maximum streams reported; a call normally uses one.
 const MOST: usize = 4;
 
 /// How far a [`crate::Sealer`] or an [`crate::Opener`] has come, small enough for the state of a call.
 ///
-/// An opener that goes on with it takes the roll-over counter that puts the first packet nearest to where the stream should be by then.
-/// That is right if no more than ten minutes of audio lie between, sent or not: tell every five.
+/// An opener that goes on with it takes the roll-over counter that puts the first packet nearest to where the stream
+/// should be by then. That is right if no more than ten minutes of audio lie between, sent or not: tell every five.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// When it was so.
+    /// When the snapshot was taken.
     at: Wall,
     /// SRTCP packets so far.
     reports: u32,
@@ -30,7 +30,7 @@ struct Reached {
     /// Roll-over counter and sequence number of its latest packet.
     index: u64,
     shift: u16,
-    /// Packets a second.
+    /// Packets per second.
     rate: u16,
 }
 
@@ -45,18 +45,18 @@ impl Progress {
         Self { at: now, reports, streams: reached.collect() }
     }
 
-    /// Nothing has passed yet.
+    /// Whether no packet has been processed.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.streams.is_empty() && self.reports == 0
     }
 
-    /// Whether a stream has begun since the last one was made: whoever goes on without it would begin it anew.
+    /// Whether a stream has started since the last snapshot. A node resuming without it would restart its index.
     pub(crate) fn lacks_one(streams: &Streams) -> bool {
         streams.iter().filter(|stream| stream.is_resumable()).take(MOST).any(|stream| !stream.is_told)
     }
 
-    /// The streams as they should be by now.
+    /// The streams, extrapolated to `now`.
     pub(crate) fn streams(&self, now: Wall) -> Streams {
         let passed_ms = now.0.saturating_sub(self.at.0);
         let stream = |reached: &Reached| {
@@ -79,7 +79,7 @@ impl Stream {
         self.rtp.highest() > 0 && self.sent_as == self.ssrc
     }
 
-    /// Takes its rate since it was last looked at.
+    /// Updates the packet rate from the time since the last sample.
     fn look(&mut self, now: Wall) {
         let index = self.rtp.highest();
         if let Some((ms, before)) = self.looked {

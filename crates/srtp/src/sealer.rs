@@ -1,4 +1,4 @@
-//! Seals what is sent.
+//! Protects outgoing packets.
 
 use crate::header::{Header, RTCP, sender};
 use crate::streams::{Stream, Streams};
@@ -17,7 +17,7 @@ use ring::digest;
 pub struct Sealer {
     transform: Transform,
     streams: Streams,
-    /// Numbers all SRTCP under the key: each sender's packets then have rising ones too.
+    /// One SRTCP index for all senders under the key, which therefore also increases per sender.
     reports: u32,
     /// A stream that is not in `streams` may have been sealed under this key before.
     replaces_ssrcs: bool,
@@ -44,12 +44,12 @@ impl Sealer {
         Self { transform, streams, reports: 0, replaces_ssrcs: true, next_ssrc }
     }
 
-    /// Seals the RTP packet in the first `length` bytes of `buffer`, with room for [`crate::TRAILER`] bytes behind it; answers how long
-    /// it is now.
+    /// Protects the RTP packet in the first `length` bytes of `buffer` and returns its new length. The buffer needs
+    /// [`crate::TRAILER`] spare bytes.
     ///
     /// # Errors
     ///
-    /// [`Refused`]; what the buffer holds must not be sent then.
+    /// [`Refused`]; the buffer must then not be sent.
     pub fn seal_rtp(&mut self, buffer: &mut [u8], length: usize) -> Result<usize, Refused> {
         let header = buffer.get(..length).and_then(Header::parse).ok_or(Refused::Malformed)?;
         let stream = self.stream(header.ssrc);
@@ -60,11 +60,11 @@ impl Sealer {
         self.transform.seal_rtp(buffer, length, header, index)
     }
 
-    /// The same for an RTCP packet.
+    /// Like `seal_rtp`, for an RTCP packet.
     ///
     /// # Errors
     ///
-    /// [`Refused`]; what the buffer holds must not be sent then.
+    /// [`Refused`]; the buffer must then not be sent.
     pub fn seal_rtcp(&mut self, buffer: &mut [u8], length: usize) -> Result<usize, Refused> {
         let packet = buffer.get(..length).filter(|packet| packet.len() >= RTCP);
         let ssrc = packet.and_then(sender).ok_or(Refused::Malformed)?;
@@ -100,7 +100,7 @@ impl Sealer {
         self.streams.iter().any(|stream| stream.rtp.highest() >= ROUND)
     }
 
-    /// Whether somebody has begun to send of whom no [`Self::progress`] knows.
+    /// Whether a stream has started that no [`Self::progress`] report has included.
     #[must_use]
     pub fn has_news(&self) -> bool {
         Progress::lacks_one(&self.streams)
@@ -126,7 +126,7 @@ impl Sealer {
 }
 
 impl Stream {
-    /// The index under which a packet is sealed.
+    /// Assigns the index under which a packet is encrypted.
     fn number(&mut self, sequence: u16) -> Result<u64, Refused> {
         let found = if self.rtp.is_empty() {
             if self.sent_as != self.ssrc {
@@ -139,7 +139,7 @@ impl Stream {
         };
         let index = match found {
             Some(index) => index,
-            // Two in sequence that have been: it counts anew.
+            // Two consecutive already-used numbers mean that the sender restarted its sequence.
             None if self.restart == Some(sequence) => {
                 let next = self.rtp.highest() + 1;
                 (self.shift, self.is_told) = (low(next).wrapping_sub(sequence), false);

@@ -1,12 +1,12 @@
-//! What is known of each SSRC under one key.
+//! Per-SSRC state under one key.
 
 use crate::window::Window;
 use smallvec::SmallVec;
 
-/// So many are remembered: a party that changes its SSRC with every announcement must not fill the memory. A stream that comes
-/// back after so many others is treated as a new one.
+/// So many are remembered: a party that changes its SSRC with every announcement must not fill the memory. A stream
+/// that comes back after so many others is treated as a new one.
 const MOST: usize = 32;
-/// Packets a second of a stream of which nothing better is known: audio in pieces of 20 ms.
+/// The default packet rate per second: audio in 20 ms packets.
 const USUAL_RATE: u16 = 50;
 
 /// One SSRC.
@@ -17,18 +17,19 @@ pub(crate) struct Stream {
     pub(crate) sent_as: u32,
     pub(crate) rtp: Window,
     pub(crate) rtcp: Window,
-    /// Where the next packet should be about. It counts until one has proved its index.
+    /// The estimated index of the next packet, used until a packet confirms the real one.
     pub(crate) expected: Option<u64>,
-    /// Its sender has been described again since its last packet, and may count roll-overs from 0 under the same keys.
+    /// The sender has sent a new SDP since its last packet, and may restart its rollover counter at 0 under the same
+    /// keys.
     pub(crate) is_renewed: bool,
-    /// What is added to the sequence numbers of a sender that has begun anew under the same SSRC.
+    /// The offset added to the sequence numbers of a sender that restarted under the same SSRC.
     pub(crate) shift: u16,
-    /// The sequence number that would show such a beginning.
+    /// The sequence number that would confirm such a restart.
     pub(crate) restart: Option<u16>,
-    /// Packets a second, as far as known, and where it was when that was looked at: milliseconds since 1970, and the index.
+    /// The estimated packets per second, and the last sample: milliseconds since 1970, and the index.
     pub(crate) rate: u16,
     pub(crate) looked: Option<(u64, u64)>,
-    /// It stands in a progress that was told.
+    /// Whether a progress report has included this stream.
     pub(crate) is_told: bool,
 }
 
@@ -51,7 +52,7 @@ impl Stream {
     }
 }
 
-/// The latest first.
+/// The streams, most recently used first.
 #[derive(Default)]
 pub(crate) struct Streams(SmallVec<[Stream; 1]>);
 

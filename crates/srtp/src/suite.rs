@@ -1,14 +1,14 @@
-//! Which cipher and which tag: the suites of RFC 4568 §6.2 and RFC 7714 §14.
+//! The crypto suites of RFC 4568 §6.2 and RFC 7714 §14.
 
 use crate::Error;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::str::FromStr;
 
-/// How packets are sealed.
+/// An SRTP crypto suite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Suite {
-    /// `AES_CM_128_HMAC_SHA1_80`, which everybody has.
+    /// `AES_CM_128_HMAC_SHA1_80`, which is universally supported.
     AesCm128HmacSha1_80,
     /// `AES_CM_128_HMAC_SHA1_32`: RTP with a short tag, RTCP with the long one.
     AesCm128HmacSha1_32,
@@ -23,7 +23,7 @@ impl Suite {
     pub const ALL: [Self; 4] =
         [Self::AeadAes256Gcm, Self::AeadAes128Gcm, Self::AesCm128HmacSha1_80, Self::AesCm128HmacSha1_32];
 
-    /// As descriptions write it.
+    /// The name used in SDP.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -62,7 +62,7 @@ impl fmt::Display for Suite {
 impl FromStr for Suite {
     type Err = Error;
 
-    /// Some write the name in small letters.
+    /// Case-insensitive, because some peers use lower case.
     fn from_str(name: &str) -> Result<Self, Error> {
         Self::ALL.into_iter().find(|suite| suite.name().eq_ignore_ascii_case(name)).ok_or(Error::Suite)
     }

@@ -1,4 +1,4 @@
-//! What a sealed packet looks like: where tag, index and identifier stand in it (RFC 3711 §3.1 and §3.4, RFC 7714 §8 and §9).
+//! The layout of a protected packet: tag, index and MKI (RFC 3711 §3.1 and §3.4, RFC 7714 §8 and §9).
 
 use crate::cipher::{Cipher, GCM_TAG, Place};
 use crate::header::{Header, RTCP, four};
@@ -6,12 +6,12 @@ use crate::keys::MAX_IDENTIFIER;
 use crate::window::rollover;
 use crate::{Keys, Refused};
 
-/// The most bytes by which a packet grows when it is sealed: the room that must be behind it.
+/// The maximum bytes that protection adds to a packet, and so the spare room that a buffer needs.
 pub const TRAILER: usize = INDEX + GCM_TAG + MAX_IDENTIFIER;
 
-/// The index of SRTCP and the bit before it.
+/// The size of the SRTCP index with its E flag.
 const INDEX: usize = 4;
-/// The rest is encrypted.
+/// The E flag: the SRTCP payload is encrypted.
 const ENCRYPTED: u32 = 1 << 31;
 /// The highest index of SRTCP.
 pub(crate) const LAST_REPORT: u32 = ENCRYPTED - 1;
@@ -21,7 +21,7 @@ pub(crate) struct Transform {
     rtp: Cipher,
     rtcp: Cipher,
     identifier: [u8; MAX_IDENTIFIER],
-    /// The last so many bytes of it stand in each packet.
+    /// The number of trailing bytes of `identifier` that go in each packet.
     identifier_len: usize,
 }
 
@@ -36,7 +36,7 @@ impl Transform {
         &self.identifier[MAX_IDENTIFIER - self.identifier_len..]
     }
 
-    /// Seals the RTP packet in the first `length` bytes; answers how long it is now.
+    /// Protects the RTP packet in the first `length` bytes and returns its new length.
     pub(crate) fn seal_rtp(
         &self,
         buffer: &mut [u8],
@@ -64,7 +64,7 @@ impl Transform {
         Ok(end)
     }
 
-    /// Opens an RTP packet; answers how long it is now. Refused, one that is sealed by GCM is destroyed.
+    /// Unprotects an RTP packet and returns its new length. With GCM, a rejected packet is destroyed.
     pub(crate) fn open_rtp(&self, packet: &mut [u8], header: Header, index: u64) -> Result<usize, Refused> {
         let sealed = packet.len().checked_sub(self.rtp.tag() + self.identifier_len);
         let length = sealed.filter(|length| *length >= header.length).ok_or(Refused::Malformed)?;
@@ -90,7 +90,7 @@ impl Transform {
         Ok(length)
     }
 
-    /// Seals the RTCP packet in the first `length` bytes; answers how long it is now.
+    /// Protects the RTCP packet in the first `length` bytes and returns its new length.
     pub(crate) fn seal_rtcp(&self, buffer: &mut [u8], length: usize, ssrc: u32, index: u32) -> Result<usize, Refused> {
         let end = length + INDEX + self.rtcp.tag() + self.identifier_len;
         let (packet, trailer) = buffer.get_mut(..end).ok_or(Refused::Full)?.split_at_mut(length);
@@ -114,8 +114,8 @@ impl Transform {
         Ok(end)
     }
 
-    /// The index of an SRTCP packet, as it says itself; `None` for one that is too short. What is signed and not encrypted is
-    /// refused: nobody agrees on it here (`UNENCRYPTED_SRTCP`).
+    /// The index in an SRTCP packet; `None` if it is too short. Authenticated but unencrypted packets are rejected,
+    /// because we never negotiate `UNENCRYPTED_SRTCP`.
     pub(crate) fn index_of(&self, packet: &[u8]) -> Option<u32> {
         let behind = match &self.rtcp {
             Cipher::Counter(_) => self.rtcp.tag() + self.identifier_len,
@@ -126,7 +126,7 @@ impl Transform {
         (is_whole && word & ENCRYPTED != 0).then_some(word & !ENCRYPTED)
     }
 
-    /// Opens an SRTCP packet with the index that [`Self::index_of`] found in it; answers how long it is now.
+    /// Unprotects an SRTCP packet with the index from [`Self::index_of`], and returns its new length.
     pub(crate) fn open_rtcp(&self, packet: &mut [u8], ssrc: u32, index: u32) -> Result<usize, Refused> {
         let length = packet.len() - INDEX - self.rtcp.tag() - self.identifier_len;
         let (place, word) = (Place { ssrc, index: index.into() }, (ENCRYPTED | index).to_be_bytes());
@@ -151,7 +151,7 @@ impl Transform {
     }
 }
 
-/// What GCM signs of SRTCP without encrypting it (RFC 7714 §9.2).
+/// The associated data for SRTCP with GCM (RFC 7714 §9.2).
 fn beside(readable: &[u8], word: [u8; INDEX]) -> [u8; RTCP + INDEX] {
     let mut beside = [0; RTCP + INDEX];
     beside[..RTCP].copy_from_slice(readable);

@@ -1,13 +1,13 @@
-//! Which packets of a stream have been: the window of RFC 3711 §3.3.2, and the index that a sequence number stands for (§3.3.1).
+//! The replay window (RFC 3711 §3.3.2), and estimation of a packet's index from its sequence number (§3.3.1).
 
-/// So far behind the latest, a packet may still come. RFC 3711 wants at least 64.
+/// The window size in packets. RFC 3711 requires at least 64.
 const SIZE: u64 = 128;
 /// The highest index: 32 bits of the roll-over counter, 16 of the sequence number.
 const LAST: u64 = (1 << 48) - 1;
 /// Packets from one roll-over to the next.
 pub(crate) const ROUND: u64 = 1 << 16;
 
-/// The latest packets, by their index.
+/// The recently seen packet indices.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Window {
     highest: u64,
@@ -16,12 +16,12 @@ pub(crate) struct Window {
 }
 
 impl Window {
-    /// Everything up to this index has been.
+    /// A window in which all indices up to `highest` count as seen.
     pub(crate) const fn after(highest: u64) -> Self {
         Self { highest, seen: u128::MAX }
     }
 
-    /// The highest index that has been.
+    /// The highest index seen.
     pub(crate) const fn highest(&self) -> u64 {
         self.highest
     }
@@ -38,7 +38,7 @@ impl Window {
         }
     }
 
-    /// It has been.
+    /// Marks an index as seen.
     pub(crate) const fn take(&mut self, index: u64) {
         if index < self.highest {
             self.seen |= 1 << (self.highest - index);
@@ -50,7 +50,7 @@ impl Window {
     }
 }
 
-/// The index nearest to `near` with this sequence number; `None` if it would lie before the first or behind the last one.
+/// The index nearest to `near` with this sequence number; `None` if it would be out of range.
 pub(crate) fn nearest(near: u64, sequence: u16) -> Option<u64> {
     let ahead = sequence.wrapping_sub(low(near)).cast_signed();
     near.checked_add_signed(i64::from(ahead)).filter(|index| *index <= LAST)
