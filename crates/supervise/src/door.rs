@@ -1,10 +1,11 @@
-//! How shells reach an actor that may be restarted: through a door that always leads to the living one.
+//! A stable handle to an actor that may be restarted.
 
 use arc_swap::ArcSwapOption;
 use ractor::{ActorRef, Message};
 use std::sync::Arc;
 
-/// A way to an actor, shared by all who speak to it. The actor opens it when it starts.
+/// A shared handle that always refers to an actor's current instance. The actor registers itself with `open` when it
+/// starts.
 pub struct Door<M: Message>(Arc<ArcSwapOption<ActorRef<M>>>);
 
 impl<M: Message> Clone for Door<M> {
@@ -25,12 +26,12 @@ impl<M: Message> Door<M> {
         self.0.store(Some(Arc::new(actor)));
     }
 
-    /// Hands a message over; `false` if nobody lives there at the moment.
+    /// Sends a message; returns `false` if the actor is not currently running.
     pub fn tell(&self, message: M) -> bool {
         self.0.load().as_ref().is_some_and(|actor| actor.cast(message).is_ok())
     }
 
-    /// The living actor.
+    /// The current actor instance.
     #[must_use]
     pub fn actor(&self) -> Option<ActorRef<M>> {
         self.0.load().as_ref().map(|actor| ActorRef::clone(actor))

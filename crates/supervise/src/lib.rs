@@ -1,11 +1,11 @@
-//! Restart strategies, which ractor leaves to its users. It knows nothing of what it supervises.
+//! Restart strategies, which ractor leaves to its users. This crate does not depend on the actors it supervises.
 //!
-//! A [`Supervisor`] starts its children in order, and when one of them ends without being asked to, restarts it by the
-//! [`Strategy`]. More than [`INTENSITY`] restarts within [`WINDOW`] make the supervisor itself fail, so that its own
-//! supervisor decides; the topmost ends the process, which systemd starts anew.
+//! A [`Supervisor`] starts its children in order, and restarts any that exits unexpectedly according to its
+//! [`Strategy`]. After more than [`INTENSITY`] restarts within [`WINDOW`], the supervisor itself fails and escalates to
+//! its own supervisor. The root supervisor ends the process, which systemd restarts.
 //!
-//! A [`Task`] is a loop that an actor runs beside itself; an actor that is nothing else is [`tasked`]. A [`Door`] leads to an actor
-//! that may be restarted.
+//! A [`Task`] is a background loop owned by an actor, and [`tasked`] creates an actor that only runs one. A [`Door`] is
+//! a handle to an actor that may be restarted.
 
 mod door;
 mod now;
@@ -21,7 +21,7 @@ use std::future::Future;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-/// The most restarts within [`WINDOW`].
+/// Maximum restarts within [`WINDOW`].
 pub const INTENSITY: usize = 3;
 /// The time over which restarts are counted.
 pub const WINDOW: Duration = Duration::from_secs(60);
@@ -39,14 +39,14 @@ pub enum Strategy {
 
 type Starting = Pin<Box<dyn Future<Output = Result<ActorCell, ActorProcessingErr>> + Send>>;
 
-/// How one child is started, again and again.
+/// The specification for starting and restarting one child.
 pub struct Child {
     name: &'static str,
     start: Box<dyn Fn(ActorCell) -> Starting + Send + Sync>,
 }
 
 impl Child {
-    /// `start` is given the supervisor's cell and answers with the linked child.
+    /// `start` receives the supervisor's cell and returns the linked child.
     pub fn new<F, R, E>(name: &'static str, start: F) -> Self
     where
         F: Fn(ActorCell) -> R + Send + Sync + 'static,
@@ -61,20 +61,20 @@ impl Child {
     }
 }
 
-/// The actor; see the module.
+/// An actor that starts its children and restarts them when they fail.
 pub struct Supervisor;
 
-/// What a supervisor is started with.
+/// A supervisor's start arguments.
 pub struct Plan {
     /// For logs and `actor_restarts_total{actor}`.
     pub name: &'static str,
-    /// What is restarted.
+    /// The restart strategy.
     pub strategy: Strategy,
-    /// In the order of their dependency.
+    /// In dependency order.
     pub children: Vec<Child>,
 }
 
-/// What a supervisor knows.
+/// A supervisor's state.
 pub struct Supervision {
     plan: Plan,
     running: Vec<Option<ActorCell>>,
@@ -91,7 +91,7 @@ impl Actor for Supervisor {
 
     async fn pre_start(&self, myself: ActorRef<Never>, plan: Plan) -> Result<Supervision, ActorProcessingErr> {
         for child in &plan.children {
-            // There at 0 from the start: the first rise of a series that was not there yet is no rise to Prometheus.
+            // Export 0 from the start, because Prometheus does not see the first increase of a new series.
             metrics::counter!("tandem_actor_restarts_total", "actor" => child.name).increment(0);
         }
         let mut state = Supervision { running: Vec::new(), restarts: VecDeque::new(), plan };

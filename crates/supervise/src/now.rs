@@ -1,4 +1,4 @@
-//! Where actors read the clocks: nowhere else. The monotonic one is the runtime's, so that simulated time drives it.
+//! The only place where actors read the clocks. The monotonic clock is the runtime's, so simulated time drives it.
 
 use clock::{Instant, Now, Wall};
 use std::sync::OnceLock;
@@ -8,11 +8,11 @@ use tokio::time::Instant as Monotonic;
 /// A year: longer than any call.
 const ORIGIN_AT_MICROS: u64 = 365 * 24 * 3_600 * 1_000_000;
 
-/// What a simulation makes of the clocks.
+/// A simulation's transformation of the clocks.
 static VIEW: OnceLock<fn(Now) -> Now> = OnceLock::new();
 
-/// Has [`now`] say what `view` makes of the true time, in the whole process: so a simulation gives each of its machines clocks of its
-/// own. The first one stays.
+/// Makes [`now`] return the real time transformed by `view`, process-wide, so that a simulation can give each machine
+/// its own clocks. Only the first call has an effect.
 pub fn see_clocks_through(view: fn(Now) -> Now) {
     let _ = VIEW.set(view);
 }
@@ -22,7 +22,7 @@ pub fn see_clocks_through(view: fn(Now) -> Now) {
 pub fn now() -> Now {
     static ORIGIN: OnceLock<Monotonic> = OnceLock::new();
     let elapsed = ORIGIN.get_or_init(Monotonic::now).elapsed();
-    // The origin lies far behind zero: a call that is taken over was answered long before this process began.
+    // Start far from zero, because a call that is taken over was answered long before this process started.
     let mono = Instant::from_micros(ORIGIN_AT_MICROS + u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX / 2));
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = Now { mono, wall: Wall(u64::try_from(wall.as_millis()).unwrap_or(u64::MAX)) };

@@ -1,16 +1,16 @@
-//! Tasks of actors. The runtime tells nobody that a task has panicked, and ractor calls `post_stop` only where an actor was stopped in
-//! good order: a loop that reads a socket could end unseen, or go on beside its successor.
+//! Background tasks of actors. The runtime does not report a task's panic, and ractor calls `post_stop` only on an
+//! orderly stop, so a socket loop could otherwise die unnoticed or keep running alongside its successor.
 
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use std::future::Future;
 use std::pin::Pin;
 use tokio::task::JoinHandle;
 
-/// A task that ends with whoever holds this, however that ends, and whose own end is told.
+/// A task that is aborted when this handle is dropped, and that reports its own exit.
 pub struct Task(JoinHandle<()>);
 
 impl Task {
-    /// Runs `task`, and hands to `ended` why it is over: its own words, or that it panicked.
+    /// Runs `task` and calls `ended` with the exit reason: the task's result, or that it panicked.
     pub fn spawn(
         task: impl Future<Output = String> + Send + 'static,
         ended: impl FnOnce(String) + Send + 'static,
@@ -22,15 +22,15 @@ impl Task {
         }))
     }
 
-    /// Ends it, and returns when it has ended.
+    /// Aborts the task and waits for it to finish.
     pub async fn stop(&mut self) {
         self.0.abort();
         self.ended().await;
     }
 
-    /// Returns when it has ended, by itself or not.
+    /// Waits for the task to finish, for any reason.
     pub async fn ended(&mut self) {
-        // A handle answers once.
+        // A join handle can only be awaited to completion once.
         if !self.0.is_finished() {
             let _ = (&mut self.0).await;
         }
@@ -56,13 +56,13 @@ impl<F: FnOnce(String)> Drop for Telling<F> {
     }
 }
 
-/// A task for [`tasked`]; its end, however it comes, is the failure of its actor.
+/// A task for [`tasked`]. Any exit fails its actor.
 pub type Work = Pin<Box<dyn Future<Output = String> + Send>>;
 
 /// An actor around one long-running task: it lives as long as the task and takes no messages.
 struct Tasked;
 
-/// Tells why the task has ended.
+/// Reports why the task ended.
 struct Ended(String);
 
 /// Runs the task under a supervisor until the actor is stopped.
