@@ -1,17 +1,17 @@
-//! One alarm an actor: a wheel of deadlines that wakes calls, instead of a task or a runtime timer for each.
+//! Timers for calls: a timing wheel with one timer per actor, instead of a task or runtime timer for each.
 //!
-//! Alarms are late by at most one [`TICK`] and never early. A call arms only what lies before the alarm that it has;
-//! when that rings and nothing is due, the call arms anew. So a message that moves a deadline back costs nothing here.
+//! Timers fire at most one [`TICK`] late and never early. A call only arms a deadline earlier than its current one, and
+//! re-arms if nothing is due when that fires. Postponing a deadline therefore costs nothing here.
 
 use clock::Instant;
 use parking_lot::Mutex;
 use std::time::Duration;
 
-/// The grain.
+/// The timer resolution.
 pub const TICK: Duration = Duration::from_millis(10);
-/// Slots of one turn: 40.96 s. Later deadlines go round again.
+/// Slots per rotation, covering 40.96 s. Later deadlines go round again.
 const SLOTS: usize = 4096;
-/// Lists that have rung and are kept for slots that have none, and the entries for which one of them has room at most.
+/// The number of emptied slot lists kept for reuse, and their maximum capacity.
 const SPARE: usize = 64;
 const USUAL: usize = 64;
 
@@ -22,41 +22,41 @@ struct Entry<T> {
 
 struct Wheel<T> {
     slots: Vec<Vec<Entry<T>>>,
-    /// The first tick that has not rung yet.
+    /// The first tick that has not fired yet.
     next: u64,
     armed: usize,
-    /// The last one has rung just now, and is in the caches.
+    /// Emptied lists for reuse. The last one was just used and is still in the CPU cache.
     spare: Vec<Vec<Entry<T>>>,
 }
 
-/// Wheels that share the alarms, so that few of those who arm meet at one.
+/// The number of wheels; sharding reduces lock contention.
 const WHEELS: usize = 4;
 
-/// Shared by those who arm and the one that turns them.
+/// The timer wheels, shared by the actors that arm timers and the task that advances them.
 pub struct Alarms<T>([Mutex<Wheel<T>>; WHEELS]);
 
 impl<T> Alarms<T> {
-    /// Without any, from `now` on.
+    /// Creates empty wheels starting at `now`.
     #[must_use]
     pub fn new(now: Instant) -> Self {
         Self([0; WHEELS].map(|_| Mutex::new(Wheel::new(now))))
     }
 
-    /// Rings for `who` at `deadline`.
+    /// Arms a timer for `who` at `deadline`.
     pub fn arm(&self, deadline: Instant, who: T) {
-        // The last digits of a deadline are as good as any chance.
+        // The low digits of a deadline are random enough.
         let wheel = usize::try_from(deadline.as_micros() % WHEELS as u64).unwrap_or(0);
         self.0[wheel].lock().arm(deadline, who);
     }
 
-    /// Everyone whose deadline has passed.
+    /// Advances the wheels and returns the owners of all expired timers.
     pub fn turn(&self, now: Instant) -> Vec<T> {
         let mut due = Vec::new();
         self.0.iter().for_each(|wheel| wheel.lock().turn(now, &mut due));
         due
     }
 
-    /// How many alarms are set.
+    /// The number of armed timers.
     #[must_use]
     pub fn armed(&self) -> usize {
         self.0.iter().map(|wheel| wheel.lock().armed).sum()
@@ -74,7 +74,7 @@ impl<T> Wheel<T> {
     }
 
     fn put(&mut self, entry: Entry<T>) {
-        // Rounded up, so that nobody is woken before the deadline.
+        // Round up, so that no timer fires early.
         let at = (tick(entry.deadline) + 1).clamp(self.next, self.next + SLOTS as u64 - 1);
         let list = &mut self.slots[slot(at)];
         if list.capacity() == 0

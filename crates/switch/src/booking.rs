@@ -1,4 +1,4 @@
-//! What calls have cost comes into the ledger of the accounts: the way of the records there.
+//! Connects CDR storage to the account ledger, so that call charges are posted.
 
 use crate::calls::Calls;
 use crate::cdr::{Booked, Heard, Ledger, Scale};
@@ -13,7 +13,7 @@ use rating::Deal;
 use routing::View;
 use std::collections::BTreeMap;
 
-/// [`ledger::cost`], by the tables of a view.
+/// [`ledger::cost`] with a view's tables.
 pub(crate) fn cost(view: &View, deal: &Deal, duration_ms: u64, at: Wall) -> Option<Money> {
     ledger::cost(view.tables(), deal, duration_ms, at)
 }
@@ -39,7 +39,7 @@ impl Ledger for Calls {
             let amount = cost(&view, deal, row.duration_ms, row.started)?;
             let payer = &deal.payer;
             if !calendars.contains_key(payer) {
-                // One that was taken out of the tables meanwhile pays by UTC.
+                // An account deleted in the meantime uses UTC.
                 let zone = view.account(payer).and_then(|account| account.timezone.as_deref());
                 calendars.insert(payer.clone(), Calendar::of(zone));
             }

@@ -1,7 +1,7 @@
-//! Calls: the directory that finds them, one actor each, and the shards that supervise them.
+//! Calls: the directory that finds them, one actor per call, and the supervisor shards.
 //!
-//! A call is temporary: it is never restarted in place. When its actor panics, its shard brings the last checkpoint back
-//! for one purpose only, to clear both legs, free what it held and close its record with `internal_error`.
+//! A call is never restarted in place. If its actor panics, its supervisor restores the last checkpoint only to clear
+//! both legs, free its resources and close its CDR with `internal_error`.
 
 mod actor;
 pub(crate) mod between;
@@ -50,26 +50,26 @@ use std::time::Duration;
 use tokio::task::coop::unconstrained;
 use trace::{CallTrace, Ladder, LiveCalls};
 
-/// Supervisors of calls in this node.
+/// The number of call supervisors per node.
 const SHARDS: usize = 16;
 
-/// The calls of this node, and what they need: `here` for whoever works on them.
+/// This node's calls and their dependencies. Code that works on calls refers to it as `here`.
 pub struct Calls {
-    /// Who owns which message.
+    /// Maps messages to calls.
     pub directory: Directory,
-    /// Wakes them.
+    /// The calls' timers.
     pub(crate) alarms: Alarms<CallId>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) contexts: Arc<Contexts>,
     pub(crate) effects: Arc<CallEffects>,
-    /// The states of calls at their backups, here and elsewhere.
+    /// Checkpoints sent to standby nodes, and those held for other nodes.
     pub(crate) replication: Replication,
     pub(crate) takeover: Takeover,
     /// New calls that were passed to other nodes.
     pub(crate) elsewhere: Arc<Elsewhere>,
-    /// Whether the process has just stood still.
+    /// Detects whether the process has just stalled.
     pub(crate) stall: Arc<Stall>,
-    /// The node ends, and takes no new calls.
+    /// The node is shutting down and accepts no new calls.
     pub(crate) stopping: AtomicBool,
     /// The node is about to close its connections: new calls over them are not passed to other nodes either.
     pub(crate) closing: AtomicBool,
@@ -77,19 +77,19 @@ pub struct Calls {
     limit: usize,
 }
 
-/// Why an INVITE begins no call.
+/// Why an INVITE does not create a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoCall {
-    /// As many calls as the node may carry.
+    /// The node's call limit is reached.
     Full,
-    /// Its supervisor is just starting anew.
+    /// The call's supervisor is restarting.
     NoSupervisor,
-    /// This node has no shard of the cluster yet, or none any more.
+    /// This node owns no cluster shard, either yet or any more.
     NoShard,
 }
 
 impl Calls {
-    /// For at most `limit` calls at once. `kept` are those that this node keeps for others.
+    /// Allows at most `limit` concurrent calls. `kept` stores the checkpoints held for other nodes.
     pub(crate) fn new(
         limit: usize,
         contexts: Arc<Contexts>,
@@ -113,10 +113,11 @@ impl Calls {
         }
     }
 
-    /// Whether new calls are taken.
+    /// Checks whether new calls are accepted.
     ///
     /// # Errors
-    /// Why not, in a word for `tandem_sip_rejected_total{reason}`. A call that could leave no record is not begun.
+    /// The reason, as a label for `tandem_sip_rejected_total{reason}`. A call is rejected if its CDR could not be
+    /// stored.
     pub fn takes_new(&self) -> Result<(), &'static str> {
         if self.stopping.load(Ordering::Relaxed) {
             return Err("stopping");
@@ -130,40 +131,42 @@ impl Calls {
         if self.effects.records.stores() { Ok(()) } else { Err("no_records") }
     }
 
-    /// Calls that are not over, those among them that have left and whose media still goes on here.
+    /// The number of active calls, including moved calls whose media is still relayed here.
     #[must_use]
     pub fn carried(&self) -> usize {
         let in_part = |part| self.directory.part(part).iter().filter(|(_, call)| call.slot.holds_any()).count();
         (0..self.directory.parts()).map(in_part).sum()
     }
 
-    /// Calls of other nodes that signal through the sockets of this one. `None` if a node that is up does not answer, or
-    /// runs a release that cannot tell.
+    /// Calls of other nodes that signal through the sockets of this one. `None` if a node that is up does not answer,
+    /// or runs a release that cannot tell.
     pub async fn dependents(&self) -> Option<u64> {
         let (dependents, is_complete) = dependents::ask(self).await;
         is_complete.then_some(dependents.calls)
     }
 
-    /// Channels of a trunk that are held by calls of nodes that are gone, whose parties have not said yet that they go on: some of
-    /// those calls may have ended when their node did.
+    /// A trunk's channels held by calls of failed nodes whose parties have not yet confirmed the takeover. Some of
+    /// those calls may have ended with their node.
     #[must_use]
     pub fn unsure(&self, trunk: &str) -> usize {
         self.takeover.unsure(self, trunk)
     }
 
-    /// Forgets a call, and gives back whatever it still holds: nothing, unless it failed. For whoever is in no turn of any call.
+    /// Removes a call and releases anything it still holds, which is nothing unless it failed. Must not be called
+    /// within any call's turn.
     pub(crate) fn forget(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
         self.forget_in_turn(id, slot, &mut slot.turn().memory.trace);
     }
 
-    /// The same of a call that has failed and cannot be cleared. Its record ends now: a restart would charge for all the time until then.
+    /// Removes a failed call that cannot be cleared. Its CDR ends now; otherwise it would be charged until the next
+    /// restart.
     fn give_up(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
-        // As long as the call is here its record counts as that of a call that goes on.
+        // Remove it first, because the CDR of a call in the directory counts as live.
         self.forget(id, slot);
         self.effects.records.abandon(id);
     }
 
-    /// [`Self::forget`] in a turn of the call.
+    /// Like [`Self::forget`], from within the call's own turn.
     fn forget_in_turn(self: &Arc<Self>, id: CallId, slot: &CallSlot, trace: &mut CallTrace) {
         self.directory.remove(id);
         self.replication.release(self, id, slot);
@@ -171,7 +174,7 @@ impl Calls {
         self.effects.traces.over(id, trace, supervise::now().mono);
     }
 
-    /// Begins the call of an initial INVITE, which is known by `request` whichever way it comes.
+    /// Creates the call for an initial INVITE. `request` identifies the INVITE regardless of its path.
     ///
     /// # Errors
     /// [`NoCall`].
@@ -188,7 +191,7 @@ impl Calls {
             let id = chance::with(|random| self.cluster.mint(random)).ok_or(NoCall::NoShard)?;
             Ok((id, self.spawn(id, keys)?))
         })?;
-        // One that is lost is sent again.
+        // A dropped message is retransmitted.
         call.hand(self, id, CallMessage::Sip { bytes, flow }, handling);
         Ok(())
     }
@@ -198,7 +201,7 @@ impl Calls {
         let call = ::call::Call::new(id, chance::seed(), supervise::now());
         let slot = Arc::new(CallSlot::beginning(keys, call));
         let whose = Whose { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
-        // The actor waits for nothing before it begins, so it needs no task that begins it.
+        // The actor's startup never waits, so it is polled inline instead of in a task.
         let begun =
             pin!(unconstrained(ActorRuntime::spawn_linked(None, CallActor, (whose, Beginning::Invite), supervisor)));
         match begun.poll(&mut Context::from_waker(Waker::noop())) {
@@ -207,8 +210,8 @@ impl Calls {
         }
     }
 
-    /// Takes a call over from a node that is gone, which carried it last at `alive`. It comes back as an error where it cannot be
-    /// carried here; a call that is here already stays as it is.
+    /// Takes over a call from a failed node, which last carried it at `alive`. Returns the slot as an error if the call
+    /// cannot be carried here. An existing call is left unchanged.
     pub(crate) fn adopt(
         self: &Arc<Self>,
         id: CallId,
@@ -229,7 +232,8 @@ impl Calls {
         }
     }
 
-    /// Which lines take part in calls here, and how. Waits for calls that take a turn: for a thread that may block.
+    /// Reports each SIP user in a call here, with its state. Waits for calls that are in a turn, so use a thread that
+    /// may block.
     pub(crate) fn lines(&self, mut see: impl FnMut(&str, Engaged)) {
         for (_, call) in (0..self.directory.parts()).flat_map(|part| self.directory.part(part)) {
             if matches!(call.slot.stage(), Stage::Live | Stage::Leaving) {
@@ -239,7 +243,7 @@ impl Calls {
         }
     }
 
-    /// Up to `limit` calls as they are now. A call that does not answer in time is left out.
+    /// Summaries of up to `limit` calls. A call that does not respond in time is omitted.
     pub async fn show(&self, limit: usize) -> Vec<::call::Summary> {
         let mut out = Vec::new();
         for (_, call) in self.directory.some(limit) {
@@ -250,18 +254,18 @@ impl Calls {
         out
     }
 
-    /// One call as it is now.
+    /// The current summary of one call.
     pub async fn show_one(&self, id: CallId) -> Option<::call::Summary> {
         ask(self.directory.find(id)?.actor()?).await
     }
 
-    /// What explains a call that is here, as far as anything is kept of it.
+    /// The SIP trace of a local call, if one is kept.
     #[must_use]
     pub fn ladder(&self, id: CallId) -> Option<Ladder> {
         self.effects.traces.live(&self.directory.find(id)?.slot().turn().memory.trace)
     }
 
-    /// Ends a call; `false` if there is none of that name.
+    /// Ends a call; returns `false` if there is none with this ID.
     pub fn hangup(&self, id: CallId, reason: &'static str) -> bool {
         let place = self.directory.find(id);
         let call = place.as_ref().and_then(Place::actor);
@@ -276,7 +280,7 @@ impl LiveCalls for Calls {
 
     fn each(&self, part: usize, see: &mut dyn FnMut(&mut CallTrace)) {
         for (_, call) in self.directory.part(part) {
-            // One that takes a turn is not quiet.
+            // A call that is in a turn is not idle, so skip it.
             if let Some(mut turn) = call.slot.try_turn() {
                 see(&mut turn.memory.trace);
             }
@@ -297,7 +301,7 @@ fn shard_of(id: CallId) -> usize {
     usize::try_from(id.call >> 32).unwrap_or(0) % SHARDS
 }
 
-/// The supervision plan: the clock that turns the wheel, and the shards.
+/// The supervision plan: the timer task and the call supervisors.
 pub(crate) fn plan(here: &Arc<Calls>) -> Plan {
     let mut children = Vec::new();
     let shared = Arc::clone(here);
@@ -317,17 +321,17 @@ pub(crate) fn plan(here: &Arc<Calls>) -> Plan {
     Plan { name: "calls", strategy: Strategy::OneForOne, children }
 }
 
-/// What a shard tells of itself: where new calls are linked.
+/// Registers a supervisor shard, under which new calls are linked.
 fn install(calls: &Calls, index: usize, cell: ActorCell) {
     *calls.shards[index].lock() = Some(cell);
 }
 
-/// Ends every call, for an orderly stop: each gets its BYE and its record.
+/// Ends every call for an orderly shutdown; each gets its BYE and its CDR.
 pub(crate) fn hangup_all(calls: &Calls, reason: &'static str) {
     for (_, call) in calls.directory.some(usize::MAX) {
         call.tell(CallMessage::Input(Box::new(::call::Input::Hangup { reason })));
     }
 }
 
-/// Why a call supervisor could not start.
+/// The result of starting a call supervisor.
 type Spawned = Result<ActorCell, Error>;

@@ -1,7 +1,7 @@
-//! Chance, for the names, tags and branches of calls: nobody must be able to foretell one.
+//! Unpredictable random numbers for call IDs, tags and branches.
 //!
-//! Each thread has a generator of its own, so that no call waits for another. The system seeds them; a simulation replaces what the system
-//! says, and its runs can be repeated.
+//! Each thread has its own generator, so calls never wait for each other. The operating system seeds them; a simulation
+//! replaces that source to make its runs repeatable.
 
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -11,12 +11,12 @@ thread_local! {
     static GENERATOR: RefCell<StdRng> = RefCell::new(StdRng::from_os_rng());
 }
 
-/// Draws from the generator of this thread. `draw` must not draw by another way.
+/// Runs `draw` with this thread's generator. `draw` must not call this module again.
 pub(crate) fn with<R>(draw: impl FnOnce(&mut StdRng) -> R) -> R {
     GENERATOR.with_borrow_mut(draw)
 }
 
-/// For what is spread or named by a number.
+/// A random number for seeds and identifiers.
 #[must_use]
 pub(crate) fn seed() -> u64 {
     with(|random| random.random())

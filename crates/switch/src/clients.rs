@@ -1,4 +1,4 @@
-//! Requests of our own that belong to no call: OPTIONS to gateways, REGISTER to carriers.
+//! Requests that we originate outside any call: OPTIONS to gateways and REGISTER to carriers.
 
 use crate::contexts::Contexts;
 use crate::outlet::Outlet;
@@ -13,31 +13,31 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// What every branch of such a request begins with; a call's never does.
+/// The branch prefix of these requests; no call's branch has it.
 const PREFIX: &str = "z9hG4bKc-";
-/// Responses of one request that may wait: provisional ones and copies.
+/// Maximum queued responses per request, for provisionals and retransmissions.
 const RESPONSES: usize = 8;
 
-/// See the module.
+/// The client transactions for requests outside calls.
 pub(crate) struct Clients {
-    /// The requests that wait for an answer, by branch.
+    /// The requests awaiting a response, by branch.
     waiting: Mutex<FxHashMap<Box<str>, mpsc::Sender<Message>>>,
     last: AtomicU64,
     pub(crate) outlet: Arc<Outlet>,
     contexts: Arc<Contexts>,
 }
 
-/// No answer came, or the request could not be sent.
+/// No response arrived, or the request could not be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct NoAnswer;
 
 impl Clients {
-    /// With nothing on its way.
+    /// Creates an instance with no pending requests.
     pub(crate) fn new(outlet: Arc<Outlet>, contexts: Arc<Contexts>) -> Self {
         Self { waiting: Mutex::default(), last: AtomicU64::new(0), outlet, contexts }
     }
 
-    /// A branch that no request of this process had before. `seed` keeps strangers from guessing it.
+    /// A branch that is unique within this process. `seed` makes it unguessable.
     pub(crate) fn branch(&self, seed: u64) -> String {
         format!("{PREFIX}{:x}-{seed:x}", self.last.fetch_add(1, Ordering::Relaxed))
     }
@@ -47,7 +47,7 @@ impl Clients {
         branch.starts_with(PREFIX.as_bytes())
     }
 
-    /// Hands a response to whoever waits; `false` if nobody does.
+    /// Passes a response to its pending request; returns `false` if there is none.
     pub(crate) fn deliver(&self, message: Message) -> bool {
         let Some(via) = message.top_via() else { return false };
         let waiting = self.waiting.lock().get(via.branch()).cloned();
@@ -91,7 +91,7 @@ impl Clients {
     }
 }
 
-/// Takes the branch out of the table however the wait ends.
+/// Removes the branch from the table when the wait ends, for any reason.
 struct Waiting<'a> {
     clients: &'a Clients,
     branch: &'a str,

@@ -1,7 +1,7 @@
-//! This node among the others: which shards it acts for, whose a call is, and the way to whoever that is.
+//! This node's view of the cluster: which shards it acts for, which node has a call, and how to reach that node.
 //!
-//! A node without a mesh is a cluster of one and goes the same ways. Nothing is decided here that `routing` or `mesh`
-//! decides; nobody waits here but who asks another node.
+//! A node without a mesh is a cluster of one and uses the same code paths. Decisions that belong to `routing` or `mesh`
+//! are not made here, and only queries to other nodes wait.
 
 mod absence;
 pub(crate) mod body;
@@ -42,53 +42,54 @@ use std::time::Duration;
 pub struct Cluster {
     tables: tables::Handle,
     mesh: Option<mesh::Handle>,
-    /// Where new calls may be named.
+    /// The shards in which new call IDs may be generated.
     minting: ArcSwap<Minting>,
-    /// The same as it was when there was a shard last, also in an earlier life: a name of then is this node's for ever.
+    /// The last non-empty value of `minting`, possibly from an earlier incarnation. IDs from those epochs belong to
+    /// this node permanently.
     minted: ArcSwap<Minting>,
-    /// When this was made.
+    /// When this value was created.
     began: Instant,
     epochs: absence::Epochs,
-    /// Whose shards were looked at last, and in which version of the cluster.
+    /// The node ID and cluster version at the last refresh.
     refreshed: Mutex<Option<(NodeId, u64)>>,
-    /// It has acted for a shard since.
+    /// Whether the node has acted for a shard since it started.
     settled: AtomicBool,
-    /// Until then no lease counts, in microseconds.
+    /// The lease is treated as invalid until this time, in microseconds.
     doubtful_until: AtomicU64,
     solitude: Solitude,
     pub(crate) reach: reach::Reach,
 }
 
-/// What this node may go by.
+/// The state of this node's lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lease {
-    /// It acts for its shards.
+    /// The node acts for its shards.
     Held,
-    /// Not just now: whoever can wait does.
+    /// Briefly lost; work that can wait does.
     Lost,
-    /// Not for long: it goes on alone.
+    /// Lost for a long time; the node is isolated and continues alone.
     Alone,
 }
 
-/// Longer than any lease runs.
+/// The duration for which a lease is distrusted; longer than any lease lasts.
 const DOUBT: Duration = Duration::from_secs(1);
 
-/// A node that cannot get a lease counts as settled after this: it goes on from its last tables.
+/// A node that cannot get a lease counts as settled after this time and continues with its last tables.
 pub(crate) const SETTLE: Duration = Duration::from_secs(10);
 
-/// Where somebody who is placed by a shard is looked for.
+/// Which node handles an item placed by shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Whose {
-    /// This node acts for it, or is left alone and serves whoever comes.
+    /// This node acts for the shard, or is isolated and serves all requests.
     Ours,
     /// Another node owns it.
     Of(NodeId),
-    /// This node owns it but may not act just now, or nobody owns it.
+    /// This node owns it but may not act right now, or it has no owner.
     Nobody,
 }
 
 impl Cluster {
-    /// Of a node with these tables; without a mesh it is alone.
+    /// Creates the view for a node with these tables. Without a mesh it is standalone.
     pub(crate) fn new(tables: tables::Handle, mesh: Option<mesh::Handle>) -> Self {
         let (replicated, began) = (tables.cluster(), supervise::now().mono);
         let returned = replicated.members().len() > 1;
@@ -109,7 +110,7 @@ impl Cluster {
         cluster
     }
 
-    /// The mesh, unless this node is alone.
+    /// The mesh, unless this node is standalone.
     #[must_use]
     pub const fn mesh(&self) -> Option<&mesh::Handle> {
         self.mesh.as_ref()
@@ -121,19 +122,20 @@ impl Cluster {
         self.tables.cluster()
     }
 
-    /// This node's number; 0 before it has one.
+    /// This node's ID; 0 before it has one.
     #[must_use]
     pub fn me(&self) -> NodeId {
         self.mesh.as_ref().map_or(1, mesh::Handle::me)
     }
 
-    /// This node's life; 0 before it has begun.
+    /// This node's incarnation; 0 before it has started.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.mesh.as_ref().map_or(1, mesh::Handle::incarnation)
     }
 
-    /// A name for a new call that nobody can guess, in a shard of this node, or one that it had; nothing if it never had any.
+    /// Generates an unguessable ID for a new call, in a current or former shard of this node. `None` if it never had
+    /// one.
     pub(crate) fn mint(&self, random: &mut impl Rng) -> Option<CallId> {
         let now = supervise::now().mono;
         let picked = self.minting.load().pick(random, now);
@@ -141,18 +143,19 @@ impl Cluster {
         Some(CallId { shard, epoch, call: random.random() })
     }
 
-    /// Whether new calls are this node's to name: it has shards, or had some, and nobody else is heard who could take the calls.
+    /// Whether this node may create calls: it has shards, or had some and no other node that could take the calls is
+    /// reachable.
     #[must_use]
     pub fn names_calls(&self) -> bool {
         !self.minting.load().shards().is_empty() || (!self.minted.load().shards().is_empty() && !self.has_others())
     }
 
-    /// Looks anew at which shards are this node's. A node that has lost sight of the others goes on in those that it had:
-    /// what it names is its own in any case.
+    /// Recomputes this node's shards. An isolated node continues with those it had, since the IDs it generates are its
+    /// own in any case.
     pub(crate) fn refresh(&self) {
         let (now, me) = (supervise::now().mono, self.me());
         let mut refreshed = self.refreshed.lock();
-        // Read under the lock: whoever had an older version and was overtaken would put it back, and nobody would look again.
+        // Read under the lock, or a slower thread could restore an older version that would never be refreshed.
         let replicated = self.replicated();
         if *refreshed != Some((me, replicated.version)) {
             self.follow_shards(me, &replicated, now);
@@ -183,8 +186,8 @@ impl Cluster {
         self.epochs.follow(replicated, now);
     }
 
-    /// Whether this node has taken its place: it has acted for a shard since its start, or has waited for that in vain. Before
-    /// that it would send phones away.
+    /// Whether this node has finished starting: it has acted for a shard, or timed out waiting to. Before that it would
+    /// reject phones.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         if !self.settled.load(Ordering::Relaxed) {
@@ -196,19 +199,20 @@ impl Cluster {
         self.settled.load(Ordering::Relaxed) || self.rests()
     }
 
-    /// Whether this node has not taken its place yet, and will in a moment.
+    /// Whether this node is still starting and will be settled shortly.
     pub(crate) fn is_starting(&self) -> bool {
         !self.is_settled() && supervise::now().mono.since(self.began) <= SETTLE
     }
 
-    /// Whether it was drained before it was started, and has no place to wait for. What its last life has left is closed and charged all the same.
+    /// Whether the node was drained before it started, and so has no shards to wait for. Its previous incarnation's
+    /// calls are still closed and charged.
     fn rests(&self) -> bool {
         let is_drained = |member: &Member| member.liveness == Liveness::Draining;
         self.replicated().member(self.me()).is_some_and(is_drained) && supervise::now().mono.since(self.began) > SETTLE
     }
 
-    /// Who is asked next for a call that is not in this node's directory: each node that may have it, in turn, and its shard's
-    /// owner at the end, who answers for its absence. Nobody if that is this node, or if it is not heard.
+    /// The next node to try for a call that is not in this node's directory: each node that may have it, and finally
+    /// the shard's owner, which can confirm its absence. `None` if that is this node or is unreachable.
     pub(crate) fn next_holder(&self, id: CallId, tried: &[NodeId]) -> Option<NodeId> {
         let (me, replicated) = (self.me(), self.replicated());
         let shard = replicated.shard(id.shard);
@@ -219,14 +223,14 @@ impl Cluster {
         shard.owners_since(id.epoch).find(is_untried).or_else(host).or_else(|| shard.owner.filter(other))
     }
 
-    /// Whether a call that is in nobody's directory in reach may be somewhere all the same: its shard is acted for by a node that
-    /// is not heard, or by this one so recently that it may still be handed over.
+    /// Whether a call that no reachable node has may still exist: its shard belongs to an unreachable node, or came to
+    /// this one so recently that the call may still be handed over.
     pub(crate) fn may_be_somewhere(&self, id: CallId) -> bool {
         let now = supervise::now().mono;
         self.mesh.is_some() && !(self.acts_for(id.shard, now) && self.epochs.is_complete(id.shard, id.epoch, now))
     }
 
-    /// Who acts for a shard.
+    /// Which node acts for a shard.
     pub(crate) fn whose(&self, shard: u16, now: Instant) -> Whose {
         if self.acts_for(shard, now) {
             return Whose::Ours;
@@ -239,7 +243,7 @@ impl Cluster {
         }
     }
 
-    /// What this node may go by now.
+    /// The current state of this node's lease.
     pub(crate) fn lease(&self, now: Instant) -> Lease {
         match self.holds_lease(now) {
             true => Lease::Held,
@@ -248,14 +252,14 @@ impl Cluster {
         }
     }
 
-    /// Whether this node has lost the others, and goes on without them.
+    /// Whether this node is isolated and continuing without the others.
     #[must_use]
     pub fn is_alone(&self) -> bool {
-        // Whoever takes its tables anew has nothing to go on by.
+        // A node that is re-fetching its tables has no configuration to continue with.
         self.solitude.is_long() && self.mesh.as_ref().is_none_or(mesh::Handle::is_whole)
     }
 
-    /// Nodes that have a part in the limits of trunks, the dead among them.
+    /// The number of nodes that share the trunk limits, including failed ones.
     pub(crate) fn parts(&self) -> u32 {
         let carriers = self.replicated().members().values().filter(|member| !member.witness).count();
         u32::try_from(carriers).unwrap_or(u32::MAX).max(1)
@@ -267,33 +271,33 @@ impl Cluster {
         self.mesh.as_ref().is_none_or(|mesh| mesh.acts_for(shard, now) && !self.is_doubtful(now))
     }
 
-    /// A number for the shards that this node acts for now: the same for the same shards. They change with its lease, with
-    /// their owners, and when the wait for a former owner is over.
+    /// A hash of the shards that this node currently acts for. The set changes with its lease, with ownership, and when
+    /// the wait for a previous owner ends.
     pub(crate) fn acting(&self, now: Instant) -> u64 {
         let mut sum = FxHasher::default();
         (0..SHARDS).filter(|shard| self.acts_for(*shard, now)).for_each(|shard| sum.write_u16(shard));
         sum.finish()
     }
 
-    /// Tells the shards that this node owns from others, as the tables are now.
+    /// A predicate for the shards that this node currently owns.
     pub fn owned(&self) -> impl Fn(u16) -> bool + use<> {
         let (me, replicated) = (self.me(), self.replicated());
         move |shard| replicated.shard(shard).owner == Some(me)
     }
 
-    /// Whether any shard is a node's still.
+    /// Whether a node still owns any shard.
     #[must_use]
     pub fn owns_any(&self, node: NodeId) -> bool {
         self.replicated().shards().iter().any(|shard| shard.owner == Some(node))
     }
 
-    /// Whether a node is heard.
+    /// Whether a node is reachable.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
         self.mesh.as_ref().map_or(node == 1, |mesh| mesh.is_up(node))
     }
 
-    /// Whether another node is there that carries calls.
+    /// Whether another node that carries calls is up.
     pub(crate) fn has_others(&self) -> bool {
         let (me, replicated) = (self.me(), self.replicated());
         replicated.members().values().any(|member| member.id != me && member.carries() && self.is_up(member.id))
@@ -312,48 +316,50 @@ impl Cluster {
         self.reach.says(self.me(), |report| report.is_lost)
     }
 
-    /// Whether this node is about to get its place, or to reach those who take its calls while it drains: until then it would send
-    /// everybody away.
+    /// Whether this node is about to get its shards or, if draining, to reach the nodes that take its calls. Until then
+    /// it would reject every request.
     pub(crate) fn is_entering(&self) -> bool {
         let is_due =
             |member: &Member| !member.witness && (member.liveness != Liveness::Draining || !self.reaches_others());
         self.replicated().member(self.me()).is_some_and(is_due) && !self.is_settled()
     }
 
-    /// Whether another node that carries calls can be given one.
+    /// Whether a call can be forwarded to another node that carries calls.
     fn reaches_others(&self) -> bool {
         let (replicated, peers) = (self.replicated(), self.mesh.as_ref().map(mesh::Handle::peers).unwrap_or_default());
         let carries = |node: NodeId| replicated.member(node).is_some_and(Member::carries);
         peers.iter().any(|peer| peer.is_up() && peer.linked && carries(peer.id))
     }
 
-    /// Whether a node is held to be dead: one that was not heard yet, or not for a moment, is not.
+    /// Whether a node is considered dead. One that has not been reached yet, or is only briefly silent, is not.
     #[must_use]
     pub fn is_dead(&self, node: NodeId) -> bool {
         let Some(mesh) = &self.mesh else { return node != 1 };
         mesh.peers().iter().any(|peer| peer.id == node && peer.state == State::Dead)
     }
 
-    /// Sends a parcel; `false` if it could not even be queued. Never waits.
+    /// Sends an inter-node message without waiting; returns `false` if it could not be queued.
     pub(crate) fn tell(&self, to: NodeId, kind: Kind, body: Bytes) -> bool {
         self.mesh.as_ref().is_some_and(|mesh| mesh.tell(to, Parcel { kind, body }).is_ok())
     }
 
-    /// Asks another node what is alive there; its [`QueryHandler`] answers. Both are at most [`mesh::LARGEST`] bytes.
+    /// Queries another node's live state, which its [`QueryHandler`] answers. Query and response are each at most
+    /// [`mesh::LARGEST`] bytes.
     ///
     /// # Errors
-    /// Why there is no answer. [`mesh::Error::TimedOut`] does not say that the question was not taken.
+    /// The reason that there is no response. After [`mesh::Error::TimedOut`], the query may still have been processed.
     pub async fn question(&self, to: NodeId, body: Bytes, patience: Duration) -> Result<Bytes, mesh::Error> {
         let mesh = self.mesh.as_ref().ok_or(mesh::Error::Unreachable(to))?;
         mesh.ask(to, Parcel { kind: Kind::Query, body }, patience).await
     }
 
-    /// Asks another node.
+    /// Sends a query to another node and waits for the response.
     pub(crate) async fn ask(&self, to: NodeId, kind: Kind, body: Bytes, patience: Duration) -> Option<Bytes> {
         self.mesh.as_ref()?.ask(to, Parcel { kind, body }, patience).await.ok()
     }
 
-    /// Passes a SIP message on to a node that may have its call; `false` if it cannot be sent, or has gone round for too long.
+    /// Forwards a SIP message to a node that may have its call; returns `false` if it cannot be sent or has been
+    /// forwarded too often.
     pub(crate) fn carry(&self, to: NodeId, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let edge = if flow.edge == 0 { self.me() } else { flow.edge };
         let tried: Vec<NodeId> = tried.iter().copied().chain([self.me()]).collect();
@@ -362,7 +368,7 @@ impl Cluster {
         again && self.tell(to, Kind::Sip, carried.encode())
     }
 
-    /// Whether a flow leaves by a socket of another node.
+    /// Whether a flow uses another node's socket.
     #[must_use]
     pub(crate) fn is_elsewhere(&self, flow: &Flow) -> bool {
         flow.edge != 0 && flow.edge != self.me()
@@ -374,7 +380,7 @@ impl Cluster {
             && self.tell(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())
     }
 
-    /// What is left of this node's lease; nothing is said of a node that is alone and needs none.
+    /// The remaining lease time; `None` for a standalone node, which needs no lease.
     #[must_use]
     pub fn lease_remaining(&self, now: Instant) -> Option<Duration> {
         self.mesh.as_ref().map(|mesh| mesh.lease_remaining(now))
@@ -386,7 +392,8 @@ impl Cluster {
         self.mesh.as_ref().is_none_or(|mesh| mesh.holds_lease(now) && !self.is_doubtful(now))
     }
 
-    /// This machine may have been away, with its clock: a lease that was given before may have run out for everybody else.
+    /// Distrusts the lease for a while. The machine and its clock may have been paused, so the lease may have expired
+    /// for all other nodes.
     pub(crate) fn doubt_lease(&self, now: Instant) {
         self.doubtful_until.store((now + DOUBT).as_micros(), Ordering::Release);
     }

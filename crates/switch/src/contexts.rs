@@ -1,4 +1,4 @@
-//! What calls are decided by: the tables, what all nodes have agreed on, and our addresses.
+//! The inputs for call decisions: the tables, the cluster-wide settings and our addresses.
 
 use ::call::{Call, Context, Error, Locals, Settings};
 use clock::Now;
@@ -6,7 +6,7 @@ use routing::View;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
-/// See the module.
+/// Builds the `Context` in which calls run.
 pub(crate) struct Contexts {
     pub(crate) tables: tables::Handle,
     settings: OnceLock<Settings>,
@@ -14,20 +14,21 @@ pub(crate) struct Contexts {
 }
 
 impl Contexts {
-    /// Before the node takes part in its cluster.
+    /// Created before the node joins its cluster.
     pub(crate) fn new(tables: tables::Handle, locals: Arc<Locals>) -> Self {
         Self { tables, settings: OnceLock::new(), locals }
     }
 
-    /// The node takes part in its cluster. After a restart of its tree this is said again, and is the same.
+    /// Sets the settings once the node has joined its cluster. A supervision tree restart repeats this with the same
+    /// values.
     pub(crate) fn settle(&self, settings: Settings) {
         let _ = self.settings.set(settings);
     }
 
-    /// What all nodes have agreed on.
+    /// The cluster-wide settings.
     ///
     /// # Panics
-    /// Before the node takes part in its cluster; nothing that reads them is started before.
+    /// If called before the node has joined its cluster. No reader is started before that.
     pub(crate) fn settings(&self) -> &Settings {
         self.settings.get().expect("set before anything that reads it is started")
     }
@@ -36,13 +37,13 @@ impl Contexts {
         Context { view, settings: self.settings(), locals: &self.locals }
     }
 
-    /// Runs `with` on the tables as they are now.
+    /// Runs `with` on the current tables.
     pub(crate) fn with<R>(&self, with: impl FnOnce(&Context<'_>) -> R) -> R {
         with(&self.of(&self.tables.load()))
     }
 
-    /// The same for a call, which is decided by the tables of its first look until it is set up: what it chose by them must not meet
-    /// others half-way.
+    /// Like `with`, but pins a call to the tables it first saw until it is set up, so that setup never mixes two
+    /// revisions.
     pub(crate) fn with_pinned<R>(
         &self,
         pinned: &mut Option<Weak<View>>,
@@ -55,7 +56,7 @@ impl Contexts {
         }
         let view = self.tables.load();
         let known = pinned.as_ref();
-        // Almost always they are those of now: then no reference is counted, which all cores would share.
+        // Fast path: the pinned tables are current, which avoids a reference count contended by all cores.
         if known.is_some_and(|known| known.as_ptr() == Arc::as_ptr(&view)) {
             return with(&self.of(&view));
         }
@@ -67,10 +68,10 @@ impl Contexts {
         with(&self.of(&view))
     }
 
-    /// A call from its checkpoint, which is so old.
+    /// Restores a call from a checkpoint of the given age.
     ///
     /// # Errors
-    /// The checkpoint is not one of this version.
+    /// Fails if the checkpoint has another version.
     pub(crate) fn restore(&self, checkpoint: &[u8], age: Duration, now: Now) -> Result<Call, Error> {
         self.with(|context| Call::restore(checkpoint, age, context, now))
     }

@@ -1,13 +1,13 @@
-//! Counters of the hot path: plain atomics, handed to the metrics recorder once a second.
+//! Hot-path counters: plain atomics, published to the metrics recorder once per second.
 //!
-//! A labelled counter of the recorder costs a look-up each time; these cost one addition.
+//! A labelled recorder counter needs a lookup on each use; these need one addition.
 
 use memchr::memmem::Finder;
 use sip::Method;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Which way a message goes.
+/// A message's direction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Way {
     /// To us.
@@ -49,7 +49,7 @@ impl Default for Messages {
 }
 
 impl Messages {
-    /// One more. `code` is `None` for a request.
+    /// Counts a message. `code` is `None` for a request.
     pub fn count(&self, way: Way, method: Method, code: Option<u16>) {
         let row = METHODS.iter().position(|m| *m == method).unwrap_or(METHODS.len() - 1);
         let index = ((way as usize) * METHODS.len() + row) * CODES + usize::from(code.unwrap_or(0)).min(CODES - 1);
@@ -62,7 +62,7 @@ impl Messages {
         self.count(Way::Out, method, code);
     }
 
-    /// Hands everything to the recorder.
+    /// Publishes all counts to the recorder.
     pub fn publish(&self) {
         for (index, count) in self.counts.iter().enumerate() {
             let count = count.load(Ordering::Relaxed);
@@ -79,12 +79,12 @@ impl Messages {
     }
 }
 
-/// Counts a message that was thrown away.
+/// Counts a rejected message.
 pub(crate) fn reject(reason: &'static str) {
     metrics::counter!("tandem_sip_rejected_total", "reason" => reason).increment(1);
 }
 
-/// Made once: making it takes as long as finding.
+/// Built once, because building the finder costs as much as a search.
 static CSEQ: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(b"\r\nCSeq:"));
 
 /// Method and code of a message that we built: our own CSeq line is canonical, a copied one may not be.
@@ -100,7 +100,7 @@ fn describe(bytes: &[u8]) -> (Method, Option<u16>) {
     (method.unwrap_or(Method::Other), status(bytes))
 }
 
-/// The status of a response that we built: it always stands in the same place.
+/// The status code of a response that we built, which is always at the same offset.
 pub(crate) fn status(response: &[u8]) -> Option<u16> {
     std::str::from_utf8(response.get(8..11)?).ok()?.parse().ok()
 }

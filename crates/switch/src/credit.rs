@@ -1,9 +1,9 @@
-//! Money of accounts on this node: what calls reserve of it, and how more comes from the books.
+//! Account credit on this node: reservations by calls, and requests for more from the ledger.
 //!
-//! A call takes from what this node keeps ([`::credit::Member`]) and waits only where that is too little. What all accounts of the node want is
-//! entered in the books together, by one task ([`desk`]): so there is one entry under way at a time, however many calls wait.
+//! A call reserves from the node's allocation ([`::credit::Member`]) and waits only if that is too small. One task
+//! ([`desk`]) submits the requests of all accounts together, so only one proposal is in flight however many calls wait.
 //!
-//! As long as a member of the cluster runs a release that has no books, accounts are held to nothing.
+//! While any cluster member runs a release without a ledger, no credit limits are enforced.
 
 mod calls;
 mod desk;
@@ -25,47 +25,47 @@ use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
 pub(crate) use unbilled::Unbilled;
 
-/// Somebody who waits for money.
+/// A party waiting for credit.
 pub(crate) trait Waiter: Send {
-    /// It is reserved. It comes back if whoever waited is gone.
+    /// The credit is reserved. Returns the reservation if the waiter is gone.
     fn granted(self: Box<Self>, account: &Name, stake: Stake) -> Option<Stake>;
-    /// There is none.
+    /// The credit was refused.
     fn refused(self: Box<Self>, why: Refusal);
 }
 
-/// What became of a wish for money.
+/// The result of a credit request.
 pub(crate) enum Reserved {
-    /// It is reserved.
+    /// The credit is reserved.
     Now(Stake),
-    /// Nobody counts what this account spends: its calls go on.
+    /// This account has no credit control, so its calls proceed.
     Uncounted,
-    /// It is not.
+    /// The credit was refused.
     Refused(Refusal),
-    /// The books are asked; whoever waits is told.
+    /// More was requested from the ledger, and the waiter will be notified.
     Later,
 }
 
-/// See the module.
+/// This node's credit allocations for all accounts.
 pub struct Credit {
     tables: tables::Handle,
     cluster: Arc<Cluster>,
     run: OnceLock<Run>,
     purses: RwLock<FxHashMap<Name, Arc<Purse>>>,
-    /// Accounts for which something is due at some time. Locked under that of the purse.
+    /// Accounts with a pending deadline. Locked while holding the account's `Purse` lock.
     busy: Mutex<FxHashMap<Name, Arc<Purse>>>,
-    /// What is to be entered in the books next.
+    /// The credit requests to submit next.
     wishes: Mutex<Vec<(Arc<Purse>, Wish)>>,
     wake: Notify,
     begun: Begun,
 }
 
-/// Attempts for which somebody has to pay, by where the money was.
+/// Counts chargeable attempts by whether credit was available locally or had to be requested.
 struct Begun {
     kept: Counter,
     asked: Counter,
 }
 
-/// What this node has of one account.
+/// This node's credit state for one account.
 struct Purse {
     name: Name,
     state: Mutex<State>,
@@ -80,19 +80,19 @@ struct State {
     is_busy: bool,
 }
 
-/// What is to be done once a purse's lock is free.
+/// Actions to perform after a purse's lock is released.
 #[derive(Default)]
 struct Todo {
     wishes: Vec<Wish>,
     granted: Vec<(Box<dyn Waiter>, Stake)>,
     unclaimed: Vec<Stake>,
     denied: Vec<(Box<dyn Waiter>, Refusal)>,
-    /// Whether something is due at some time, if that has changed.
+    /// Whether there is a pending deadline, if that has changed.
     is_busy: Option<bool>,
 }
 
 impl Credit {
-    /// Of a node that has reserved nothing yet.
+    /// Creates the state of a node with no reservations.
     pub(crate) fn new(tables: tables::Handle, cluster: Arc<Cluster>) -> Self {
         Self {
             tables,
@@ -109,22 +109,22 @@ impl Credit {
         }
     }
 
-    /// This process as the books know it; nothing before the node is a member of its cluster. It stays the same whatever becomes of the node in the
-    /// cluster: its calls go on, and so does what they cost.
+    /// This process's identity in the ledger; `None` until the node has joined its cluster. It never changes with the
+    /// node's membership, because its calls and their charges continue.
     #[must_use]
     pub fn run(&self) -> Option<Run> {
         let node = self.cluster.me();
         (node > 0).then(|| *self.run.get_or_init(|| self.tables.books().next_run(node, supervise::now().wall)))
     }
 
-    /// The row of an account that is held to its money.
+    /// The account's row, if it is subject to credit control.
     fn held(&self, account: &str) -> Option<Arc<Account>> {
         self.tables.load().account(account).filter(|row| Terms::may_hold(row)).map(Arc::clone)
     }
 
-    /// What this node has of an account; nothing where nobody can keep it.
+    /// This node's credit state for an account; `None` if there is no ledger to track it.
     fn purse(&self, row: &Arc<Account>) -> Option<Arc<Purse>> {
-        // Also where a member has gone back to an older release since.
+        // This also covers a member that has since been downgraded.
         if self.tables.keeps_ledger().is_err() {
             return None;
         }
@@ -147,7 +147,8 @@ impl Credit {
         Some(Arc::clone(purse))
     }
 
-    /// Reserves money of an account: here, or when the books have given some; then `wait` makes whoever is told.
+    /// Reserves credit for an account, locally if possible. Otherwise it requests more from the ledger, and `wait`
+    /// creates the waiter to notify.
     pub(crate) fn reserve(&self, account: &str, want: Want, wait: impl FnOnce() -> Box<dyn Waiter>) -> Reserved {
         let Some(row) = self.held(account) else { return Reserved::Uncounted };
         let Some(purse) = self.purse(&row) else { return Reserved::Uncounted };
@@ -166,7 +167,7 @@ impl Credit {
         })
     }
 
-    /// Reserves for a call that another node had.
+    /// Reserves credit for a call taken over from another node.
     pub(crate) fn adopt(&self, account: &str, amount: Money) -> Stake {
         let Some(purse) = self.held(account).and_then(|row| self.purse(&row)) else { return Stake::default() };
         let now = supervise::now();
@@ -176,7 +177,7 @@ impl Credit {
         })
     }
 
-    /// Gives back what a call has reserved and has not cost.
+    /// Releases the unspent part of a call's reservation.
     pub(crate) fn release(&self, account: &str, stake: Stake, cost: Money) {
         if stake == Stake::default() && cost == Money::ZERO {
             return;
@@ -190,7 +191,7 @@ impl Credit {
         });
     }
 
-    /// Whether calls that other nodes had have reserved money here of which the books do not know yet.
+    /// Whether calls taken over from other nodes have reservations here that the ledger does not know yet.
     fn owes(&self) -> bool {
         let purses: Vec<Arc<Purse>> = self.purses.read().values().map(Arc::clone).collect();
         purses.iter().any(|purse| purse.state.lock().member.owes())
@@ -221,7 +222,7 @@ impl Credit {
         state.member.read(now.mono, &standing);
     }
 
-    /// Works on a purse, and does what follows when its lock is free again.
+    /// Runs `work` on a purse, then performs the resulting actions after releasing its lock.
     fn work<R>(&self, purse: &Arc<Purse>, now: Now, work: impl FnOnce(&mut State) -> R) -> R {
         let (result, todo) = {
             let mut state = purse.state.lock();
@@ -259,7 +260,7 @@ impl Credit {
     }
 }
 
-/// Whether calls of an account go on where the books are out of reach.
+/// Whether an account's calls continue while the ledger is unreachable.
 fn trusts(row: &Account) -> bool {
     row.without_ledger == WithoutLedger::Allow
 }

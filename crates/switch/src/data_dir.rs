@@ -1,10 +1,10 @@
-//! The node's folder: made if it is missing, and claimed, so that two processes never write the same records.
+//! The node's data directory: created if missing, and locked so that two processes never write the same CDRs.
 
 use crate::error::Error;
 use std::fs::{File, TryLockError, create_dir_all};
 use std::path::Path;
 
-/// Claims a folder for as long as the value lives, or the process.
+/// An exclusive lock on a directory, held until the value is dropped or the process exits.
 #[derive(Debug)]
 pub(crate) struct Claim {
     #[allow(dead_code, reason = "the lock is held by the open file")]
@@ -13,7 +13,8 @@ pub(crate) struct Claim {
 
 impl Claim {
     /// # Errors
-    /// [`Error::DataDir`] if the folder cannot be made or written, [`Error::DataDirTaken`] if another process has it.
+    /// [`Error::DataDir`] if the directory cannot be created or written, [`Error::DataDirTaken`] if another process has
+    /// locked it.
     pub(crate) fn new(folder: &Path) -> Result<Self, Error> {
         let failed = |source| Error::DataDir { path: folder.to_owned(), source };
         create_dir_all(folder).map_err(failed)?;

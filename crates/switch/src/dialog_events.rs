@@ -1,7 +1,8 @@
-//! Lamps for colleagues (RFC 4235): phones subscribe to what a line does, and are told when that changes.
+//! Busy lamp field (BLF, RFC 4235): phones subscribe to a SIP user's dialog state and are notified of changes.
 //!
-//! A subscription is at the node that the phone has sent it to, and goes with it: the next node answers 481, and the phone subscribes anew
-//! (RFC 6665 §4.1.2.2). What lines do nobody keeps: the calls of all nodes are asked, so that no lamp outlives its call.
+//! A subscription lives on the node that received it and is lost with that node; the next node responds 481 and the
+//! phone resubscribes (RFC 6665 §4.1.2.2). User state is not stored but polled from the calls of all nodes, so a lamp
+//! never outlives its call.
 
 mod doing;
 mod one_thread;
@@ -29,35 +30,35 @@ use subscription::{Standing, Subscription, seconds};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
-/// Subscriptions of a node.
+/// Maximum subscriptions per node.
 const MOST: usize = 5_000;
-/// The only events that there are.
+/// The only supported event package.
 const PACKAGE: &str = "dialog";
-/// What our tags begin with; those of calls do not.
+/// The prefix of our subscription tags; no call's tag has it.
 const TAG: &str = "lamp-";
 
-/// See the module.
+/// This node's BLF subscriptions.
 pub(crate) struct DialogEvents {
     calls: Arc<Calls>,
     clients: Arc<Clients>,
-    /// By our tag.
+    /// The subscriptions by our tag.
     open: Mutex<FxHashMap<Box<str>, Watching>>,
-    /// What the watched lines do.
+    /// The call state of the watched users.
     doing: watch::Sender<Arc<Doing>>,
-    /// Somebody has subscribed.
+    /// Signalled on a new subscription.
     asked: Notify,
-    /// Looks at the calls of this node, each of which may make it wait.
+    /// The thread that scans this node's calls, any of which may block it.
     looking: OneThread,
 }
 
-/// A subscription, and the task that tells its phone.
+/// A subscription and the task that sends its NOTIFYs.
 type Watching = (Arc<Subscription>, AbortHandle);
 
-/// Why there is no subscription: what is answered, if anything is.
+/// A rejected subscription: the response to send, if any.
 type Refusal = Option<Bytes>;
 
 impl DialogEvents {
-    /// With no subscription.
+    /// Creates an instance with no subscriptions.
     pub(crate) fn new(calls: Arc<Calls>, clients: Arc<Clients>) -> Self {
         let (open, doing) = (Mutex::default(), watch::channel(Arc::default()).0);
         Self { calls, clients, open, doing, asked: Notify::new(), looking: OneThread::default() }
@@ -68,7 +69,7 @@ impl DialogEvents {
         tag.starts_with(TAG.as_bytes())
     }
 
-    /// Answers a SUBSCRIBE, then tells the phone how its line is (RFC 6665 §4.2.1).
+    /// Answers a SUBSCRIBE, then notifies the phone of the watched user's state (RFC 6665 §4.2.1).
     pub(crate) fn subscribe(self: &Arc<Self>, request: &Message, flow: Flow) {
         let outlet = &self.calls.effects.outlet;
         let begun = match request.to_tag() {
@@ -87,7 +88,8 @@ impl DialogEvents {
         if request.to_tag().is_some() {
             return subscription.owe();
         }
-        // Under the lock, for the task takes it out at its end. One that was begun before has its task.
+        // Spawn under the lock, because the task removes its entry when it ends. An existing subscription already has a
+        // task.
         let mut open = self.open.lock();
         if open.contains_key(subscription.tag()) {
             return;
@@ -98,7 +100,7 @@ impl DialogEvents {
         self.asked.notify_one();
     }
 
-    /// The node ends: phones are told to subscribe anew, and nobody waits for their answers.
+    /// At shutdown, asks phones to resubscribe, without waiting for their responses.
     pub(crate) fn end(&self) {
         let doing = Arc::clone(&*self.doing.borrow());
         for (_, (subscription, task)) in self.open.lock().drain() {
@@ -110,7 +112,7 @@ impl DialogEvents {
         }
     }
 
-    /// One more of a subscription that is there.
+    /// Refreshes an existing subscription.
     fn refresh(&self, tag: &str, request: &Message, flow: Flow) -> Result<Arc<Subscription>, Refusal> {
         let known = self.open.lock().get(tag).map(|(subscription, _)| Arc::clone(subscription));
         let refuse = |code, reason| Some(Builder::response(request, code, reason, "").finish());
@@ -121,7 +123,7 @@ impl DialogEvents {
         Ok(subscription)
     }
 
-    /// Whether both lines are still there, and still of one account.
+    /// Whether both users still exist and belong to the same account.
     fn may_watch(&self, subscription: &Subscription) -> bool {
         let tables = &self.calls.contexts.tables;
         let view = tables.view();
@@ -138,7 +140,7 @@ impl DialogEvents {
             let refusal = Builder::response(request, 489, None, &tag).header(Name::AllowEvents, PACKAGE);
             return Err(Some(refusal.finish()));
         }
-        // A node that ends would forget it, and one whose tables are not there knows nobody.
+        // A stopping node would lose the subscription, and one without its tables knows no users.
         if self.calls.stopping.load(Ordering::Relaxed) || !self.calls.contexts.tables.is_whole() {
             return Err(refuse(503, None));
         }
@@ -157,7 +159,8 @@ impl DialogEvents {
         subscription.map(Arc::new).ok_or_else(|| refuse(400, Some("No Contact")))
     }
 
-    /// What this very request has begun already, if it is sent again because the answer was lost. The phone knows of one dialog.
+    /// The subscription that this request already created, if it is a retransmission after a lost response. The phone
+    /// expects a single dialog.
     fn begun_by(&self, request: &Message, user: &User, line: &str) -> Option<Arc<Subscription>> {
         let open = self.open.lock();
         let mut known = open.values().map(|(subscription, _)| subscription);
@@ -167,7 +170,7 @@ impl DialogEvents {
         known.find(is_it).cloned()
     }
 
-    /// The line that subscribes, by its digest. A name that is not there fares as one with another password.
+    /// Authenticates the subscriber by digest. An unknown username is treated like a wrong password.
     fn identify(&self, view: &View, request: &Message, tag: &str, flow: &Flow) -> Result<Arc<User>, Refusal> {
         let challenger = &self.calls.contexts.settings().challenger;
         let wall = supervise::now().wall;
@@ -196,7 +199,7 @@ impl DialogEvents {
         }
     }
 
-    /// Tells a phone what its line does, whenever that changes, until the subscription has run out or the phone is gone.
+    /// Sends a NOTIFY on every state change, until the subscription expires or the phone is gone.
     async fn tell(self: Arc<Self>, subscription: Arc<Subscription>) {
         let (mut doing, mut told) = (self.doing.subscribe(), None);
         loop {
@@ -223,7 +226,7 @@ impl DialogEvents {
     }
 }
 
-/// The line that somebody means, by its name, its short number or a number that leads to it: one of his own account.
+/// Resolves the watched user by name, extension or DID, within the subscriber's account.
 fn line_of(view: &View, of: &User, called: &str) -> Option<Arc<str>> {
     let by_short_number = || {
         let Colleague::User(name) = view.colleague(Origin::User(of), called)? else { return None };

@@ -1,7 +1,7 @@
-//! Whose message is it? Peek, look up, hand over. Nothing is parsed here that belongs to a call.
+//! Dispatches incoming SIP messages: peek, look up and deliver. Messages that belong to a call are not parsed here.
 //!
-//! Order matters: a message of a live call passes before the gate is asked, so that a flood of new requests never costs
-//! an established call its BYE. A message whose call lives on another node goes there.
+//! Order matters: messages of live calls bypass the rate limiter, so a flood of new requests never costs an established
+//! call its BYE. A message whose call is on another node is forwarded there.
 
 use crate::calls::directory::Entry;
 use crate::calls::message::CallMessage;
@@ -28,42 +28,43 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// What we can do, for OPTIONS and 405.
+/// The supported methods, for the response to OPTIONS.
 const ALLOW: &str =
     "INVITE, ACK, BYE, CANCEL, OPTIONS, REGISTER, PRACK, UPDATE, INFO, MESSAGE, REFER, NOTIFY, SUBSCRIBE";
-/// What we can do outside a dialog.
+/// The methods supported outside a dialog.
 const ALLOW_ALONE: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBSCRIBE";
 
-/// What a REGISTER may require: Path (RFC 3327), the flows of RFC 5626, all numbers of a PBX by one Contact (RFC 6140).
+/// The extensions that a REGISTER may require: Path (RFC 3327), outbound (RFC 5626) and bulk PBX registration (RFC
+/// 6140).
 const REGISTRATION: [&str; 3] = ["path", "outbound", "gin"];
 
-/// How a message came.
+/// A message's flow and handling mode.
 #[derive(Clone, Copy)]
 struct Arrival {
     flow: Flow,
     handling: Handling,
 }
 
-/// See the module.
+/// Routes each incoming SIP message to its call, registration or subscription.
 pub(crate) struct Dispatcher {
     calls: Arc<Calls>,
     registrations: Registrations,
     clients: Arc<Clients>,
-    /// Who watches lines.
+    /// The BLF subscriptions.
     pub(crate) events: Arc<DialogEvents>,
     gate: Gate,
     elsewhere: Arc<Elsewhere>,
 }
 
 impl Dispatcher {
-    /// In front of these.
+    /// Creates a dispatcher for these components.
     pub(crate) fn new(calls: Arc<Calls>, registrations: Registrations, clients: Arc<Clients>) -> Self {
         let events = Arc::new(DialogEvents::new(Arc::clone(&calls), Arc::clone(&clients)));
         let elsewhere = Arc::clone(&calls.elsewhere);
         Self { calls, registrations, clients, events, gate: Gate::default(), elsewhere }
     }
 
-    /// A message that another node has passed on: its call was here when that node looked, or is to be taken here.
+    /// Handles a message forwarded by another node, for a call that is expected here or should be created here.
     pub(crate) fn carried(&self, carried: Carried) {
         let Carried { bytes, flow, tried } = carried;
         if flow.is_between_calls() {
@@ -103,14 +104,14 @@ impl Dispatcher {
         }
     }
 
-    /// A call that is led here: of one that has left, this node carries no more than the media.
+    /// A call that this node controls. Excludes moved calls, for which it only relays media.
     fn here(&self, id: CallId) -> Option<Place> {
         self.calls.directory.find(id).filter(|call| !call.slot().has_left())
     }
 
     fn hand(&self, id: CallId, call: &Place, bytes: &[u8], Arrival { flow, handling }: Arrival) {
         let message = CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
-        // One that is lost is sent again.
+        // A dropped message is retransmitted.
         call.hand(&self.calls, id, message, handling);
     }
 
@@ -124,14 +125,14 @@ impl Dispatcher {
             return self.in_dialog(method, tag, bytes, arrival, &[]);
         }
         match method {
-            // A text message is carried like a call, and leaves nothing behind.
+            // A MESSAGE is handled like a call but leaves no state behind.
             Method::Invite | Method::Message => self.invite(peek, bytes, arrival, tried),
             Method::Cancel => match directory.find_invite(directory.key(peek)) {
                 Some((id, call)) => self.hand(id, &call, bytes, arrival),
                 None if self.elsewhere.follow(&self.calls.cluster, directory.key(peek), bytes, flow) => {}
                 None => self.stray(method, bytes, flow),
             },
-            // An ACK that acknowledges nothing of ours.
+            // An ACK that matches nothing.
             Method::Ack => counters::reject("stray_ack"),
             Method::Register | Method::Options => self.alone(method, bytes, flow),
             Method::Bye
@@ -146,7 +147,7 @@ impl Dispatcher {
         }
     }
 
-    /// A request within a dialog goes to its call, wherever that is.
+    /// Delivers an in-dialog request to its call, on whichever node.
     fn in_dialog(&self, method: Method, tag: &[u8], bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
         let flow = arrival.flow;
         let id = CallId::in_tag(tag);
@@ -163,7 +164,7 @@ impl Dispatcher {
         }
     }
 
-    /// Passes a message on to a node that may have its call; `false` if there is no such node.
+    /// Forwards a message to a node that may have its call; returns `false` if there is none.
     fn pass_on(&self, id: CallId, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let cluster = &self.calls.cluster;
         let mut tried = Cow::Borrowed(tried);
@@ -191,7 +192,7 @@ impl Dispatcher {
         if self.elsewhere.follow(&self.calls.cluster, key, bytes, flow) || !self.admit(flow) {
             return;
         }
-        // Who is to replace a party of a call goes to that call, and to no other (RFC 3891 §3).
+        // An INVITE with Replaces goes only to the call that it replaces a party of (RFC 3891 §3).
         let replaced = peek.replaced_tag();
         if !replaced.is_empty() {
             drop(place);
@@ -203,8 +204,8 @@ impl Dispatcher {
             return;
         }
         if let Err(why) = calls.takes_new() {
-            // It is passed on once: whoever has it from another node says no. Who is known by a certificate goes there by itself, for that
-            // cannot be passed on.
+            // Forward at most once; a node that received it from another rejects it. A peer identified by its
+            // certificate must fail over by itself, because that identity cannot be forwarded.
             let is_named = calls.effects.outlet.transports.names(&flow).is_some();
             let is_closing = flow.transport.is_reliable() && calls.closing.load(Ordering::Relaxed);
             if flow.edge == 0 && !is_named && !is_closing && self.elsewhere.pass(&calls.cluster, key, bytes, flow, &[])
@@ -212,7 +213,7 @@ impl Dispatcher {
                 return;
             }
             counters::reject(why);
-            // Before this node has taken its place nobody is sent away over UDP: the caller asks again within half a second.
+            // During startup, do not reject over UDP; the caller retransmits within half a second.
             if !calls.cluster.is_starting() || flow.transport.is_reliable() {
                 self.busy(bytes, flow);
             }
@@ -229,15 +230,15 @@ impl Dispatcher {
         }
     }
 
-    /// Not now, but soon: partners go to their next address (RFC 3261 §21.5.4).
+    /// Responds 503 with Retry-After, so that peers fail over to their next address (RFC 3261 §21.5.4).
     fn busy(&self, bytes: &[u8], flow: Flow) {
         self.answer(bytes, flow, |request| {
             Builder::response(request, 503, None, &self.tag()).header(Name::RetryAfter, 5).finish()
         });
     }
 
-    /// A request of a call that may be elsewhere, or be handed over in a moment. 481 would end the call at its sender (RFC 5057 §5.1), so who
-    /// sends again over UDP is answered then; who does not is told to.
+    /// Handles a request for a call that may be elsewhere or about to be handed over. A 481 would end the call at the
+    /// sender (RFC 5057 §5.1), so over UDP we wait for a retransmission, and over other transports we ask for a retry.
     fn early(&self, method: Method, bytes: &[u8], flow: Flow) {
         counters::reject("not_back_yet");
         if flow.transport.is_reliable() && method != Method::Ack && self.admit(flow) {
@@ -245,7 +246,7 @@ impl Dispatcher {
         }
     }
 
-    /// A request within a dialog that is not, or no longer, here.
+    /// Handles a request for a dialog that does not exist here.
     fn stray(&self, method: Method, bytes: &[u8], flow: Flow) {
         counters::reject("no_dialog");
         if method != Method::Ack && self.admit(flow) {
@@ -253,7 +254,7 @@ impl Dispatcher {
         }
     }
 
-    /// A request that needs no call.
+    /// Handles a request that needs no call.
     fn alone(&self, method: Method, bytes: &[u8], flow: Flow) {
         if !self.admit(flow) {
             return;
@@ -288,7 +289,7 @@ impl Dispatcher {
         }
     }
 
-    /// Whether the source may have one more request served.
+    /// Applies bans and the per-source rate limit.
     fn admit(&self, flow: Flow) -> bool {
         let source = flow.remote.ip();
         let view = self.calls.contexts.tables.load();
@@ -306,7 +307,7 @@ impl Dispatcher {
         admitted
     }
 
-    /// Parses and checks a request, answers what is wrong with it, or hands it on.
+    /// Parses and validates a request, then rejects it or passes it to `then`.
     fn parsed(&self, bytes: &[u8], flow: Flow, then: impl FnOnce(Message)) {
         let Ok(request) = Message::parse(Bytes::copy_from_slice(bytes)) else {
             counters::reject("unparsable");
@@ -323,7 +324,7 @@ impl Dispatcher {
         }
     }
 
-    /// Answers a request without keeping any state of it (RFC 3261 §8.2.7).
+    /// Responds to a request statelessly (RFC 3261 §8.2.7).
     fn answer(&self, bytes: &[u8], flow: Flow, respond: impl FnOnce(&Message) -> Bytes) {
         self.parsed(bytes, flow, |request| match unsupported(&request, &["100rel", "timer", "replaces"]) {
             Some(extensions) => self.refuse_extensions(&request, flow, extensions),
@@ -348,7 +349,7 @@ impl Dispatcher {
         }
     }
 
-    /// A tag of no dialog.
+    /// A random To tag that belongs to no dialog.
     fn tag(&self) -> String {
         format!("s{:x}", chance::seed())
     }
@@ -370,7 +371,7 @@ fn unsupported(request: &Message, known: &[&str]) -> Option<String> {
 impl Inbox for Dispatcher {
     fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling) {
         if flow.is_between_calls() {
-            // Nobody out there is a call of ours.
+            // Messages from the network must not use the internal call-to-call flow.
             return counters::reject("malformed");
         }
         self.calls.cluster.reach.hear(|| self.sender(bytes, flow));
@@ -378,7 +379,7 @@ impl Inbox for Dispatcher {
             return counters::reject("stalled");
         }
         let Some(peek) = Peek::of(bytes) else {
-            // Keep-alives are line ends or a few zero bytes (RFC 5626 §3.5.1); nobody's mistake.
+            // Keepalives are line breaks or a few zero bytes (RFC 5626 §3.5.1), not errors.
             let keep_alive = bytes.len() <= 8 && bytes.iter().all(|b| matches!(b, b'\r' | b'\n' | 0 | b' '));
             if !keep_alive {
                 counters::reject("not_sip");

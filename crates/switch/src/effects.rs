@@ -1,7 +1,7 @@
-//! Performs what calls want done outside of themselves: messages, channels, gateways, media, records.
+//! Executes the effects that calls request: messages, channels, gateways, media and CDRs.
 //!
-//! What can be answered at once is, by a further input of the same turn. Anything else comes back as a message to the call. Channels and media
-//! are noted in the call's slot, so that they are given back even if the call fails.
+//! Results that are available immediately are fed back within the same turn; others are sent to the call as messages.
+//! Channels and media are recorded in the call's slot, so they are released even if the call fails.
 
 use crate::calls::message::{CallMessage, Mail};
 use crate::calls::place::CallRef;
@@ -33,7 +33,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use trace::{CallTrace, Traces};
 
-/// See the module.
+/// The executor of call effects, with the components it needs.
 pub(crate) struct CallEffects {
     pub(crate) outlet: Arc<Outlet>,
     pub(crate) trunks: Arc<Trunks>,
@@ -42,61 +42,61 @@ pub(crate) struct CallEffects {
     pub(crate) credit: Arc<Credit>,
     pub(crate) records: cdr::Handle,
     pub(crate) deliveries: Deliveries,
-    /// What explains calls afterwards.
+    /// The SIP traces.
     pub(crate) traces: Arc<Traces>,
 }
 
-/// What a call wants a channel for.
+/// Why a call needs a channel.
 #[derive(Clone)]
 pub(crate) enum Purpose {
-    /// To come in.
+    /// For the ingress leg.
     Admit {
-        /// Whose trunk or line.
+        /// The ingress trunk or SIP user.
         from: Target,
     },
-    /// For an attempt.
+    /// For an egress attempt.
     Seize {
-        /// Which attempt.
+        /// The attempt number.
         attempt: u32,
-        /// Where to.
+        /// The destination.
         target: Target,
-        /// For shuffling.
+        /// The seed for shuffling gateways.
         seed: u64,
-        /// How it stands to others.
+        /// The attempt's flags: emergency, and whether other attempts remain.
         urge: Urge,
-        /// What its payer has to have left for it.
+        /// The credit to reserve from the payer.
         wants: Option<Reservation>,
     },
 }
 
-/// What a call may wait for, one after the other.
+/// The resources that a call may wait for, in order.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
-    /// A channel of its trunk or line.
+    /// A channel of its trunk or SIP user.
     Channel,
-    /// One of the account.
+    /// A channel of the account.
     Pool,
-    /// The account's money.
+    /// The account's credit.
     Money,
 }
 
-/// What became of a wish that had to wait.
+/// The result of a request that had to wait.
 pub struct Waited {
     pub(crate) purpose: Purpose,
-    /// What was waited for; all before it is there.
+    /// The step that was waited for; all earlier ones succeeded.
     pub(crate) step: Step,
     pub(crate) result: Result<(), Refused>,
 }
 
-/// What became of an effect.
+/// The result of executing an effect.
 #[allow(
     clippy::large_enum_variant,
     reason = "it lives on the stack for one turn; boxing would cost an allocation an effect"
 )]
 pub(crate) enum Performed {
-    /// It is done, or its answer comes later.
+    /// The effect is done, or its result comes later.
     Done,
-    /// It is answered.
+    /// The result is available immediately.
     Answer(Input),
 }
 
@@ -117,7 +117,7 @@ impl Waiting {
 impl Waiter for Waiting {
     fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool {
         let Self { call, purpose } = *self;
-        // Noted before the call hears of it: whoever forgets the call gives it back.
+        // Record it before notifying the call, so that it is released if the call is removed.
         call.slot.took(trunk) && (Self::tell(&call, purpose, trunk, Ok(())) || !call.slot.gave(trunk))
     }
 
@@ -127,9 +127,9 @@ impl Waiter for Waiting {
 }
 
 impl CallEffects {
-    /// Performs one effect of a call.
+    /// Executes one effect of a call.
     ///
-    /// A call without an actor is over and holds nothing; should it ask for something all the same, it does not get it.
+    /// A call without an actor has ended and holds nothing; any resource it still requests is refused.
     pub(crate) fn perform(
         self: &Arc<Self>,
         id: CallId,
@@ -169,7 +169,7 @@ impl CallEffects {
             }
             Effect::Steer(steer) => self.done(|| self.media.steer(slot, &steer)),
             Effect::FreeMedia => match self.media.free(slot) {
-                // Answered when the worker has closed the session.
+                // The result follows when the worker has closed the session.
                 true => Performed::Done,
                 false => Performed::Answer(Input::MediaFreed(Box::default())),
             },
@@ -190,7 +190,7 @@ impl CallEffects {
                 self.done(|| self.trunks.count(&event))
             }
             Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
-            // The turn keeps these two to itself.
+            // The turn handles these two itself.
             Effect::Checkpoint(_) | Effect::Ended => Performed::Done,
         }
     }
@@ -217,7 +217,7 @@ impl CallEffects {
         to: &Flow,
         mark: u32,
     ) -> Performed {
-        // The other secret is the proof of a password, which is none to others.
+        // The only other secret is a digest response, which need not be hidden in transit.
         if outline.has_secret && !to.transport.is_secure() && memmem::find(&bytes, b"a=crypto:").is_some() {
             metrics::counter!("tandem_keys_readable_total").increment(1);
             self.outlet.transports.warn_of_keys(to);
@@ -265,7 +265,7 @@ impl CallEffects {
         }
     }
 
-    /// Takes a channel for a call, and notes it where it outlives the call's actor.
+    /// Acquires a channel and records it in the slot, which outlives the call's actor.
     pub(crate) fn acquire(&self, me: &CallRef, trunk: &Trunk, now: Now, purpose: &Purpose) -> Acquired {
         let wait = || -> Box<dyn Waiter> { Box::new(Waiting { call: me.clone(), purpose: purpose.clone() }) };
         let acquired = self.trunks.acquire(trunk, now.mono, wait);
@@ -275,21 +275,22 @@ impl CallEffects {
         acquired
     }
 
-    /// Gives a channel back, once.
+    /// Releases a channel, at most once.
     pub(crate) fn release(&self, slot: &CallSlot, trunk: &str) {
         if slot.gave(trunk) {
             self.trunks.release(trunk);
         }
     }
 
-    /// Gives back the channels and the media that are noted in a slot, for good.
+    /// Permanently releases the channels and media recorded in a slot.
     pub(crate) fn give_back(&self, slot: &CallSlot) {
         slot.gave_all().iter().for_each(|trunk| self.trunks.release(trunk));
         self.return_stakes(slot);
         self.media.free(slot);
     }
 
-    /// Takes a channel, and finds out where the attempt can be sent: at once where this node knows, or after it has asked.
+    /// Acquires an egress channel and resolves the attempt's targets, immediately if they are known locally and
+    /// otherwise asynchronously.
     fn seize(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         let trunk = match purpose.leg() {
             Target::User(_) => return self.seized(me, now, purpose),
@@ -299,7 +300,7 @@ impl CallEffects {
             Target::Trunk(trunk) | Target::Registered(trunk) => Arc::clone(trunk),
         };
         if purpose.is_emergency() {
-            // It is counted, and waits for nobody who would allow it.
+            // An emergency call is counted, but never waits for quota.
             self.trunks.adopt(&trunk);
             me.slot.took(&trunk.name);
             return self.seized(me, now, purpose);
@@ -311,7 +312,7 @@ impl CallEffects {
         }
     }
 
-    /// A call has waited for a channel, or for money.
+    /// Continues after a call's wait for a channel or credit.
     pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: Waited) -> Performed {
         let Waited { purpose, step, result } = waited;
         match result {
@@ -327,7 +328,7 @@ impl CallEffects {
         }
     }
 
-    /// The channel of a trunk or line is there; now that of its account.
+    /// Continues with the account's channel, after the trunk's or SIP user's.
     fn seized(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         match self.enter_pool(me, now, purpose) {
             ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),
@@ -335,7 +336,7 @@ impl CallEffects {
         }
     }
 
-    /// All channels are there; now the money of whoever pays.
+    /// Continues with the payer's credit, after all channels.
     fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         match self.enter_credit(me, purpose) {
             ControlFlow::Continue(purpose) => self.placed(me, now, purpose),
@@ -343,7 +344,7 @@ impl CallEffects {
         }
     }
 
-    /// All that an attempt needs is there; now its place.
+    /// Continues by resolving the targets, once an attempt has all its resources.
     fn placed(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         let Purpose::Seize { attempt, target, seed, urge, .. } = purpose else {
             return Performed::Answer(Input::Admitted(Ok(())));
@@ -370,7 +371,7 @@ impl CallEffects {
         Performed::Done
     }
 
-    /// Sends an attempt to whoever is registered. A channel that is held is given back where nobody is.
+    /// Resolves an attempt to the registered contacts. If there are none, its channel is released.
     fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: Target, aor: String) -> Performed {
         if let Some(hops) = registrations::known(&self.registrar, &aor) {
             let result = self.or_release(&me.slot, &target, hops, Refused::NotRegistered);
@@ -384,7 +385,7 @@ impl CallEffects {
         Performed::Done
     }
 
-    /// Looks for a party that has to come back by itself, and tells its call.
+    /// Waits for a party that can only reconnect by itself, and notifies its call.
     fn seek(&self, me: CallRef, absent: Absent) {
         let registrar = Arc::clone(&self.registrar);
         tokio::spawn(async move {
@@ -394,13 +395,13 @@ impl CallEffects {
         });
     }
 
-    /// Tells a call where its attempt can be sent.
+    /// Sends a call the targets for its attempt.
     fn answer(&self, me: &CallRef, attempt: u32, target: &Target, hops: Hops, why: Refused) {
         let result = self.or_release(&me.slot, target, hops, why);
         me.tell(CallMessage::Input(Box::new(Input::Seized { attempt, result })));
     }
 
-    /// A channel is held only by an attempt that has somewhere to go.
+    /// Releases the attempt's channel if it has no targets.
     fn or_release(&self, slot: &CallSlot, target: &Target, hops: Hops, why: Refused) -> Result<Hops, Refused> {
         if hops.is_empty() {
             self.leave(slot, target, false);
@@ -410,13 +411,13 @@ impl CallEffects {
     }
 }
 
-/// The way back to a call that has an actor.
+/// A reference to the call, if it has an actor.
 fn me(slot: &Arc<CallSlot>, actor: Option<&ActorRef<Mail>>) -> Option<CallRef> {
     Some(CallRef { actor: actor?.clone(), slot: Arc::clone(slot) })
 }
 
 impl Purpose {
-    /// Whose channel is wanted.
+    /// The trunk or SIP user whose channel is needed.
     pub(crate) const fn leg(&self) -> &Target {
         match self {
             Self::Admit { from } => from,
@@ -424,7 +425,7 @@ impl Purpose {
         }
     }
 
-    /// How the wish is refused.
+    /// The kind of refusal for this request.
     pub(crate) const fn refusal(&self) -> Refusal {
         match self {
             Self::Admit { .. } => Refusal::Admit,
@@ -432,12 +433,12 @@ impl Purpose {
         }
     }
 
-    /// Whether others are left to try.
+    /// Whether other attempts remain.
     const fn has_others(&self) -> bool {
         matches!(self, Self::Seize { urge, .. } if urge.has_others)
     }
 
-    /// Whether it passes all limits.
+    /// Whether it is an emergency call, which bypasses all limits.
     pub(crate) const fn is_emergency(&self) -> bool {
         matches!(self, Self::Seize { urge, .. } if urge.is_emergency)
     }

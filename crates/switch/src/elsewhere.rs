@@ -1,8 +1,8 @@
-//! New calls that reach a node which takes none: it drains, ends, has just begun, or could not store their records. Another node takes
-//! them and speaks through this one's socket, so maintenance costs nobody a call.
+//! Forwards new calls from a node that cannot take them because it is draining, stopping, starting or unable to store
+//! CDRs. Another node handles the call through this node's socket, so maintenance loses no calls.
 //!
-//! A call has its name only where it is taken. So what else belongs to its first INVITE, copies of it and a CANCEL, is led by that, for
-//! as long as a call may ring.
+//! The call gets its ID only on the node that takes it. Retransmissions of the INVITE and its CANCEL are therefore
+//! routed by the INVITE's key, for as long as a call may ring.
 
 use crate::calls::directory::InviteKey;
 use crate::cluster::Cluster;
@@ -14,20 +14,20 @@ use sip::Flow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Nodes that speak this take a new call from another one. Those before answer 481.
+/// The first protocol version that accepts forwarded new calls. Earlier ones respond 481.
 const PROTOCOL: u32 = 4;
-/// Calls whose way is remembered: some minutes of a busy node.
+/// Maximum forwarded calls remembered: a few minutes' worth on a busy node.
 const MOST: usize = 200_000;
-/// For so long: no call rings for longer.
+/// How long a forwarded call is remembered; no call rings longer.
 const REMEMBERED: Duration = Duration::from_secs(300);
-/// How often older ones are looked for.
+/// The interval for removing expired entries.
 const SWEEP: Duration = Duration::from_secs(10);
 
-/// See the module.
+/// The forwarded initial INVITEs and the node that took each.
 #[derive(Default)]
 pub(crate) struct Elsewhere {
     ways: Mutex<Ways>,
-    /// How many there are, for those who have none to ask about.
+    /// The entry count, so that lookups can skip the lock when there are none.
     len: AtomicUsize,
     next: AtomicUsize,
 }
@@ -35,7 +35,7 @@ pub(crate) struct Elsewhere {
 #[derive(Default)]
 struct Ways {
     of: FxHashMap<InviteKey, Way>,
-    /// When old ones were last forgotten.
+    /// When expired entries were last removed.
     swept: Option<Instant>,
 }
 
@@ -90,7 +90,7 @@ impl Elsewhere {
         is_passed
     }
 
-    /// Hands on what belongs to a call that another node has taken; `false` if there is none.
+    /// Forwards a message that belongs to a forwarded call; returns `false` if there is no such call.
     pub(crate) fn follow(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
         if self.len.load(Ordering::Relaxed) == 0 {
             return false;

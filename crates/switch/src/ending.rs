@@ -1,8 +1,8 @@
-//! The end of a node that carries calls: it refuses new ones and hands those that are up to the other nodes, or waits for their end
-//! where there is no other, until a deadline. Whoever is left then is hung up by [`crate::Node::stop`].
+//! Graceful shutdown: the node rejects new calls and moves established ones to other nodes, or waits for them to end if
+//! there are none, until a deadline. [`crate::Node::stop`] then hangs up the rest.
 //!
-//! A node that drains for this takes part again at its next start; one that an operator drained does not. The difference is a
-//! file in `data_dir`. One that cannot store call records drains as well, until it can.
+//! A node drained for shutdown becomes active again at its next start, unlike one drained by an operator; a marker file
+//! in `data_dir` records the difference. A node that cannot store CDRs also drains until it can.
 
 use crate::calls::{Calls, dependents};
 use placement::{ClusterChange, Liveness, Outcome, Stale};
@@ -13,19 +13,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout_at};
 
-/// Says that the node drains only in order to end.
+/// The marker file for a node that is draining only to shut down.
 const MARK: &str = "drains-to-end";
-/// How often it is looked at what is left.
+/// The polling interval for remaining calls.
 const LOOK: Duration = Duration::from_millis(50);
 /// How often the other nodes are asked whether they still need this node's sockets.
 const ASK: Duration = Duration::from_millis(250);
-/// How soon the cluster is asked once more to let the node take part.
+/// The retry interval for undraining the node.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Seconds for which records cannot be stored, or can again, before calls are moved for that: most disks are mended soon.
+/// Seconds that CDR storage must be failing, or working again, before calls are moved. Most disk problems are brief.
 const SURE: u32 = 10;
 
-/// Empties the node, and waits for calls of other nodes that are moving or being set up through its sockets. Returns how
-/// many calls are left on it; at once if there is nothing to wait for.
+/// Empties the node, and waits for calls of other nodes that are moving or being set up through its sockets. Returns
+/// how many calls are left on it; at once if there is nothing to wait for.
 pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duration) -> usize {
     here.stopping.store(true, Ordering::Relaxed);
     if patience.is_zero() {
@@ -48,11 +48,11 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duratio
 async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
     let Ok(mut hands_on) = timeout_at(deadline, begin(here, data_dir)).await else { return };
     while Instant::now() < deadline {
-        // The cluster may have been asked to let the node take part just before, and have heard that last.
+        // An undrain request sent just before may have been applied after our drain.
         if hands_on && !is_draining(here) {
             hands_on = timeout_at(deadline, begin(here, data_dir)).await.unwrap_or(false);
         }
-        // Its registrations and the limits that it leads go with its shards.
+        // Also wait for its shards to move, which carry its registrations and the limits that it leads.
         if here.carried() == 0 && !(hands_on && here.cluster.owns_any(here.cluster.me())) {
             break;
         }
@@ -60,7 +60,7 @@ async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
     }
 }
 
-/// Asks the others to take the calls and shards; whether there are others that do.
+/// Asks the other nodes to take the calls and shards; returns whether any will.
 pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     if is_draining(here) {
         return true;
@@ -85,7 +85,7 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     }
 }
 
-/// Has the other nodes take the calls of this one while it cannot store their records.
+/// Drains this node for as long as it cannot store CDRs.
 pub(crate) async fn yield_unrecorded(here: Arc<Calls>, data_dir: PathBuf) {
     let (mut has_yielded, mut seconds) = (false, 0);
     loop {
@@ -111,7 +111,7 @@ pub(crate) fn is_draining(here: &Calls) -> bool {
     member == Some(Liveness::Draining)
 }
 
-/// Takes part again after an end that drained.
+/// Undrains the node at startup if it was drained for shutdown.
 pub(crate) async fn take_part(here: Arc<Calls>, data_dir: PathBuf) {
     let mark = data_dir.join(MARK);
     if mark.exists() {
@@ -131,7 +131,7 @@ pub(crate) fn keep_drained(data_dir: &Path) {
     }
 }
 
-/// Asks until the cluster has heard that this node takes part again, or the node ends.
+/// Retries undraining until the cluster accepts it or the node stops.
 async fn undrain(here: &Calls, mark: &Path) {
     let ends = || here.stopping.load(Ordering::Relaxed);
     loop {
@@ -140,7 +140,7 @@ async fn undrain(here: &Calls, mark: &Path) {
         }
         let change = ClusterChange::Drain { node: here.cluster.me(), draining: false };
         match here.contexts.tables.change_cluster(change).await {
-            // One that was fenced meanwhile takes part by itself.
+            // A node that was fenced meanwhile becomes active when it rejoins.
             Ok(Outcome::Done { .. } | Outcome::Stale(Stale::Fenced(_))) => break,
             Ok(Outcome::Stale(stale)) => tracing::warn!(%stale, "still drains"),
             Err(error) => tracing::warn!(%error, "still drains"),
@@ -148,7 +148,7 @@ async fn undrain(here: &Calls, mark: &Path) {
         sleep(AGAIN).await;
     }
     match fs::remove_file(mark) {
-        // An end that has begun meanwhile drains as well, and counts on the mark.
+        // A shutdown that began meanwhile also drains, and relies on the marker.
         Ok(()) if ends() => drop(fs::write(mark, "")),
         Ok(()) => tracing::info!("drain: this node is back in service"),
         Err(error) => {

@@ -1,46 +1,46 @@
-//! Why the switch cannot start or go on. What SIP can say is never an error here.
+//! Errors that stop the switch from starting or running. Failures that SIP can express are never errors here.
 
 use std::path::PathBuf;
 
-/// See the variants.
+/// A fatal error of the switch.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// SIP cannot be listened for.
+    /// A SIP listener cannot be opened.
     #[error(transparent)]
     Transport(#[from] transport::Error),
-    /// The node's folder cannot be made or written.
+    /// The data directory cannot be created or written.
     #[error("data_dir {}: {source}", path.display())]
     DataDir {
-        /// The folder of node.toml.
+        /// The `data_dir` from node.toml.
         path: PathBuf,
-        /// What the system said.
+        /// The operating system error.
         source: std::io::Error,
     },
-    /// Another process has the node's folder.
+    /// Another process has locked the data directory.
     #[error("data_dir {}: another node is running on it; stop that node or use another directory", path.display())]
     DataDirTaken {
-        /// The folder of node.toml.
+        /// The `data_dir` from node.toml.
         path: PathBuf,
     },
-    /// Call records cannot be kept.
+    /// CDRs cannot be stored.
     #[error(transparent)]
     Records(#[from] records::Error),
     /// The relay cannot start.
     #[error("media relay: {0}")]
     Relay(#[from] relay::Error),
-    /// There is no certificate for the handshakes of encrypted audio.
+    /// The DTLS certificate could not be generated.
     #[error(transparent)]
     Identity(#[from] dtls::Error),
     /// The tables cannot be opened.
     #[error("tables: {0}")]
     Tables(#[from] tables::Error),
-    /// The other nodes cannot be joined.
+    /// The cluster cannot be joined.
     #[error("cluster: {0}")]
     Mesh(#[from] mesh::Error),
     /// An actor did not start.
     #[error("actor: {0}")]
     Spawn(#[from] ractor::SpawnErr),
-    /// Anything the system refused.
+    /// Any other operating system error.
     #[error("{0}")]
     Io(#[from] std::io::Error),
 }

@@ -1,9 +1,9 @@
-//! Whoever guesses passwords is slowed, and then not heard for a while.
+//! Throttles and then temporarily bans sources that guess passwords.
 //!
-//! Each source has an allowance of wrong passwords that comes back slowly. The first half of it is answered at once; the second is met
-//! with silence, so that each guess costs its sender the time that SIP waits for an answer; after that the source is banned: nothing
-//! that it sends outside calls is read. A phone with an old password, which tries every few seconds, never gets so far. Addresses
-//! that a trunk names are only told of: most of their calls need no password.
+//! Each source has an allowance of failed authentications that refills slowly. The first half is answered immediately.
+//! The second half gets no response, so each guess costs the sender a SIP timeout. After that the source is banned, and
+//! all its requests outside calls are ignored. A phone that retries an old password every few seconds never gets that
+//! far. Addresses configured on a trunk are only logged, since most of their calls need no password.
 
 use crate::transport::gate::network;
 use clock::Instant;
@@ -14,51 +14,51 @@ use std::net::IpAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Wrong passwords that a source may send at once.
+/// The burst of failed authentications allowed per source.
 const ALLOWANCE: u64 = 20;
-/// So many of them are answered.
+/// How many of them get a response.
 const ANSWERED: u64 = 10;
-/// The time in which one of them comes back.
+/// The time to refill one attempt.
 const RETURN: Duration = Duration::from_secs(5);
-/// For how long a source is not heard.
+/// The ban duration.
 const BAN: Duration = Duration::from_secs(600);
-/// A source that goes on is told of so often.
+/// The logging interval for a source that keeps failing.
 const TOLD: Duration = Duration::from_secs(3_600);
-/// Sources that are remembered at once.
+/// Maximum sources tracked.
 const SOURCES: usize = 65_536;
 
-/// What becomes of a wrong password.
+/// How a failed authentication is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Guess {
-    /// It is refused, as a mistake is.
+    /// It is rejected normally.
     Answered,
-    /// Nothing is said to it.
+    /// It gets no response.
     Unanswered,
 }
 
-/// What is known of a source.
+/// The throttling state of one source.
 #[derive(Clone, Copy, Debug)]
 struct Guesser {
-    /// Wrong passwords, less those that have come back since.
+    /// Failed attempts, minus those refilled since.
     wrong: u64,
-    /// Until when that is reckoned.
+    /// The time up to which refills are accounted.
     at: Instant,
     banned_until: Option<Instant>,
-    /// When the log had it last.
+    /// When it was last logged.
     told: Option<Instant>,
 }
 
-/// See the module.
+/// Tracks failed authentications by source.
 #[derive(Default)]
 pub(crate) struct Guesses {
     sources: Mutex<FxHashMap<IpAddr, Guesser>>,
-    /// How many of them were banned and not looked at since: most of the time nobody is, and nobody waits for the lock then.
+    /// The number of bans not yet cleared. It is usually zero, which lets lookups skip the lock.
     banned: AtomicUsize,
 }
 
 impl Guesses {
-    /// A wrong password came from `source`, or one for a name that nobody has. `partner` is the trunk that has this address, `line` whose password
-    /// it was to be, if there is such a line.
+    /// Records a wrong password or unknown username from `source`. `partner` is the trunk with this address, and `line`
+    /// the targeted SIP user, if it exists.
     fn wrong(&self, now: Instant, source: IpAddr, (partner, line): (Option<&str>, &str)) -> Guess {
         let source = network(source);
         let mut sources = self.sources.lock();
@@ -92,15 +92,15 @@ impl Guesses {
         if guesser.wrong > ANSWERED { Guess::Unanswered } else { Guess::Answered }
     }
 
-    /// Somebody has sent a wrong password for this name; empty where it is not known.
+    /// Records a failed authentication for `name`, which is empty if unknown.
     pub(crate) fn guessed(&self, view: &View, source: IpAddr, name: &str) -> Guess {
         let partner = view.trunks_from(source).first().map(|trunk| &*trunk.name);
-        // What is no name of ours may be a password in the wrong place.
+        // Never log an unknown name; it may be a password entered in the wrong field.
         let line = view.user(name).map_or("", |user| &*user.name);
         self.wrong(supervise::now().mono, source, (partner, line))
     }
 
-    /// Whether nothing of `source` is to be read now.
+    /// Whether `source` is currently banned.
     pub(crate) fn is_banned(&self, now: Instant, source: IpAddr) -> bool {
         if self.banned.load(Ordering::Relaxed) == 0 {
             return false;
@@ -123,7 +123,7 @@ impl Guesser {
         self.at = self.at + RETURN * u32::try_from(returned).unwrap_or(u32::MAX);
     }
 
-    /// Whether nothing is lost with it.
+    /// Whether the entry is back to its initial state and can be dropped.
     fn is_forgiven(&self, now: Instant) -> bool {
         self.banned_until.is_none() && now.since(self.at).as_secs() / RETURN.as_secs() >= self.wrong
     }

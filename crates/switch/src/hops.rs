@@ -1,4 +1,4 @@
-//! Where an attempt can be sent: the gateways of the tables as hops of a call, and by which names they are known. Only names ask DNS.
+//! Resolves configured gateways to next hops, and finds the names by which a peer is known. Only host names need DNS.
 
 use ::call::input::Hop;
 use model::{Gateway, Trunk};
@@ -12,10 +12,10 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use transport::resolver::{Resolver, Unresolved};
 
-/// Who has found a name of an address waits so long for further ones: the zones of other carriers may be silent.
+/// After one name for an address is found, how long to wait for more. Other carriers' DNS zones may not respond.
 const OTHERS: Duration = Duration::from_millis(100);
 
-/// Where an attempt can be sent, best first.
+/// An attempt's targets, best first.
 pub(crate) type Hops = SmallVec<[Hop; 1]>;
 
 /// The hops of one gateway.
@@ -24,17 +24,17 @@ enum Search {
     Asked(JoinHandle<Result<Vec<Hop>, Unresolved>>),
 }
 
-/// The addresses of all gateways, in their order. The row of a gateway says its transport, so that NAPTR is not asked
-/// (RFC 3263 §4.1); `seed` spreads the load over SRV records of equal priority.
+/// Resolves all gateways, in order. The transport is configured, so NAPTR is not queried (RFC 3263 §4.1); `seed`
+/// spreads the load over SRV records of equal priority.
 ///
 /// # Errors
-/// None of them leads anywhere; why the first one does not.
+/// The first gateway's error, if none resolves.
 pub(crate) async fn find(resolver: &Resolver, gateways: &[Gateway], seed: u64) -> Result<Hops, Unresolved> {
     let search = |gateway: &Gateway| match literal_hop(gateway) {
         Some(hop) => Search::Known(hop),
         None => {
             let (resolver, gateway) = (resolver.clone(), gateway.clone());
-            // At the same time, so that one dead name server costs the call its patience once.
+            // Resolve concurrently, so that a dead name server costs the call only one timeout.
             Search::Asked(tokio::spawn(async move { look_up(&resolver, &gateway, seed).await }))
         }
     };
@@ -58,7 +58,7 @@ async fn look_up(resolver: &Resolver, gateway: &Gateway, seed: u64) -> Result<Ve
     Ok(targets.into_iter().map(|target| hop(gateway, target)).collect())
 }
 
-/// The hops, if no gateway needs DNS: then nobody waits.
+/// The hops, if no gateway needs DNS and so no waiting is required.
 #[must_use]
 pub(crate) fn literal(gateways: &[Gateway]) -> Option<Hops> {
     gateways.iter().map(literal_hop).collect()
@@ -84,7 +84,7 @@ fn hop(gateway: &Gateway, target: Target) -> Hop {
     }
 }
 
-/// The registrar of a carrier, as if it was a gateway. It is spoken to over TLS where calls to the carrier are.
+/// A carrier's registrar as a gateway. It uses TLS if calls to the carrier do.
 pub(crate) fn registrar(trunk: &Trunk) -> Option<Gateway> {
     let egress = trunk.egress.as_ref()?;
     let address = Arc::clone(&egress.register.as_ref()?.registrar);
@@ -97,18 +97,19 @@ fn is_secure(gateway: &Gateway) -> bool {
     gateway.transport == model::Transport::Tls
 }
 
-/// The names by which these trunks know a peer that is spoken to over TLS. They are those of the tables: what DNS or the peer itself
-/// makes of them proves nothing (RFC 5922 §4).
+/// The configured names by which these trunks know a TLS peer. Names from DNS or from the peer itself prove nothing
+/// (RFC 5922 §4).
 pub(crate) async fn names_of(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: SocketAddr) -> Vec<Box<str>> {
     let mut names = names_of_gateways(trunks, resolver, peer).await;
-    // Only where there is no gateway: else whoever may call could stand in for a carrier.
+    // Only if no gateway matches; otherwise any authorised caller could impersonate a carrier.
     if names.is_empty() {
         names.extend(trunks.iter().filter_map(|trunk| name_of_caller(trunk, peer)));
     }
     names
 }
 
-/// What a partner that calls us has in its certificate. Its calls may have to be met from another node, which it has not connected to.
+/// The certificate name of a peer that calls us. Another node, to which it has not connected, may have to reach it for
+/// its calls.
 fn name_of_caller(trunk: &Trunk, peer: SocketAddr) -> Option<Box<str>> {
     let ingress = trunk.ingress.as_ref()?;
     let may_be_there = ingress.from.is_empty() || ingress.from.iter().any(|block| block.holds(peer.ip()));
@@ -117,7 +118,7 @@ fn name_of_caller(trunk: &Trunk, peer: SocketAddr) -> Option<Box<str>> {
 
 async fn names_of_gateways(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: SocketAddr) -> Vec<Box<str>> {
     let gateways = trunks.iter().filter_map(|trunk| trunk.egress.as_ref()).flat_map(|egress| egress.gateways.clone());
-    // DNS may lead to TLS for a registrar, whatever the gateways are.
+    // DNS may select TLS for a registrar, regardless of the gateways' transport.
     let registrars = trunks.iter().filter_map(|trunk| registrar(trunk));
     let registrars = registrars.map(|registrar| Gateway { transport: model::Transport::Tls, ..registrar });
     let secure = gateways.filter(is_secure).chain(registrars);
@@ -142,7 +143,7 @@ async fn names_of_gateways(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: Soc
     }
 }
 
-/// The transport of a gateway's row.
+/// A gateway's configured transport.
 fn transport_of(gateway: &Gateway) -> Transport {
     match gateway.transport {
         model::Transport::Udp => Transport::Udp,

@@ -1,7 +1,7 @@
-//! The switch: actors around the pure cores, and everything that touches the network.
+//! The switch: actors around the pure state machines, and all network access.
 //!
-//! What it may never do: decide what SIP, routing or a call decides (those are pure crates below), or keep per-call state
-//! in the tables. [`node::Node`] is the way in.
+//! It never duplicates the decisions of the pure SIP, routing and call crates, and never keeps per-call state in the
+//! tables. [`node::Node`] is the entry point.
 
 pub mod alarm;
 mod booking;

@@ -1,4 +1,4 @@
-//! The media of calls: sessions of the relay, and the words of a call in those of the relay.
+//! Manages the relay sessions of calls, and converts between call and relay types.
 
 use crate::calls::message::CallMessage;
 use crate::calls::place::CallRef;
@@ -14,7 +14,7 @@ use sip::{Transport, sdp};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Any port at all: see [`Media::locate`].
+/// An arbitrary port: see [`Media::locate`].
 const PORT: u16 = 9;
 
 /// The relay, as calls use it.
@@ -22,12 +22,12 @@ const PORT: u16 = 9;
 pub(crate) struct Media {
     pub(crate) relay: relay::Handle,
     pub(crate) resolver: Resolver,
-    /// Whether keys may stand in messages that anybody on the way can read.
+    /// Whether SRTP keys may be sent over unencrypted signalling.
     pub(crate) clear_keys: bool,
 }
 
 impl Media {
-    /// Ports for a call: more of its session, or a new one, to which `tap` listens.
+    /// Allocates ports for a call, in its existing session or in a new one with `tap` attached.
     pub(crate) fn anchor(
         &self,
         me: &CallRef,
@@ -56,7 +56,7 @@ impl Media {
         }
     }
 
-    /// What a call has agreed on, or offers.
+    /// Passes a call's negotiated or offered SDP parameters to the relay.
     pub(crate) fn steer(&self, slot: &CallSlot, steer: &Steer) {
         let Some(session) = slot.media() else { return };
         if self.relay.update(session, update(steer)).is_err() {
@@ -68,9 +68,9 @@ impl Media {
         }
     }
 
-    /// Looks up a host that a description names (RFC 8866 §5.7). One that is not found is learnt from the audio that it sends.
+    /// Resolves a host name from an SDP (RFC 8866 §5.7). If that fails, the relay latches onto the party's audio.
     async fn locate(&self, session: relay::SessionId, side: Side, host: Arc<str>) {
-        // With a port nothing but addresses is asked for.
+        // With a port, only address records are queried.
         let targets = self.resolver.targets(&host, Some(PORT), Some(Transport::Udp), chance::seed()).await;
         match targets {
             Ok(targets) => {
@@ -81,14 +81,14 @@ impl Media {
         }
     }
 
-    /// From its answer on the relay looks whether both parties of a call are heard.
+    /// Starts one-way audio detection when the call is answered.
     pub(crate) fn watch(&self, slot: &CallSlot) {
         if let Some(session) = slot.media() {
             self.relay.watch(session);
         }
     }
 
-    /// Gives the ports of a call back; whether it had any.
+    /// Releases a call's ports and returns whether it had any.
     pub(crate) fn free(&self, slot: &CallSlot) -> bool {
         let Some(session) = slot.take_media() else { return false };
         self.relay.release(session);
@@ -96,11 +96,11 @@ impl Media {
     }
 }
 
-/// Where a session's events go: to its call. Called on the packet thread, it only hands over.
+/// The sink that forwards a session's events to its call. It runs on the packet thread, so it only queues them.
 fn events(call: CallRef) -> Events {
     Box::new(move |event| {
         let input = match event {
-            // The first stream is the audio; what a second one does is not the call's business.
+            // The first stream is the audio; the call ignores the others.
             Event::FirstPacket { side, stream: 0 } => Input::MediaHeard(media_side(side)),
             Event::FirstPacket { .. } => return,
             Event::Silence { quiet } => Input::MediaSilent { quiet },
@@ -123,7 +123,7 @@ fn events(call: CallRef) -> Events {
     })
 }
 
-/// Why a handshake has given no keys, for the record of the call.
+/// Why a handshake produced no keys, for the CDR.
 const fn insecure(reason: &Failure) -> &'static str {
     match reason {
         Failure::Unreachable => "no ICE check has arrived",
@@ -143,7 +143,7 @@ fn media_side(side: Side) -> MediaSide {
     }
 }
 
-/// A side of a call, in the relay's words.
+/// Converts a call's side to the relay's type.
 const fn side(side: MediaSide) -> Side {
     match side {
         MediaSide::A => Side::A,
@@ -151,12 +151,12 @@ const fn side(side: MediaSide) -> Side {
     }
 }
 
-/// The ports that a call wants, in the relay's words.
+/// Converts a call's port requests to the relay's type.
 fn ports(wanted: &Wanted) -> SmallVec<[[Port; 2]; 1]> {
     wanted.iter().map(|sides| sides.map(|port| Port { peer: port.peer, held: port.held })).collect()
 }
 
-/// One side of one stream, in the relay's words.
+/// Converts one side of one stream to a relay update.
 fn update(steer: &Steer) -> Update {
     let payload = |p: &::call::effect::Payload| Payload {
         number: p.number,
@@ -171,7 +171,7 @@ fn update(steer: &Steer) -> Update {
             effect::Stage::Agreed => Stage::Agreed,
             effect::Stage::Offered { to_new } => Stage::Offered { to_new },
         },
-        // A socket of both families shows IPv4 as `::ffff:192.0.2.1`.
+        // A dual-stack socket shows IPv4 as `::ffff:192.0.2.1`.
         host: steer.host.map(|host| host.to_canonical()),
         remote: match &steer.unknown {
             Some(unknown) => Remote::Unknown { host: unknown.host.clone(), port: unknown.port },
@@ -184,7 +184,7 @@ fn update(steer: &Steer) -> Update {
         protocol: match steer.protocol {
             sdp::Protocol::Rtp => Protocol::Rtp,
             sdp::Protocol::Srtp => Protocol::Srtp,
-            // The relay stands in the way of no other, and of none with a handshake.
+            // The relay forwards all other protocols, including those with a handshake, as opaque datagrams.
             sdp::Protocol::Datagrams | sdp::Protocol::DtlsSrtp | sdp::Protocol::Connection => Protocol::Datagrams,
         },
         protection: match &steer.protection {

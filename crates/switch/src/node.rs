@@ -40,60 +40,60 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use trace::{Traces, hep, otlp};
 
-/// Live calls of one node at the most; past it INVITEs get 503.
+/// Maximum live calls per node; beyond it, INVITEs get 503.
 const CALLS: usize = 200_000;
 
-/// How long a digest may be computed from one nonce: phones keep it from one REGISTER to the next.
+/// The lifetime of a digest nonce. Phones reuse it from one REGISTER to the next.
 const NONCE: Duration = Duration::from_secs(3600);
 
-/// What one node is made of.
+/// A node's configuration.
 #[derive(Clone)]
 pub struct Options {
     /// Unique in the cluster.
     pub name: String,
     /// The failure domain.
     pub site: String,
-    /// Tables, outbox and records.
+    /// The directory for the tables, outbox and CDRs.
     pub data_dir: PathBuf,
     /// SIP listeners.
     pub sip: transport::Options,
     /// The media relay.
     pub media: relay::Options,
-    /// Whether keys of media may stand in messages that anybody on the way can read.
+    /// Whether SRTP keys may be sent over unencrypted signalling.
     pub clear_keys: bool,
     /// Name servers; empty for those of the system.
     pub name_servers: Vec<SocketAddr>,
-    /// What is kept to explain calls.
+    /// SIP trace settings.
     pub ladder: trace::Options,
-    /// How often call records become a file.
+    /// The CDR export interval.
     pub file_every: Duration,
-    /// Where copies of messages go, if anywhere.
+    /// The HEP collector for captured messages, if any.
     pub hep: Option<hep::Options>,
-    /// Where traces of calls go, if anywhere.
+    /// The OpenTelemetry collector for call traces, if any.
     pub otlp: Option<otlp::Options>,
-    /// How it finds the other nodes; `None` for a node alone. Its SIP addresses and its clock are filled in here.
+    /// Cluster settings; `None` for a standalone node. The node fills in its SIP addresses and clock.
     pub mesh: Option<mesh::Options>,
-    /// What is around it; the default but for a simulation.
+    /// The environment; the default except in simulations.
     pub surroundings: Surroundings,
 }
 
-/// What a simulation replaces of the machine. A network of the mesh is in the mesh's own options.
+/// The parts of the machine that a simulation replaces. The mesh's network is set in the mesh options.
 #[derive(Clone)]
 pub struct Surroundings {
-    /// Datagrams of SIP.
+    /// The network for SIP datagrams.
     pub net: Arc<dyn transport::net::Net>,
-    /// Tables and outbox are here and not in `data_dir`.
+    /// In-memory storage for the tables and outbox, instead of `data_dir`.
     pub shelves: Option<Shelves>,
-    /// What the tables leave to chance follows from it.
+    /// The random seed for the tables.
     pub seed: Option<u64>,
 }
 
-/// What stays of a node in memory while it is down.
+/// In-memory storage that preserves a node's state while it is down.
 #[derive(Clone, Debug, Default)]
 pub struct Shelves {
     /// The tables.
     pub tables: tables::Shelf,
-    /// The call records.
+    /// The CDRs.
     pub records: cdr::Shelf,
 }
 
@@ -108,7 +108,8 @@ pub struct Node {
     parts: Arc<Parts>,
     root: ActorRef<crate::supervise::Never>,
     ended: JoinHandle<()>,
-    /// What goes on beside the tree: taking part again, and giving calls away that could not be recorded or have no uplink.
+    /// What goes on beside the tree: taking part again, and giving calls away that could not be recorded or have no
+    /// uplink.
     beside: [JoinHandle<()>; 3],
     options: Options,
     registrations: Registrations,
@@ -119,11 +120,11 @@ pub struct Node {
 }
 
 impl Node {
-    /// Binds every port, opens every store, then starts the actors. Nothing runs if anything of it fails. Returns when the node
-    /// takes part in its cluster: a node that joins waits for that as long as it takes.
+    /// Binds every port, opens every store, then starts the actors. If any step fails, nothing keeps running. Returns
+    /// once the node is an active cluster member; a joining node waits indefinitely.
     ///
     /// # Errors
-    /// [`Error`] says which part, and why.
+    /// [`Error`] names the component and the cause.
     pub async fn start(options: Options) -> Result<Self, Error> {
         let claim = Claim::new(&options.data_dir)?;
         let transports = Transports::bind(options.sip.clone(), &*options.surroundings.net)?;
@@ -151,7 +152,7 @@ impl Node {
         let events = Arc::clone(&dispatcher.events);
         let names = (options.name.clone(), options.site.clone());
         let plan = tree(&parts, names, &registrations, dispatcher, others);
-        // A refusal comes up through the supervisors as the failure of an actor, and says more by itself.
+        // The cluster's refusal surfaces as a generic actor failure, so report the refusal itself.
         let refusal = || parts.cluster.mesh().and_then(mesh::Handle::refusal);
         let spawned = Actor::spawn(None, Supervisor, plan).await;
         let (root, ended) = spawned.map_err(|error| refusal().map_or_else(|| error.into(), Error::Mesh))?;
@@ -164,37 +165,37 @@ impl Node {
         Ok(Self { parts, root, ended, beside, options, registrations, events, receiver, claim })
     }
 
-    /// Who answers questions of other nodes about what is alive here.
+    /// Sets the handler for other nodes' queries about this node's live state.
     pub fn answer_with(&self, handler: Arc<dyn QueryHandler>) {
         self.receiver.answer_with(handler);
     }
 
-    /// What it consists of.
+    /// The node's components.
     #[must_use]
     pub const fn parts(&self) -> &Arc<Parts> {
         &self.parts
     }
 
-    /// Who is registered.
+    /// The registrations.
     #[must_use]
     pub fn registrations(&self) -> &Registrations {
         &self.registrations
     }
 
-    /// The top of the tree.
+    /// The root supervisor.
     #[cfg(test)]
     pub(crate) fn root(&self) -> ActorCell {
         self.root.get_cell()
     }
 
-    /// What it was started with.
+    /// The options that the node was started with.
     #[must_use]
     pub fn options(&self) -> &Options {
         &self.options
     }
 
-    /// Returns when the node cannot go on: its tree has given up, and the process should be started anew, or the cluster
-    /// refuses it for good, which is said.
+    /// Returns when the node cannot continue: with `None` if its supervision tree has failed and the process should be
+    /// restarted, or with the error if the cluster has permanently rejected it.
     pub async fn failed(&mut self) -> Option<Error> {
         let mesh = self.parts.cluster.mesh().cloned();
         let expelled = async {
@@ -209,19 +210,19 @@ impl Node {
         }
     }
 
-    /// Calls that are not over.
+    /// The number of active calls.
     #[must_use]
     pub fn calls(&self) -> usize {
         self.parts.calls.carried()
     }
 
-    /// Takes no new calls from now on, and empties the node for at most `patience`: the calls go to other nodes, or end by themselves
-    /// where there is none. Answers how many are left. For [`Node::stop`], which ends those.
+    /// Stops accepting calls and drains the node for at most `patience`. Calls move to other nodes or, if there are
+    /// none, are left to end. Returns the number remaining, which [`Node::stop`] then ends.
     pub fn drain(&self, patience: Duration) -> impl Future<Output = usize> + Send + use<> {
         ending::empty(Arc::clone(&self.parts.calls), self.options.data_dir.clone(), patience)
     }
 
-    /// Ends every call with BYE and record, waits for them at most `patience`, and stops the tree.
+    /// Ends every call with a BYE and a CDR, waits at most `patience` for them, and stops the supervision tree.
     pub async fn stop(self, patience: Duration) {
         self.beside.iter().for_each(JoinHandle::abort);
         self.parts.calls.stopping.store(true, Ordering::Relaxed);
@@ -232,7 +233,7 @@ impl Node {
         }
         self.events.end();
         self.parts.trunks.leave().await;
-        // While the mesh is still there: without it nobody is told, and the others wait until they hold this node dead.
+        // Do this while the mesh is still running; otherwise the others would wait until they declare this node dead.
         match self.parts.cluster.mesh() {
             Some(mesh) => mesh.retire().await,
             None => self.parts.tables.hand_over().await,
@@ -247,7 +248,7 @@ impl Node {
     }
 }
 
-/// Who was registered here when the node ran last. Reads every row, as [`Others::open`] does.
+/// Loads the registrations from the node's last run. Reads every row, like [`Others::open`].
 async fn contacts(options: &Options) -> Result<Contacts, Error> {
     if options.surroundings.shelves.is_some() {
         return Ok(Contacts::default());
@@ -257,7 +258,7 @@ async fn contacts(options: &Options) -> Result<Contacts, Error> {
     opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 
-/// The tables, and what connects them with those of other nodes.
+/// The tables and the mesh that replicates them.
 struct Others {
     keeper: tables::Tables,
     tables: tables::Handle,
@@ -265,7 +266,7 @@ struct Others {
 }
 
 impl Others {
-    /// Reads every row, which may take seconds: on a thread that may block.
+    /// Reads every row, which may take seconds, so it uses a blocking thread.
     async fn open(options: &Options, locals: &Locals, receiver: &Arc<ParcelReceiver>) -> Result<Self, Error> {
         let Surroundings { net, shelves, seed } = &options.surroundings;
         let storage = match shelves {
@@ -287,7 +288,7 @@ impl Others {
     }
 }
 
-/// What the mesh has to know of SIP: where others ask for us when they do not hear us, and the clock that actors read.
+/// Gives the mesh our SIP addresses, which others probe when we are unreachable, and the actors' clock.
 fn surrounded(mut options: mesh::Options, locals: &Locals, net: &Arc<dyn transport::net::Net>) -> mesh::Options {
     let udp = locals.sip.iter().filter(|local| local.transport == sip::Transport::Udp);
     options.sip = udp.map(|local| local.advertised.to_string()).collect();
@@ -309,8 +310,8 @@ fn locals(transports: &Transports, networks: &[relay::Network]) -> Locals {
     }
 }
 
-/// What calls are told, once the cluster is known: all nodes sign challenges alike, so that one may check what another asked. Keys of media
-/// come from a secret that nobody else has.
+/// Sets the call settings once the cluster is known. All nodes sign challenges with the same secret, so any can verify
+/// another's. SRTP keys come from a secret private to this node.
 fn settle(calls: &Calls) {
     let secret = calls.cluster.replicated().secret;
     let media = &calls.effects.media;
@@ -325,8 +326,8 @@ fn settle(calls: &Calls) {
     calls.cluster.refresh();
 }
 
-/// Waits until the cluster is known: at once for a node that was part of it before, so that it goes on from its last tables
-/// while the others are out of reach; for a new one when it is taken in.
+/// Waits until the cluster is known. A previous member continues immediately with its last tables, even if the others
+/// are unreachable; a new node waits until it is admitted.
 async fn enter(calls: &Calls) -> Result<(), Error> {
     let mut changes = calls.contexts.tables.cluster_watch();
     while calls.cluster.replicated().id.is_empty() {
@@ -343,7 +344,7 @@ async fn enter(calls: &Calls) -> Result<(), Error> {
     Ok(())
 }
 
-/// Makes the parts of a node, each of those that it uses.
+/// Constructs the node's components, each from those it depends on.
 fn assemble(
     options: &Options,
     others: &Others,
@@ -398,7 +399,7 @@ fn assemble(
 
 type Started = Result<ActorCell, Error>;
 
-/// Start order is the order of dependency; what fails takes down what was started after it.
+/// The supervision tree. Children start in dependency order, and a failure restarts all later ones.
 fn tree(
     parts: &Arc<Parts>,
     names: (String, String),
@@ -454,7 +455,7 @@ fn tree(
     let transports = child(parts, "transports", move |parts, up| {
         let inbox = Arc::clone(&inbox);
         async move {
-            // What comes before waits in the sockets. A phone that is sent away tries again after a minute.
+            // Let early requests wait in the sockets, because a rejected phone only retries after a minute.
             let until = supervise::now().mono + cluster::SETTLE;
             while parts.cluster.is_entering() && supervise::now().mono < until {
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -482,7 +483,7 @@ async fn supervised(plan: Plan, up: ActorCell) -> Started {
     Ok(actor.get_cell())
 }
 
-/// Sends the traces of calls as this node.
+/// The actor that exports this node's call traces.
 fn traces(parts: &Arc<Parts>, (node, site): (String, String), queue: otlp::Queue) -> Child {
     child(parts, "otlp", move |parts, up| {
         let (queue, node, site) = (queue.clone(), node.clone(), site.clone());
@@ -497,7 +498,7 @@ fn traces(parts: &Arc<Parts>, (node, site): (String, String), queue: otlp::Queue
     })
 }
 
-/// One actor a packet worker.
+/// One actor per packet worker.
 fn relay_plan(parts: &Arc<Parts>) -> Plan {
     let shards = (0..parts.relay.shards()).map(|index| {
         let relay = parts.relay.clone();

@@ -1,4 +1,4 @@
-//! The way out for SIP messages: each goes to the socket that its flow names, one of ours or another node's.
+//! Sends SIP messages through the socket named by their flow, on this node or another.
 
 use crate::cluster::Cluster;
 use crate::counters::{Messages, Way, status};
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use sip::{Flow, Message, Method, Outline};
 use std::sync::Arc;
 
-/// See the module.
+/// The sender for all outgoing SIP messages.
 pub(crate) struct Outlet {
     pub(crate) transports: Arc<Transports>,
     pub(crate) cluster: Arc<Cluster>,
@@ -23,12 +23,12 @@ impl Outlet {
         self.hand(None, bytes, None, to)
     }
 
-    /// Sends a message for somebody who knows what it is, and hears of it should it not be delivered.
+    /// Sends a message with a known outline, and notifies `sender` if it cannot be delivered.
     pub(crate) fn send_for(&self, sender: Sender, bytes: Bytes, outline: Outline, to: &Flow) -> Sent {
         self.hand(Some(sender), bytes, Some((outline.method, outline.code)), to)
     }
 
-    /// `what` it is, where that is known: its method, and the status of a response.
+    /// Sends a message. `what` is its method and, for a response, its status, if known.
     fn hand(&self, sender: Option<Sender>, bytes: Bytes, what: Option<(Method, Option<u16>)>, to: &Flow) -> Sent {
         let mut way = *to;
         if self.cluster.is_elsewhere(to) {
@@ -38,7 +38,7 @@ impl Outlet {
             if is_handed && (to.transport.is_reliable() || self.cluster.is_up(to.edge)) {
                 return Sent::Handed;
             }
-            // It has ended, and its connections with it. A datagram may come from here as well.
+            // That node and its connections are gone, but a datagram can be sent from here instead.
             let own = self.locals.pick(to.transport, to.remote).filter(|_| !to.transport.is_reliable());
             let Some(own) = own else { return Sent::Unreachable };
             way = Flow::new(to.transport, own.bound, to.remote);
@@ -50,15 +50,15 @@ impl Outlet {
         self.transports.send(bytes, &way, sender)
     }
 
-    /// Sends a response back the way of its request (RFC 3261 §18.2.2, RFC 3581 §4).
+    /// Sends a response along the path of its request (RFC 3261 §18.2.2, RFC 3581 §4).
     pub(crate) fn send_back(&self, bytes: Bytes, request: &Message, flow: &Flow) {
-        // What it answers is at hand, and is not looked for in it.
+        // Take the method from the request rather than searching the response.
         let what = (request.method(), status(&bytes));
         self.hand(None, bytes, Some(what), &reply_flow(request, flow));
     }
 }
 
-/// The way back of a response: the connection that the request came over, or for UDP the address that its Via asks for.
+/// The flow for a response: the request's connection or, for UDP, the address that its Via specifies.
 fn reply_flow(request: &Message, flow: &Flow) -> Flow {
     if flow.transport.is_reliable() {
         return *flow;

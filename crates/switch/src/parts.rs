@@ -1,4 +1,4 @@
-//! The parts of a node, for whoever starts, shows or ends them. They know each other by themselves.
+//! A node's components, listed for startup, status reporting and shutdown. They reference each other directly.
 
 use crate::calls::Calls;
 use crate::cdr;
@@ -12,31 +12,31 @@ use crate::trunks::Trunks;
 use std::sync::Arc;
 use trace::Traces;
 
-/// See the module.
+/// Handles to all of a node's components.
 #[derive(Clone)]
 pub struct Parts {
     /// The calls.
     pub calls: Arc<Calls>,
     /// Capacity and gateways of trunks.
     pub trunks: Arc<Trunks>,
-    /// Money of accounts.
+    /// Account credit.
     pub credit: Arc<Credit>,
-    /// Who is registered where.
+    /// The registered contacts.
     pub contacts: Contacts,
-    /// Call records.
+    /// CDRs.
     pub cdr: cdr::Handle,
-    /// What explains calls afterwards.
+    /// SIP traces.
     pub traces: Arc<Traces>,
     /// The media relay.
     pub relay: relay::Handle,
     /// The tables.
     pub tables: tables::Handle,
-    /// The other nodes.
+    /// The view of the cluster.
     pub cluster: Arc<Cluster>,
     /// Sockets and connections.
     pub transports: Arc<Transports>,
     /// Messages by method and code.
     pub messages: Arc<Messages>,
-    /// Whether the process has just stood still.
+    /// Detects whether the process has just stalled.
     pub stall: Arc<Stall>,
 }

@@ -1,7 +1,8 @@
-//! Channels of accounts, which their trunks and lines share: taken beside those of the trunk or line, and held as exactly.
+//! Account channel limits, shared by an account's trunks and SIP users. They are acquired in addition to the trunk's or
+//! user's channel, and enforced just as exactly.
 //!
-//! To the limits over the cluster an account is a trunk without gateways ([`routing::View::pool`]). A call takes one channel of an
-//! account, however many of its offices take part: what it does within the company occupies nobody outside.
+//! For cluster-wide limits, an account is a trunk without gateways ([`routing::View::pool`]). A call takes one account
+//! channel however many of the account's parties it involves, since legs within the company use no outside capacity.
 
 use crate::calls::place::CallRef;
 use crate::calls::slot::CallSlot;
@@ -16,12 +17,12 @@ use routing::{Target, View};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// What stands before the name of a phone whose account has a limit, where it is noted beside channels.
+/// The name prefix for a phone of an account with a limit, when it is recorded among a call's channels.
 const PHONE: &str = "phone:";
 
 impl CallEffects {
-    /// The channel of a trunk or line is there; now that of its account, if there is a limit. What becomes of the
-    /// effect where it is not there at once comes back in place of the purpose.
+    /// Acquires the account's channel, if it has a limit, after the trunk's or SIP user's. If it is not granted
+    /// immediately, returns the effect's result instead of the purpose.
     pub(crate) fn enter_pool(&self, me: &CallRef, now: Now, purpose: Purpose) -> ControlFlow<Performed, Purpose> {
         let view = self.trunks.view();
         let leg = purpose.leg();
@@ -44,7 +45,7 @@ impl CallEffects {
         }
     }
 
-    /// Gives back what a leg has taken: its own channel, and that of its account if no other leg is the account's.
+    /// Releases a leg's own channel, and its account's if no other leg belongs to that account.
     pub(crate) fn leave(&self, slot: &CallSlot, leg: &Target, is_caller: bool) {
         match leg {
             Target::Trunk(trunk) | Target::Registered(trunk) => self.release(slot, &trunk.name),
@@ -53,7 +54,7 @@ impl CallEffects {
         }
         let Some(account) = leg.as_origin().account() else { return };
         let held = slot.held();
-        // It is noted also where the account had no channel left for it, and not where the limit is newer than the leg.
+        // The phone is recorded even if the account had no free channel, but not if the limit is newer than the leg.
         if let Target::User(user) = leg
             && held.iter().any(|name| name.starts_with(PHONE))
         {
@@ -66,7 +67,7 @@ impl CallEffects {
         }
     }
 
-    /// A call that another node carried holds channels of accounts as well.
+    /// Acquires the account channels of a call taken over from another node.
     pub(crate) fn adopt_pools(&self, slot: &CallSlot, call: &Call) {
         let view = self.trunks.view();
         for party in call.parties() {
@@ -82,12 +83,12 @@ impl CallEffects {
     }
 }
 
-/// The name under which a phone is noted beside channels.
+/// The name under which a phone is recorded among a call's channels.
 fn phone(user: &User) -> Arc<str> {
     [PHONE, &user.name].concat().into()
 }
 
-/// Whose a noted channel is.
+/// The account that a recorded channel belongs to.
 fn account_of<'v>(view: &'v View, name: &str) -> Option<&'v str> {
     match name.split_once(':') {
         Some(("line" | "phone", user)) => view.user(user)?.account.as_deref(),
@@ -96,7 +97,7 @@ fn account_of<'v>(view: &'v View, name: &str) -> Option<&'v str> {
     }
 }
 
-/// How a wish for a channel is refused.
+/// Which input reports a refused channel request.
 #[derive(Clone, Copy)]
 pub(crate) enum Refusal {
     Admit,

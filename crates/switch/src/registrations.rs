@@ -1,7 +1,7 @@
-//! Registrations: digest, bindings and their expiry.
+//! Registrations: digest authentication, bindings and expiry.
 //!
-//! An address of record (AOR) is an actor while messages for it come, and a row while it is idle: a million phones fit only
-//! as rows. The rows outlive every actor here and, on disk, the process; calls read them without asking anyone, as long as this node
+//! An address of record (AoR) is an actor while it receives messages and a compact row while idle, since a million
+//! phones only fit as rows. Rows outlive the actors and, on disk, the process. Calls read them directly while this node
 //! owns them.
 
 mod aor_actor;
@@ -44,41 +44,41 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Supervisors of registrations in this node.
+/// The number of registration supervisors per node.
 const SHARDS: usize = 16;
-/// REGISTERs that may wait at one shard.
+/// Maximum queued REGISTERs per supervisor shard.
 const WAITING: usize = 2_000;
 
-/// The AOR of a line.
+/// The AoR of a SIP user.
 #[must_use]
 pub fn user_aor(user: &User) -> String {
     format!("sip:{}@user.invalid", user.name)
 }
 
-/// The AOR of a PBX that registers.
+/// The AoR of a PBX that registers.
 #[must_use]
 pub fn trunk_aor(trunk: &Trunk) -> String {
     format!("sip:{}@trunk.invalid", trunk.name)
 }
 
-/// The registrar of this node (RFC 3261 §10.3): who is registered where, and what that is decided by.
+/// This node's registrar (RFC 3261 §10.3): the bindings and the components needed to process REGISTERs.
 pub(crate) struct Registrar {
     pub(crate) contacts: Contacts,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) contexts: Arc<Contexts>,
-    /// Who guesses passwords.
+    /// The throttle for failed authentications.
     pub(crate) guesses: Guesses,
     pub(crate) outlet: Arc<Outlet>,
 }
 
 impl Registrar {
-    /// Somebody has sent a wrong password for this name, for a call or to register; empty where it is not known.
+    /// Records a failed authentication of a call or REGISTER for `name`, which is empty if unknown.
     pub(crate) fn guessed(&self, source: IpAddr, name: &str) -> Guess {
         self.guesses.guessed(&self.contexts.tables.load(), source, name)
     }
 }
 
-/// The way in for REGISTERs.
+/// The entry point for REGISTERs.
 #[derive(Clone)]
 pub struct Registrations {
     registrar: Arc<Registrar>,
@@ -89,13 +89,13 @@ pub struct Registrations {
 }
 
 impl Registrations {
-    /// In front of the shards.
+    /// Creates the dispatcher for the supervisor shards.
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
         let doors = Arc::new((0..SHARDS).map(|_| Default::default()).collect());
         Self { registrar, doors, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
     }
 
-    /// Takes a checked REGISTER to the node that owns its address of record.
+    /// Routes a validated REGISTER to the node that owns its AoR.
     pub(crate) fn register(&self, request: Message, flow: Flow) {
         let Some(aor) = reader::aor(&self.registrar, &request) else {
             counters::reject("register_without_user");
@@ -133,7 +133,7 @@ impl Registrations {
         }
     }
 
-    /// Takes it to whoever acts for its address.
+    /// Routes a REGISTER to the node that acts for its AoR.
     fn place(&self, pending: Pending) {
         let cluster = &self.registrar.cluster;
         match cluster.whose(shard_of(&pending.aor), supervise::now().mono) {
@@ -148,7 +148,7 @@ impl Registrations {
         }
     }
 
-    /// Keeps one in mind that will not be sent again.
+    /// Keeps a pending REGISTER that arrived over a reliable transport and will not be retransmitted.
     fn keep(&self, pending: Pending) {
         let refused = match pending.flow.transport.is_reliable() {
             true => self.waiting.keep(pending).err(),
@@ -159,8 +159,8 @@ impl Registrations {
         }
     }
 
-    /// A REGISTER for an address of this node. It is dropped and counted when its shard does not keep up; the phone sends it
-    /// again.
+    /// Handles a REGISTER for a local AoR. If its shard is overloaded, it is dropped and counted, and the phone
+    /// retransmits.
     fn take(&self, aor: Arc<str>, request: Message, flow: Flow) {
         let (door, waiting) = &self.doors[usize::from(shard_of(&aor)) % SHARDS];
         if waiting.fetch_add(1, Ordering::Relaxed) >= WAITING {
@@ -172,8 +172,8 @@ impl Registrations {
         door.tell(Ask::Register(Box::new(shard::Registering { aor, request, flow, permit })));
     }
 
-    /// Nobody may act for the address just now. A phone that is told so waits for a minute or more; one that hears nothing sends
-    /// again at once, and over UDP the last copy comes after half a minute (RFC 3261 §17.1.2.2).
+    /// Handles a REGISTER while no node may act for its AoR. A rejected phone waits a minute or more, so over UDP we do
+    /// not respond, and the phone retransmits for half a minute (RFC 3261 §17.1.2.2).
     fn not_now(&self, request: &Message, flow: &Flow) {
         counters::reject("no_owner");
         if !flow.transport.is_reliable() {
@@ -184,7 +184,7 @@ impl Registrations {
         self.registrar.outlet.send_back(response, request, flow);
     }
 
-    /// What another node says about registrations; `false` if it cannot be read.
+    /// Handles a registration message from another node; returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         let Some(message) = wire::Message::decode(body) else { return false };
         let (contacts, now) = (&self.registrar.contacts, supervise::now());
@@ -222,13 +222,14 @@ impl Registrations {
         true
     }
 
-    /// Whether this node owns an address and may not have heard yet where it is.
+    /// Whether this node owns an AoR but may not have received its bindings yet.
     fn is_incomplete(&self, aor: &str) -> bool {
         let (cluster, shard) = (&self.registrar.cluster, shard_of(aor));
         cluster.replicated().shard(shard).owner == Some(cluster.me()) && !placed::is_whole(&self.registrar, shard)
     }
 
-    /// A REGISTER that another node has passed on. It is not passed on again: shards that move settle within a second.
+    /// Handles a REGISTER forwarded by another node. It is not forwarded again, because shard moves settle within a
+    /// second.
     fn carried(&self, carried: Carried) -> bool {
         let Ok(request) = Message::parse(carried.bytes) else { return false };
         let Some(aor) = reader::aor(&self.registrar, &request) else { return false };
@@ -242,7 +243,7 @@ impl Registrations {
         true
     }
 
-    /// Looks whether shards have moved.
+    /// Reacts to shard moves.
     pub(crate) fn follow(&self) {
         self.keeper.follow(&self.registrar);
         let now = supervise::now().mono;
@@ -252,7 +253,7 @@ impl Registrations {
     }
 }
 
-/// The supervision plan: the shards, and what they know on the disk.
+/// The supervision plan: the shards and the disk writer.
 pub(crate) fn plan(registrations: &Registrations) -> Plan {
     let shards = (0..SHARDS).map(|index| {
         let shared = registrations.clone();

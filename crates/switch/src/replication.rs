@@ -1,7 +1,7 @@
-//! Replication: the state of each call goes to a backup in another site, and this node keeps those of others.
+//! Call replication: sends each call's checkpoint to a standby in another site, and stores other nodes' checkpoints.
 //!
-//! Nothing here decides who is dead or who owns a shard (the mesh does), nor who goes on with a call ([`crate::takeover`]). No call waits
-//! here for longer than its budget: without a backup that answers it goes on unprotected, and is counted.
+//! Failure detection and shard ownership are decided by the mesh, and takeovers by [`crate::takeover`]. A call never
+//! waits here beyond its timeout: without a responding standby, it continues unreplicated and is counted.
 
 mod backups;
 mod replica;
@@ -30,34 +30,34 @@ use store::{Entry, Store};
 use stream::{Item, Sent, Stream, Urgency};
 use tokio::task::AbortHandle;
 
-/// Every call is looked at once in so many looks: its backup hears that it goes on (C5).
+/// Each call is visited once in this many passes, to send its standby a keepalive (C5).
 const LOOKS: usize = 10;
 
-/// Those to the backups, each with the task that empties it.
+/// The streams to the standbys, each with the task that drains it.
 type Streams = BTreeMap<NodeId, (Arc<Stream>, AbortHandle)>;
 
-/// See the module.
+/// This node's call replication state.
 pub(crate) struct Replication {
-    /// What this node keeps of the calls of others.
+    /// The checkpoints held for other nodes' calls.
     pub(crate) kept: Arc<Store>,
-    /// Each call asks for one several times: that takes no lock.
+    /// Lock-free, because each call looks up a stream several times.
     streams: ArcSwap<Streams>,
-    /// Held by whoever begins one.
+    /// Held while starting a stream.
     beginning: Mutex<()>,
     backups: ArcSwap<Backups>,
-    /// The life of this node in which what is kept was told.
+    /// This node's incarnation when the held checkpoints were received.
     life: Mutex<u64>,
-    /// The next part of the calls to be looked at.
+    /// The next directory stripe to visit.
     next: AtomicUsize,
-    /// Unprotected calls in each part.
+    /// The number of unreplicated calls in each stripe.
     unprotected: Mutex<Vec<usize>>,
 }
 
-/// A call's state as it is sent: its number, when it was written, and the bytes if they are written down already.
+/// A checkpoint to send: its sequence number, its time, and its bytes if already serialised.
 type State = (u32, Instant, Option<Bytes>);
 
 impl Replication {
-    /// Of a node without calls, which keeps those of others there.
+    /// Creates the state for a node without calls. `kept` stores other nodes' checkpoints.
     pub(crate) fn new(kept: Arc<Store>) -> Self {
         Self {
             kept,
@@ -74,18 +74,18 @@ impl Replication {
         self.backups.load().get(usize::from(id.shard)).copied().flatten()
     }
 
-    /// Whether somebody is there to keep the call.
+    /// Whether the call has a standby.
     pub(crate) fn has_backup(&self, id: CallId) -> bool {
         self.backup(id).is_some()
     }
 
-    /// The state of a call has changed while nobody is there to keep it: whoever comes will lack it.
+    /// Records a state change while there is no standby, so that a later one is sent the state.
     pub(crate) fn note(&self, slot: &CallSlot, point: Point, now: Now) {
         slot.replica(|replica| replica.write(now.mono, None, point, now.mono, |_| ()));
     }
 
-    /// The state of a call has changed: its backup is told. Without bytes its newest state is written down when it leaves; an empty one
-    /// says that nothing of it is worth keeping any more.
+    /// Sends a call's changed state to its standby. With `None`, the latest state is serialised when it is sent; empty
+    /// bytes mean that the checkpoint is no longer needed.
     pub(crate) fn write(
         &self,
         here: &Arc<Calls>,
@@ -112,13 +112,14 @@ impl Replication {
         };
         let number = slot.replica(|replica| replica.write(now.mono, to, point, until, put));
         if let Some(backup) = backup {
-            // What the caller has heard cannot be taken back: should both nodes die now, this copy has to know of the answer.
+            // An answer sent to the caller cannot be undone, so this replica must have it in case both other nodes die
+            // now.
             let urgency = if point == Point::C2 { Urgency::Awaited } else { Urgency::Gathered };
             self.write_second(here, id, (slot, again.0.as_ref()), backup, (number, now.mono, again.1), urgency);
         }
     }
 
-    /// The state goes to whoever keeps it a second time, if anybody does; who did before forgets it.
+    /// Sends the state to the second standby, if any, and has a previous one drop it.
     fn write_second(
         &self,
         here: &Arc<Calls>,
@@ -139,7 +140,7 @@ impl Replication {
         slot.replica(|replica| replica.send_second(backup.second, number, put));
     }
 
-    /// A node that kept a call is told to forget it.
+    /// Asks a node to drop a call's checkpoint.
     fn forget_at(&self, here: &Arc<Calls>, id: CallId, node: Option<NodeId>) {
         let Some(node) = node else { return };
         let since = supervise::now().mono;
@@ -147,12 +148,12 @@ impl Replication {
         self.put(here, node, id, item);
     }
 
-    /// A call is over: whoever keeps it may forget it.
+    /// Asks the standbys of an ended call to drop its checkpoint.
     pub(crate) fn release(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot) {
         slot.replica(|replica| replica.release(|node| self.forget_at(here, id, Some(node))));
     }
 
-    /// A call that was taken over goes to its new backup, as it came.
+    /// Sends a taken-over call's checkpoint, unchanged, to its new standby.
     pub(crate) fn renew(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, entry: &Entry) {
         let (backup, now) = (self.backup(id), supervise::now().mono);
         let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
@@ -165,7 +166,7 @@ impl Replication {
         slot.replica(|replica| replica.write(entry.written, to, Point::C4, now, put));
     }
 
-    /// Members, shards or liveness may have changed, or some time has passed.
+    /// Runs periodically and when members, shards or liveness may have changed.
     pub(crate) fn follow(&self, here: &Arc<Calls>) {
         let Some(mesh) = here.cluster.mesh() else { return };
         let (now, incarnation) = (supervise::now().mono, here.cluster.incarnation());
@@ -184,7 +185,7 @@ impl Replication {
         metrics::gauge!("tandem_checkpoints_kept").set(count(self.kept.len()));
     }
 
-    /// Looks at a part of the calls, or at all of them.
+    /// Visits some of the calls, or all of them.
     fn look(&self, here: &Arc<Calls>, now: Instant, at_all: bool) {
         let parts = here.directory.parts();
         let count = if at_all { parts } else { parts.div_ceil(LOOKS) };
@@ -198,7 +199,7 @@ impl Replication {
         }
     }
 
-    /// Sends what the backup of a call lacks; whether the call is protected already.
+    /// Sends a call's standby any missing state. Returns whether the call is already replicated.
     fn look_at(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef) -> bool {
         let slot = &call.slot;
         if slot.is_of_former_life(here.cluster.incarnation()) {
@@ -206,7 +207,7 @@ impl Replication {
             here.takeover.reclaim.wake();
             return false;
         }
-        // Whoever kept it before is gone as well, or carries nothing.
+        // Any previous standby is gone too, or carries no calls.
         let Some(backup) = self.backup(id) else { return slot.replica(|replica| replica.newest()) == Wants::Nothing };
         self.look_at_second(here, now, id, call, backup);
         let node = backup.node;
@@ -232,7 +233,7 @@ impl Replication {
         }
     }
 
-    /// Sends what whoever keeps a call for the second time lacks.
+    /// Sends a call's second standby any missing state.
     fn look_at_second(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef, backup: Backup) {
         let slot = &call.slot;
         let Wants::State(number, written) = slot.replica(|replica| replica.newest()) else { return };
@@ -254,7 +255,7 @@ impl Replication {
         }
     }
 
-    /// Puts something into the stream to a backup.
+    /// Queues an item on the stream to a standby.
     fn put(&self, here: &Arc<Calls>, node: NodeId, id: CallId, item: Item) {
         if let Some((stream, _)) = self.streams.load().get(&node).filter(|(_, task)| !task.is_finished()) {
             stream.put(id, item);
@@ -263,13 +264,13 @@ impl Replication {
         }
     }
 
-    /// Begins the stream to a backup, unless somebody has just done so.
+    /// Starts the stream to a standby, unless another thread just did.
     fn begin(&self, here: &Arc<Calls>, node: NodeId) -> Arc<Stream> {
         let _one_at_a_time = self.beginning.lock();
         let mut streams = Streams::clone(&self.streams.load());
         let stream = match streams.get(&node) {
             Some((stream, task)) if !task.is_finished() => return Arc::clone(stream),
-            // It ends by a panic alone; what waits there is carried by the next one.
+            // The task only ends by panicking; its successor sends the queued items.
             Some((stream, _)) => Arc::clone(stream),
             None => Arc::new(Stream::new(node)),
         };
@@ -279,7 +280,7 @@ impl Replication {
         stream
     }
 
-    /// Ends what runs in the background.
+    /// Stops the background tasks.
     pub(crate) fn stop(&self) {
         let _none_begins = self.beginning.lock();
         for (_, task) in self.streams.swap(Arc::default()).values() {

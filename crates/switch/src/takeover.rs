@@ -1,7 +1,8 @@
-//! Takeover: the calls of a node that is gone, or that drains, go on elsewhere.
+//! Takeover: moves the calls of a failed or draining node to other nodes.
 //!
-//! Whoever keeps the state of a call gives it to the owner of the call's shard, who takes it over ([`claim`]). So no call has two nodes,
-//! whoever keeps it. What it says to its peers then is decided by the call, and who is dead by the mesh.
+//! A node that holds a call's checkpoint passes it to the owner of the call's shard, which takes the call over
+//! ([`claim`]). So a call never runs on two nodes, wherever its replicas are. The call decides what to send to its
+//! peers, and the mesh decides which nodes have failed.
 
 mod claim;
 mod drain;
@@ -31,14 +32,14 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long another node may take to answer.
+/// Timeout for a request to another node.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How often the others are told that the parties of a call have ended it here.
+/// Number of attempts to notify the other nodes that the parties have ended a call here.
 const OVER_TRIES: usize = 15;
-/// A node that is called dead was last heard so long before it stopped to count as up.
+/// Time between a failed node's last message and when it stopped counting as up.
 const UNHEARD: Duration = Duration::from_millis(600);
 
-/// See the module.
+/// This node's takeover and drain state.
 #[derive(Default)]
 pub(crate) struct Takeover {
     claims: Claims,
@@ -50,9 +51,9 @@ pub(crate) struct Takeover {
 }
 
 impl Takeover {
-    /// Another node may have taken a call whose parties have ended it here, or may still: all are told, again and again while
-    /// any cannot be reached. After that the parties have to say so themselves. `has_left`: it is not this node's any more, which may have taken it
-    /// anew in another life.
+    /// Notifies all nodes that the parties have ended a call here, since another node may have taken it over or may
+    /// still do so. Retries while any node is unreachable; after that it is up to the parties to end the call there.
+    /// `has_left` means that the call has left this node, which may have taken it over again in a new incarnation.
     pub(crate) fn say_over(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
         let here = Arc::clone(here);
         tokio::spawn(async move {
@@ -82,8 +83,8 @@ impl Takeover {
         });
     }
 
-    /// Channels of a trunk that are held by calls of nodes that are gone, whose parties have not said yet that they go on: some of
-    /// those calls may have ended when their node did.
+    /// Number of a trunk's channels held by taken-over calls that the parties have not confirmed yet. Some of these
+    /// calls may have ended when their node failed.
     pub(crate) fn unsure(&self, here: &Calls, trunk: &str) -> usize {
         let calls = here.directory.some(usize::MAX).into_iter().map(|(_, call)| call.slot);
         let unsure = calls.filter(|slot| slot.replica(|replica| replica.is_unsure()));
@@ -95,7 +96,7 @@ impl Takeover {
         self.claims.len()
     }
 
-    /// A leg of a call that was taken over has heard from its peer.
+    /// Records the outcome of moving one leg of a taken-over call.
     pub(crate) fn moved(&self, slot: &CallSlot, now: Instant, remote: SocketAddr, outcome: Moved) {
         self.claims.said(now, remote, outcome);
         match outcome {
@@ -115,7 +116,7 @@ impl Takeover {
         }
     }
 
-    /// What another node says of calls that one keeps for the other; `false` if it cannot be read.
+    /// Handles a replication or takeover message from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         let Some(message) = Message::decode(body) else { return false };
         let is_over = |life: Life| life.is_over(&here.cluster.replicated());
@@ -161,13 +162,14 @@ impl Takeover {
         Kept { not: self.claims.inherit(here, life, entries.collect(), is_substitute) }
     }
 
-    /// Whether a call may be on its way here, or from here to whoever takes it: it waits for its turn, or its state is kept.
+    /// Whether a call may be about to be taken over, here or from here: it is queued for takeover, or its checkpoint is
+    /// stored.
     pub(crate) fn may_have(&self, here: &Calls, call: CallId) -> bool {
         self.claims.has(call) || here.replication.kept.has(call)
     }
 
-    /// Whether a call of which rows wait here is this node's once more, and gets others. One that has ended here may be the very one that they
-    /// are of, for it goes on to answer retransmissions.
+    /// Whether a call with pending CDR rows here belongs to this node again and will get new rows. A call that has
+    /// ended here may be the one that wrote the pending rows, because it lingers to answer retransmissions.
     fn has_again(&self, here: &Calls, call: CallId) -> bool {
         let goes_on = || carried(here, call).is_some_and(|place| !place.slot().has_ended());
         self.claims.has(call) || goes_on() || here.effects.records.has_retaken(call)
@@ -176,7 +178,7 @@ impl Takeover {
     fn known(&self, here: &Calls, asker: Life, calls: &[CallId]) -> Known {
         let mut known = Known::default();
         let records = &here.effects.records;
-        // One that has ended here is there for a while, though its records may have been left to another node.
+        // An ended call lingers here for a while, even if its CDRs were left to another node.
         let has = |call| carried(here, call).is_some_and(|it| !it.slot().has_ended() || !records.has_passed_on(call));
         let in_doubt =
             |call| here.directory.find(call).is_some_and(|it| it.slot().is_in_doubt(here.cluster.incarnation()));
@@ -190,7 +192,8 @@ impl Takeover {
         known
     }
 
-    /// Members, shards or liveness may have changed, or some time has passed. To be told after [`crate::replication`].
+    /// Called periodically and when members, shards or liveness may have changed. Must be called after
+    /// [`crate::replication`] is updated.
     pub(crate) fn follow(&self, here: &Arc<Calls>) {
         let now = supervise::now().mono;
         if let Some(mesh) = here.cluster.mesh() {
@@ -202,13 +205,13 @@ impl Takeover {
             self.reclaim.follow(here, now);
             self.drain.follow(here);
         }
-        // A node without a cluster gives calls up, too.
+        // A standalone node also abandons calls.
         self.records.follow(here, now);
         let waiting = u32::try_from(self.claims.len()).unwrap_or(u32::MAX);
         metrics::gauge!("tandem_takeover_waiting").set(f64::from(waiting));
     }
 
-    /// When a node that is gone was last heard, as near as this node knows.
+    /// Estimates when the last message from a failed node arrived.
     fn last_heard(&self, node: NodeId) -> Instant {
         let heard = self.heard.lock().get(&node).copied().unwrap_or(Instant::ORIGIN);
         Instant::from_micros(heard.as_micros().saturating_sub(u64::try_from(UNHEARD.as_micros()).unwrap_or(0)))

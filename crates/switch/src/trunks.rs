@@ -1,5 +1,5 @@
-//! Trunks: their capacity and the health of their gateways, read by calls without waiting; one actor each, which pings,
-//! registers with carriers and follows the tables.
+//! Trunks: capacity and gateway health, which calls read without waiting. Each trunk has an actor that pings gateways,
+//! registers with the carrier and tracks configuration changes.
 
 mod fencings;
 mod figures;
@@ -53,7 +53,7 @@ use trunk_actor::Ask;
 /// How long a trunk may take to stop.
 const LEAVE: Duration = Duration::from_secs(1);
 
-/// What calls see of one trunk.
+/// The runtime state of one trunk, shared with calls.
 pub(crate) struct Gate {
     name: Arc<str>,
     share: Mutex<Share>,
@@ -62,29 +62,29 @@ pub(crate) struct Gate {
     pub(crate) troubles: Mutex<Troubles>,
     pub(crate) figures: Figures,
     pub(crate) door: Door<Ask>,
-    /// Since when our registration with the carrier stands, if it does.
+    /// Since when we have been registered with the carrier, if we are.
     pub(crate) registered: Mutex<Option<Instant>>,
-    /// The way that the carrier wants calls to take, as Route has it.
+    /// The carrier's service route for calls, as a Route header value.
     way: Mutex<Option<Arc<str>>>,
     followed: Followed,
 }
 
-/// For which tables a gate was made last.
+/// The configuration from which a gate was last updated.
 struct Followed {
     revision: AtomicU64,
-    /// The tables have no such trunk any more.
+    /// The trunk has been removed from the tables.
     is_gone: AtomicBool,
     row: Mutex<Option<Arc<Trunk>>>,
 }
 
 impl Default for Followed {
-    /// For none.
+    /// Matches no revision.
     fn default() -> Self {
         Self { revision: AtomicU64::new(u64::MAX), is_gone: AtomicBool::new(false), row: Mutex::default() }
     }
 }
 
-/// All trunks. A gate outlives its trunk's row as long as calls hold channels of it.
+/// All trunks. A gate outlives its trunk's row while calls hold its channels.
 pub struct Trunks {
     gates: ArcSwap<FxHashMap<Arc<str>, Arc<Gate>>>,
     adding: Mutex<()>,
@@ -92,15 +92,15 @@ pub struct Trunks {
     lines: Lines,
     tables: tables::Handle,
     cluster: Arc<Cluster>,
-    /// The calls that this node keeps for others: those of a dead node are counted before its channels are lent anew.
+    /// Replicas of other nodes' calls. A failed node's calls are counted before its channels are reallocated.
     kept: Arc<Store>,
     prober: Prober,
-    /// How trunks carry calls, as all nodes have counted it.
+    /// Trunk quality statistics, aggregated over all nodes.
     pub quality: Arc<Quality>,
     told: measuring::Told,
 }
 
-/// How a trunk stands, for listings.
+/// The status of a trunk, for listings.
 #[derive(Clone, Debug)]
 pub struct Standing {
     /// Its name.
@@ -111,30 +111,30 @@ pub struct Standing {
     pub leased: Option<u32>,
     /// Channels that this node holds, in use or free.
     pub held: u32,
-    /// The life of this node that holds them.
+    /// The incarnation of this node that holds the channels.
     pub incarnation: u64,
-    /// Channels that the trunk's leader has lent, if it is on this node and not counting them yet.
+    /// Channels allocated by the trunk's leader, if the leader is on this node and is not still counting them.
     pub lent: Option<u32>,
-    /// Channels that this node may use, as long as it is left alone by the others.
+    /// Channels that this node may use while it is isolated.
     pub alone: Option<u32>,
-    /// Their limit.
+    /// The channel limit.
     pub channels: Option<u32>,
-    /// Calls a second allowed.
+    /// The CPS limit.
     pub cps: Option<u32>,
-    /// Address of each gateway and what is known of it.
+    /// Address and state of each gateway.
     pub gateways: Vec<(Arc<str>, gateway::State)>,
-    /// Those that have last failed, and how.
+    /// Gateways whose last attempt failed, with the cause.
     pub troubles: Vec<(Arc<str>, Trouble)>,
-    /// Whether we are registered with the carrier; `None` if we are not meant to be.
+    /// Whether we are registered with the carrier; `None` if registration is not configured.
     pub registered: Option<bool>,
-    /// Why the carrier does not register us, if it does not.
+    /// Why registration with the carrier fails, if it does.
     pub unregistered: Option<Trouble>,
-    /// What has gone over it here, ingress and egress.
+    /// Ingress and egress traffic on this node.
     pub traffic: [Traffic; 2],
 }
 
 impl Trunks {
-    /// Of tables in which nobody has looked for a trunk yet.
+    /// Creates an empty set. Gates are created on first use.
     pub(crate) fn new(
         tables: tables::Handle,
         cluster: Arc<Cluster>,
@@ -155,12 +155,12 @@ impl Trunks {
         }
     }
 
-    /// The tables as they are now.
+    /// The current view of the tables.
     pub(crate) fn view(&self) -> Arc<View> {
         self.tables.view()
     }
 
-    /// The gate of a trunk, made if this is the first to ask.
+    /// Returns a trunk's gate, creating it on first use.
     pub(crate) fn gate(&self, trunk: &Trunk) -> Arc<Gate> {
         if let Some(gate) = self.gates.load().get(&trunk.name) {
             return Arc::clone(gate);
@@ -175,7 +175,7 @@ impl Trunks {
             leading: Mutex::default(),
             gateways: Mutex::new(GatewaySet::default()),
             troubles: Mutex::default(),
-            // No call is counted for an account: its trunks have them.
+            // An account has no call metrics; its trunks do.
             figures: Figures::new(if pool_of(&trunk.name).is_some() { "" } else { &trunk.name }),
             door: Door::default(),
             registered: Mutex::new(None),
@@ -193,8 +193,9 @@ impl Trunks {
         self.gates.load().get(name).map(Arc::clone)
     }
 
-    /// The gate of a trunk, with limits and gateways as the tables have them now; calls in progress stay. Whoever asks first after a
-    /// change sees to it: no call may count by old limits once the change is acknowledged. Nothing, if the trunk is gone.
+    /// Returns a trunk's gate with the current limits and gateways, or `None` if the trunk was removed. Calls in
+    /// progress are unaffected. The first caller after a change updates the gate, so no call uses old limits once the
+    /// change is acknowledged.
     pub(crate) fn current(&self, trunk: &Trunk) -> Option<Arc<Gate>> {
         let gate = self.gate(trunk);
         if gate.followed.revision.load(Ordering::Acquire) != self.tables.load().revision {
@@ -205,12 +206,12 @@ impl Trunks {
         (!is_gone).then_some(gate)
     }
 
-    /// Takes a channel of a line, if one is free.
+    /// Acquires a channel of a SIP user, if one is free.
     pub(crate) fn acquire_line(&self, user: &User) -> bool {
         self.lines.acquire(user)
     }
 
-    /// Makes a gate what the tables want; whoever comes meanwhile waits.
+    /// Updates a gate from the tables. Concurrent callers wait.
     fn renew(&self, gate: &Gate) -> Todo {
         let mut known = gate.followed.row.lock();
         let view = self.tables.load();
@@ -229,7 +230,8 @@ impl Trunks {
         todo
     }
 
-    /// The gateways that a call should try, in order: those of the row that it goes by; with `all` also those that are thought to be dead.
+    /// The gateways that a call should try, in order, from the call's version of the trunk row. `all` includes gateways
+    /// considered down.
     #[must_use]
     pub fn candidates(&self, trunk: &Trunk, now: Instant, seed: u64, all: bool) -> Vec<model::Gateway> {
         let Some(gate) = self.known(&trunk.name) else { return Vec::new() };
@@ -237,7 +239,7 @@ impl Trunks {
         gate.gateways.lock().trial(rows, now, seed, all)
     }
 
-    /// Whether every gateway of a trunk is known to take no call now.
+    /// Whether all gateways of a trunk are known to be unavailable.
     #[must_use]
     pub fn is_down(&self, trunk: &Trunk, now: Instant) -> bool {
         self.known(&trunk.name).is_some_and(|gate| {
@@ -246,7 +248,7 @@ impl Trunks {
         })
     }
 
-    /// What a call learnt of a gateway.
+    /// Records a call's outcome with a gateway.
     pub fn outcome(&self, trunk: &str, gateway: &str, outcome: Outcome, now: Instant) {
         let Some(gate) = self.known(trunk) else { return };
         let learnt = match outcome {
@@ -269,10 +271,10 @@ impl Trunks {
         }
     }
 
-    /// Asks for the addresses of these gateways. Those that lead nowhere come later for the next calls.
+    /// Resolves the addresses of these gateways. Subsequent calls try unresolvable ones later.
     ///
     /// # Errors
-    /// There is none, for a reason that the call can tell.
+    /// Returns the reason, for the call to report, if no address is found.
     pub(crate) async fn locate(&self, trunk: &Trunk, gateways: &[model::Gateway], seed: u64) -> Result<Hops, Refused> {
         match hops::find(&self.prober.resolver, gateways, seed).await {
             Ok(hops) => Ok(self.guide(trunk, hops)),
@@ -283,17 +285,17 @@ impl Trunks {
         }
     }
 
-    /// A call found no address for any of these gateways.
+    /// Records that none of these gateways could be resolved.
     fn unresolved(&self, trunk: &str, gateways: &[model::Gateway], why: Unresolved) {
         let Some(gate) = self.known(trunk) else { return };
         for gateway in gateways {
-            // The next calls go elsewhere first, and do not wait for the name servers with this one.
+            // Subsequent calls try other gateways first instead of also waiting for DNS.
             self.outcome(trunk, &gateway.address, Outcome::Unreachable, supervise::now().mono);
             gate.troubles.lock().note(&gateway.address, Some(Trouble::Unresolved(why)));
         }
     }
 
-    /// Stops every trunk's actor, while there is still a way to tell the carriers that we are gone.
+    /// Stops every trunk's actor while it is still possible to unregister from the carriers.
     pub(crate) async fn leave(&self) {
         let mut leaving = JoinSet::new();
         for actor in self.gates.load().values().filter_map(|gate| gate.door.actor()) {
@@ -302,7 +304,7 @@ impl Trunks {
         leaving.join_all().await;
     }
 
-    /// Counts what happened to a call.
+    /// Updates the metrics for a call event.
     pub fn count(&self, event: &Event) {
         let name = match event {
             Event::Moved { .. } | Event::Guessed { .. } => return,
@@ -328,7 +330,7 @@ impl Trunks {
         }
     }
 
-    /// How every trunk stands, and the channels of every account that has a limit.
+    /// The status of every trunk, and the channels of every account that has a limit.
     #[must_use]
     pub fn standings(&self, view: &View) -> Vec<Standing> {
         let mut all: Vec<_> = view.trunks().chain(view.pools()).map(|trunk| self.standing(trunk)).collect();
@@ -336,8 +338,8 @@ impl Trunks {
         all
     }
 
-    /// Answered calls that are up on each trunk, ingress and egress, those of phones under an empty name. A trunk that was removed
-    /// is told of as long as it has calls.
+    /// Active answered calls per trunk, ingress and egress. Calls of phones are listed under an empty name. A removed
+    /// trunk is listed while it has calls.
     #[must_use]
     pub fn active(&self, view: &View) -> Vec<(Arc<str>, [i64; 2])> {
         let of_ways = |figures: &Figures| figures.traffic().map(|way| way.active);
@@ -379,7 +381,8 @@ impl Trunks {
 }
 
 impl Gate {
-    /// The gateways that have last failed, and how. One that is down and of which nothing else is known was silent.
+    /// Gateways whose last attempt failed, with the cause. A gateway that is down with no recorded cause is reported as
+    /// silent.
     fn troubled(&self) -> Vec<(Arc<str>, Trouble)> {
         let (gateways, troubles) = (self.gateways.lock(), self.troubles.lock());
         let trouble = |gateway: &gateway::Gateway| {
@@ -395,7 +398,7 @@ fn configure(gate: &Gate, trunk: &Trunk) {
     gate.gateways.lock().reconfigure(rows, supervise::now().mono, fastrand(trunk));
 }
 
-/// Spreads the first pings of many trunks over a second; which trunk comes when is of no consequence.
+/// A seed that spreads the first pings of many trunks over a second. Their order does not matter.
 fn fastrand(trunk: &Trunk) -> u64 {
     trunk.name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

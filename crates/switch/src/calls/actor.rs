@@ -1,7 +1,7 @@
-//! The actor of one call: what stands in the supervision tree, and takes the call's turns for whatever waits in the mailbox.
+//! The actor of one call. It represents the call in the supervision tree and processes the messages in its mailbox.
 //!
-//! The call itself is in its slot ([`super::slot`]); a message that finds it idle is handled where it was read. The actor fails with its call
-//! wherever the turn was taken.
+//! The call itself lives in its slot ([`super::slot`]), and a message that finds it idle is handled on the receiving
+//! thread. A panic fails the actor regardless of which thread ran the turn.
 
 use super::Calls;
 use super::message::{CallMessage, Mail};
@@ -14,7 +14,7 @@ use clock::Instant;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::sync::Arc;
 
-/// Which call it is, and what its turns need.
+/// A call's identity and the context for its turns.
 pub(super) struct Whose {
     pub(super) id: CallId,
     pub(super) slot: Arc<CallSlot>,
@@ -25,16 +25,16 @@ pub(super) struct Whose {
 pub(super) enum Beginning {
     /// With an INVITE, which follows as the first message.
     Invite,
-    /// After a panic: back from the last checkpoint, which was written then, only to be ended.
+    /// After a panic: restored from the last checkpoint, taken at `written`, only to be ended.
     Clear { checkpoint: Bytes, written: Instant },
-    /// From a node that is gone and last carried it then: to be kept up. The channels are noted in its slot.
+    /// Taken over from a failed node that last carried it at `alive`. Its channels are already recorded in its slot.
     TakeOver { call: Box<Call>, alive: Instant },
 }
 
-/// See the module.
+/// The actor that processes one call's mailbox.
 pub(super) struct CallActor;
 
-/// What the actor holds: the way to its call.
+/// The actor's state: a reference to its call.
 pub(super) struct Held {
     id: CallId,
     me: CallRef,
@@ -54,7 +54,7 @@ impl Actor for CallActor {
         let (now, Whose { id, slot, here }) = (supervise::now(), whose);
         let held = Held { id, me: CallRef { actor: myself, slot }, here };
         match how {
-            // The call was there when its actor was made: its INVITE does not wait for this.
+            // The call was created before its actor, so its INVITE does not wait for this.
             Beginning::Invite => Ok(held),
             Beginning::TakeOver { call, alive } => held.begin(call, |turn| turn.take_over(now, alive)),
             Beginning::Clear { checkpoint, written } => {
@@ -80,7 +80,7 @@ impl Actor for CallActor {
 }
 
 impl Held {
-    /// A call that fails in its first turn is only forgotten: it was never seen by its supervisor.
+    /// Runs the first turn. A call that fails in it is just removed, because its supervisor has not seen it yet.
     fn begin(self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<Self, ActorProcessingErr> {
         self.turns().begin(call, take).inspect_err(|_| self.here.give_up(self.id, &self.me.slot))?;
         Ok(self)

@@ -1,4 +1,4 @@
-//! The way from one call to another ([`Flow::between_calls`]): by the name of the call, on this node or on another one.
+//! Delivers messages from one call to another ([`Flow::between_calls`]) by call ID, on this node or another.
 
 use super::Calls;
 use super::message::CallMessage;
@@ -12,13 +12,13 @@ use sip::uri::Uri;
 use sip::{Builder, Flow, Message, Method};
 use std::sync::Arc;
 
-/// Hands a message over, in a turn of its own: whoever sends it is in one of another call.
+/// Delivers a message from a separate task, because the sender is in another call's turn.
 pub(crate) fn send(here: &Arc<Calls>, bytes: Bytes) {
     let here = Arc::clone(here);
     tokio::spawn(async move { deliver(&here, bytes, &[]) });
 }
 
-/// Brings a message to its call. `tried` are the nodes that it has passed.
+/// Delivers a message to its call. `tried` lists the nodes that have already forwarded it.
 pub(crate) fn deliver(here: &Arc<Calls>, bytes: Bytes, tried: &[NodeId]) {
     let Ok(message) = Message::parse(bytes.clone()) else { return counters::reject("unparsable") };
     let Some(id) = call_of(&message) else { return counters::reject("no_dialog") };
@@ -31,14 +31,14 @@ pub(crate) fn deliver(here: &Arc<Calls>, bytes: Bytes, tried: &[NodeId]) {
     let is_carried = cluster.next_holder(id, tried).is_some_and(|node| cluster.carry(node, &bytes, flow, tried));
     let may_come = here.takeover.may_have(here, id) || cluster.may_be_somewhere(id);
     if is_carried || may_come || !message.is_request() || message.method() == Method::Ack {
-        // What is lost is sent again.
+        // A dropped message is retransmitted.
         return;
     }
     let gone = Builder::response(&message, 481, None, &format!("s{:x}", chance::seed())).finish();
     send(here, gone);
 }
 
-/// The call that a message is for: a request names it as its target, a response in our branch.
+/// The target call's ID: from the Request-URI of a request, or from our branch in a response.
 fn call_of(message: &Message) -> Option<CallId> {
     if message.is_request() {
         CallId::parse(Uri::parse(message.uri())?.user?.as_bytes())

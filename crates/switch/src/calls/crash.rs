@@ -1,28 +1,29 @@
-//! What a call leaves behind when it panics.
+//! The state kept for cleaning up after a call panics.
 
 use ::call::Checkpoint;
 use bytes::Bytes;
 use clock::Instant;
 use sip::Flow;
 
-/// How a call can be brought back, only to end it.
+/// How a call can be restored in order to end it.
 #[derive(Default)]
 pub(super) enum CrashState {
-    /// Not at all: it had not begun.
+    /// It cannot, because it had not started.
     #[default]
     Nothing,
-    /// By its INVITE, which still waits for a final response.
+    /// From its INVITE, which still awaits a final response.
     Invite(Bytes, Flow),
-    /// By its last checkpoint, not written down: either the next one comes soon, or its backup is told a moment later.
+    /// From its last checkpoint, not yet serialised because the next one is due soon or the standby is updated a moment
+    /// later.
     Snapshot(Box<Checkpoint>, Instant),
-    /// By its last checkpoint, and when that was written.
+    /// From its last serialised checkpoint, with its time.
     Checkpoint(Bytes, Instant),
-    /// By the call itself, whose last checkpoint was at this time: as long as it takes no turn, nothing can have broken it.
+    /// From the call itself, which cannot be corrupted between turns. Holds the time of its last checkpoint.
     Whole(Instant),
 }
 
 impl CrashState {
-    /// The last checkpoint as bytes, written down if it is not yet.
+    /// The last checkpoint as bytes, serialising it if necessary.
     pub(super) fn checkpoint(&mut self) -> Option<(Bytes, Instant)> {
         if let Self::Snapshot(state, written) = self {
             *self = Self::Checkpoint(Bytes::from(state.encode()), *written);

@@ -1,6 +1,6 @@
-//! Who owns a message: from call names and initial INVITEs to calls, with their actors or without.
+//! Maps call IDs and initial INVITEs to calls, with or without an actor.
 //!
-//! Bounded by the number of live calls, of which [`super::Calls`] holds the limit. Never a network look-up.
+//! Bounded by the live call limit in [`super::Calls`]. Lookups are always local.
 
 use super::place::{CallRef, Place};
 use super::slot::CallSlot;
@@ -17,30 +17,29 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 const STRIPES: usize = 64;
 
-/// Names an initial INVITE and its retransmissions and CANCEL (RFC 3261 §17.2.3): a keyed hash, so that nobody can aim at
-/// a collision.
+/// Identifies an initial INVITE, its retransmissions and its CANCEL (RFC 3261 §17.2.3). A keyed hash, so that an
+/// attacker cannot force collisions.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct InviteKey(u64, u64);
 
 /// The keys of an initial INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Keys {
-    /// Of its transaction.
+    /// The transaction key.
     pub(super) invite: InviteKey,
-    /// Of the request, whichever way it comes: a proxy may send it by two (RFC 3261 §8.2.2.2).
+    /// The path-independent request key, because a proxy may send the request over two paths (RFC 3261 §8.2.2.2).
     pub(super) request: InviteKey,
 }
 
 type Map<K, V> = HashMap<K, V, FxBuildHasher>;
 type Stripe<K, V> = Mutex<Map<K, V>>;
 
-/// The table. Of several locks that of the INVITE's key comes first, then that of the request's, then that of the calls; none is held while a
-/// call takes a turn.
+/// The call directory. Lock order: INVITE key, request key, then call ID. No lock is held during a call's turn.
 pub struct Directory {
     by_id: Vec<Stripe<CallId, Place>>,
     by_invite: Vec<Stripe<InviteKey, CallId>>,
     by_request: Vec<Stripe<InviteKey, CallId>>,
-    /// Of the hash that names INVITEs.
+    /// The hash key for INVITE keys.
     secret: [u64; 2],
     live: AtomicUsize,
 }
@@ -64,8 +63,8 @@ impl Directory {
         self.hashed((peek.branch(), peek.sent_by(), peek.call_id(), peek.from_tag(), peek.cseq()))
     }
 
-    /// The key of an INVITE to `user`, whichever way it comes: a proxy that calls two of ours for one of its own sends two INVITEs that
-    /// differ in nothing else.
+    /// The path-independent key of an INVITE to `user`. The user is included because a proxy that forks to two of our
+    /// users sends otherwise identical INVITEs.
     pub(crate) fn request_key(&self, peek: &Peek<'_>, user: &[u8]) -> InviteKey {
         self.hashed((user, peek.call_id(), peek.from_tag(), peek.cseq()))
     }
@@ -78,20 +77,20 @@ impl Directory {
         InviteKey(h1, h2)
     }
 
-    /// The call of that name.
+    /// The call with this ID.
     #[must_use]
     pub fn find(&self, id: CallId) -> Option<Place> {
         self.stripe(id).lock().get(&id).cloned()
     }
 
-    /// The call that an INVITE of that key began.
+    /// The call created by the INVITE with this key.
     #[must_use]
     pub fn find_invite(&self, key: InviteKey) -> Option<(CallId, Place)> {
         let id = *self.by_invite[stripe_of(key.0)].lock().get(&key)?;
         Some((id, self.find(id)?))
     }
 
-    /// The call of an initial INVITE, or the place where it begins.
+    /// The existing call for an initial INVITE, or a vacant entry for creating it.
     pub(crate) fn entry(&self, key: InviteKey) -> Entry<'_> {
         let invites = self.by_invite[stripe_of(key.0)].lock();
         let found = invites.get(&key).and_then(|id| Some((*id, self.find(*id)?)));
@@ -106,12 +105,12 @@ impl Directory {
         self.stripe(id).lock().insert(id, Place::Actor(call));
     }
 
-    /// From now on the call is here without its actor.
+    /// Keeps the call in the directory without its actor.
     pub(super) fn linger(&self, id: CallId, slot: Arc<CallSlot>) {
         self.stripe(id).lock().insert(id, Place::Lingering(slot));
     }
 
-    /// Forgets a call.
+    /// Removes a call.
     pub fn remove(&self, id: CallId) {
         let removed = self.stripe(id).lock().remove(&id);
         let Some(call) = removed else { return };
@@ -120,47 +119,47 @@ impl Directory {
         for (table, key) in keyed {
             let Some(key) = key else { continue };
             let mut table = table[stripe_of(key.0)].lock();
-            // Another call may have begun by the same since this one has ended.
+            // Another call may have reused the key since this one ended.
             if table.get(&key) == Some(&id) {
                 table.remove(&key);
             }
         }
     }
 
-    /// Calls, those that linger included.
+    /// The number of calls, including lingering ones.
     #[must_use]
     pub fn len(&self) -> usize {
         self.live.load(Ordering::Relaxed)
     }
 
-    /// Whether there is none.
+    /// Whether there are no calls.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// Into how many parts the calls fall.
+    /// The number of lock stripes.
     pub(crate) const fn parts(&self) -> usize {
         STRIPES
     }
 
-    /// The calls of one part that have an actor.
+    /// The calls in one stripe that have an actor.
     pub(crate) fn part(&self, part: usize) -> Vec<(CallId, CallRef)> {
         let stripe = self.by_id[part % STRIPES].lock();
         stripe.iter().filter_map(|(id, place)| Some((*id, place.actor()?.clone()))).collect()
     }
 
-    /// Looks at what is left of every call. New calls wait for the glance at those of their part.
+    /// Visits every call's slot. New calls block while their stripe is being visited.
     pub(crate) fn each(&self, mut look: impl FnMut(&CallSlot)) {
         for stripe in &self.by_id {
             stripe.lock().values().for_each(|place| look(place.slot()));
         }
     }
 
-    /// Takes in a call that was not begun here, made with `spawn`; `None` if it is here already.
+    /// Adds a call that started elsewhere, created by `spawn`; returns `None` if it is already here.
     ///
     /// # Errors
-    /// What `spawn` says.
+    /// The error from `spawn`.
     pub(super) fn adopt<E>(
         &self,
         id: CallId,
@@ -201,7 +200,7 @@ impl Directory {
     }
 }
 
-/// What is there for an initial INVITE.
+/// The result of looking up an initial INVITE.
 pub(crate) enum Entry<'d> {
     /// Its call.
     Call(CallId, Place),
@@ -209,7 +208,8 @@ pub(crate) enum Entry<'d> {
     Vacant(Vacant<'d>),
 }
 
-/// Where a call may begin. Nobody else begins it meanwhile, so whoever has this does not keep it, and takes no turn of any call with it.
+/// A vacant entry for a new call. It holds a lock so that the call is created only once; do not keep it, or run any
+/// call's turn while holding it.
 pub(crate) struct Vacant<'d> {
     directory: &'d Directory,
     invites: MutexGuard<'d, Map<InviteKey, CallId>>,
@@ -217,11 +217,11 @@ pub(crate) struct Vacant<'d> {
 }
 
 impl Vacant<'_> {
-    /// Makes the call with `spawn`, exactly once however many copies arrive at once, and by however many ways: a request that came by another
-    /// way is for the call that it began there, which knows what is its own and refuses the rest.
+    /// Creates the call with `spawn`, exactly once even if copies arrive concurrently or over several paths. A copy
+    /// from another path goes to the existing call, which recognises and rejects it.
     ///
     /// # Errors
-    /// What `spawn` says.
+    /// The error from `spawn`.
     pub(super) fn begin<E>(
         mut self,
         request: InviteKey,
@@ -243,7 +243,7 @@ impl Vacant<'_> {
     }
 }
 
-/// Keys and names are random, so their low bits spread by themselves.
+/// Keys and IDs are random, so their low bits are evenly distributed.
 fn stripe_of(bits: u64) -> usize {
     usize::try_from(bits % STRIPES as u64).unwrap_or(0)
 }

@@ -1,9 +1,9 @@
-//! A call that is over but for what comes again: retransmissions, and the late answer of another fork.
+//! Calls that have ended but still handle retransmissions and late answers from other forks.
 //!
-//! For nine seconds after its end a call still answers. Most of what it was made of is not needed for that, above all not
-//! an actor with its mailboxes, and at a thousand calls a second nine thousand of them would lie in memory and be fetched
-//! back into the caches only to be taken apart. So the actor goes at once, while it is still warm, and the pure call stays
-//! in its slot, driven by whoever brings it a message or its alarm. It holds nothing, so it can ask for nothing.
+//! A call keeps responding for nine seconds after it ends. That needs little state and no actor or mailboxes, and at
+//! 1,000 CPS, 9,000 idle actors would occupy memory and be reloaded into the CPU cache only to be destroyed. So the
+//! actor is stopped immediately, while still cached, and the state machine stays in its slot, driven by whichever
+//! thread delivers a message or timer. It holds no resources and requests none.
 
 use super::Calls;
 use super::message::CallMessage;
@@ -13,9 +13,9 @@ use crate::transport::Handling;
 use ::call::CallId;
 use std::sync::Arc;
 
-/// Handles a message for a call without an actor, on the thread that brings it.
+/// Handles a message for a call without an actor, on the calling thread.
 ///
-/// A panic stays within the call, as it would with an actor: the call is forgotten. Its record is closed already.
+/// A panic is contained, as it would be with an actor, and the call is removed. Its CDR is already closed.
 pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message: CallMessage) {
     if let Taken::Failed(why) = (Turns { id, slot, actor: None, here }).take(message) {
         tracing::error!(call = %id, reason = %why, "call: an ended call panicked and was discarded");
@@ -23,7 +23,7 @@ pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message:
     }
 }
 
-/// The wheel has rung for a call: wakes it if something is due.
+/// Handles a call's timer, waking the call if its deadline has passed.
 pub(super) fn ring(here: &Arc<Calls>, id: CallId) {
     let Some(place) = here.directory.find(id) else { return };
     match place.slot().rung(supervise::now().mono) {

@@ -1,4 +1,4 @@
-//! What reaches a call, by who sends it.
+//! The messages that a call receives, by sender.
 
 use crate::effects::Waited;
 use ::call::{Input, Summary};
@@ -12,32 +12,32 @@ pub enum CallMessage {
     Sip {
         /// Its bytes.
         bytes: Bytes,
-        /// How it came.
+        /// The flow on which it arrived.
         flow: Flow,
     },
-    /// From this node: the call's alarm rings.
+    /// From this node: the call's timer fired.
     Alarm,
-    /// From this node: a late answer to an effect, media, an operator.
+    /// From this node: an asynchronous effect result, a media event or an operator command.
     Input(Box<Input>),
-    /// From this node: somebody wants to see the call.
+    /// From this node: a request for the call's summary.
     Show(RpcReplyPort<Summary>),
-    /// From the limits of a trunk or an account: the call has waited for a channel.
+    /// From a trunk's or account's limits: the result of waiting for a channel.
     Channel(Box<Waited>),
-    /// From the backup: it has the state that effects were waiting for.
+    /// From the standby: it has stored the checkpoint that effects were waiting for.
     Kept,
-    /// From whoever moves the call to another node.
+    /// From the task that moves the call to another node.
     Move(Move),
-    /// From a test: panic, to prove what the supervisor does then. Nothing on the network leads here.
+    /// From a test: panic, to exercise the supervisor. No network input can trigger this.
     Fail,
 }
 
-/// A step of a call's way to another node.
+/// A step in moving a call to another node.
 pub enum Move {
-    /// It shall leave: its state, if it can just now; it is silent from then on.
+    /// Return a checkpoint if the call can move right now, and then stay silent.
     Pack(RpcReplyPort<Option<Bytes>>),
-    /// Nobody else has taken it: it speaks again.
+    /// No other node took the call, so resume it.
     Stay,
-    /// Another node has it: only its media goes on, for a moment.
+    /// Another node has the call; only its media continues here, briefly.
     Left,
     /// This node was fenced, and nobody has taken the call: it goes on here.
     Resume {
@@ -48,10 +48,10 @@ pub enum Move {
     GiveUp,
 }
 
-/// What the actor of a call is sent.
+/// A message to a call's actor.
 pub enum Mail {
     /// For the call.
     Call(CallMessage),
-    /// A turn that was taken outside the actor has panicked, with these words: the actor fails with it.
+    /// A turn run outside the actor panicked with this message, so the actor must fail.
     Failed(String),
 }

@@ -1,8 +1,8 @@
-//! The ways to a call, and how a message gets there.
+//! References to calls, and message delivery.
 //!
-//! By way of an actor's mailbox a message costs a box, a queue and a task that is woken, polled and put away again, several times what the
-//! queue is there for: almost always the call is idle. So a message that finds it idle takes the turn itself, on the thread that has read
-//! it. Only what comes while a turn is under way, or while others wait, goes to the mailbox; order is kept.
+//! Going through an actor's mailbox costs an allocation, a queue and a task wakeup, although the call is almost always
+//! idle. So a message that finds the call idle is processed inline, on the receiving thread. Only messages that arrive
+//! during a turn, or while others are queued, go to the mailbox, which preserves order.
 
 use super::Calls;
 use super::lingering;
@@ -14,23 +14,23 @@ use ::call::CallId;
 use ractor::{ActorRef, MessagingErr};
 use std::sync::Arc;
 
-/// The way to a call that has an actor.
+/// A reference to a call that has an actor.
 #[derive(Clone)]
 pub struct CallRef {
     /// The actor.
     pub actor: ActorRef<Mail>,
-    /// What outlives it.
+    /// The state that outlives the actor.
     pub slot: Arc<CallSlot>,
 }
 
 impl CallRef {
-    /// Puts a message into the mailbox; `false` if the call is gone, or its mailbox is full of what peers and operators sent.
-    /// Alarms and answers to the call's own effects always pass: the call has asked for each of them.
+    /// Queues a message; returns `false` if the call is gone or its mailbox is full of peer and operator messages.
+    /// Timers and effect results are never dropped, because the call requested them.
     pub fn tell(&self, message: CallMessage) -> bool {
         self.try_tell(message).is_ok()
     }
 
-    /// [`Self::tell`]; the message comes back where the actor takes none any more.
+    /// Like [`Self::tell`], but returns the message if the actor no longer accepts any.
     fn try_tell(&self, message: CallMessage) -> Result<(), Option<CallMessage>> {
         if !self.slot.expect(matches!(message, CallMessage::Sip { .. } | CallMessage::Show(_))) {
             metrics::counter!("tandem_queue_full_total", "queue" => "call").increment(1);
@@ -46,17 +46,17 @@ impl CallRef {
     }
 }
 
-/// Where a call lives.
+/// A call's directory entry.
 #[derive(Clone)]
 pub enum Place {
-    /// With its actor.
+    /// A call with an actor.
     Actor(CallRef),
-    /// Without: it is over but for what comes again.
+    /// An ended call without an actor, which only handles retransmissions.
     Lingering(Arc<CallSlot>),
 }
 
 impl Place {
-    /// The way to its actor, if it has one.
+    /// The call's actor reference, if it has one.
     #[must_use]
     pub fn actor(&self) -> Option<&CallRef> {
         match self {
@@ -65,7 +65,7 @@ impl Place {
         }
     }
 
-    /// What outlives its actor.
+    /// The call's slot, which outlives its actor.
     pub(crate) fn slot(&self) -> &CallSlot {
         match self {
             Self::Actor(call) => &call.slot,
@@ -73,8 +73,8 @@ impl Place {
         }
     }
 
-    /// Brings a message; `false` if it is lost. Handled inline, it takes the call's turn here and now if the call is idle: for whoever is in
-    /// no turn of any call and holds no lock.
+    /// Delivers a message; returns `false` if it is dropped. With inline handling, an idle call's turn runs
+    /// immediately, so the caller must not hold a lock or be in any call's turn.
     pub fn hand(&self, here: &Arc<Calls>, id: CallId, message: CallMessage, handling: Handling) -> bool {
         match self {
             Self::Lingering(slot) => {
@@ -89,7 +89,7 @@ impl Place {
     }
 }
 
-/// Puts a message into the mailbox. A call that has just given its actor back takes it all the same.
+/// Queues a message. A call whose actor has just stopped still handles it, as a lingering call.
 fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
     let Err(refused) = call.try_tell(message) else { return true };
     match (refused, here.directory.find(id)) {
@@ -101,13 +101,13 @@ fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) ->
     }
 }
 
-/// Takes the turn of an idle call, which is counted as handling a message.
+/// Runs the turn of an idle call. The message must already be counted as pending.
 fn drive(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
     let taken = Turns { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
     call.slot.taken();
     match taken {
         Taken::Done => true,
-        // Its actor has not begun it yet, or it has just failed, ended or moved: as the actor has it.
+        // The actor has not started the call yet, or it has just failed, ended or moved; leave it to the actor.
         Taken::Vacant(message) => queue(here, id, call, message),
         Taken::Failed(why) => {
             let is_told = call.slot.expect(false) && call.actor.cast(Mail::Failed(why)).is_ok();

@@ -1,7 +1,7 @@
 //! Passes a new call to another node if that one reaches the call's egress trunk and this one does not.
 //!
-//! The trunk is only known once the call is authenticated and routed, so this happens just before its first attempt. At that
-//! point it has left no record and no checkpoint, and the other node simply starts again from the INVITE.
+//! The trunk is only known once the call is authenticated and routed, so this happens just before its first attempt. At
+//! that point it has left no record and no checkpoint, and the other node simply starts again from the INVITE.
 
 use super::slot::CallSlot;
 use crate::calls::Calls;

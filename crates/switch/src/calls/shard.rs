@@ -1,4 +1,4 @@
-//! Supervises calls: sixteen of these share them, so that no supervisor's mailbox becomes the node's.
+//! A call supervisor. Calls are spread over sixteen, so that no single supervisor's mailbox becomes a bottleneck.
 
 use super::Calls;
 use super::actor::{Beginning, CallActor, Whose};
@@ -13,10 +13,10 @@ use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, Actor
 use sip::{Builder, Message};
 use std::sync::Arc;
 
-/// See the module.
+/// The actor that supervises one share of the calls.
 struct Shard;
 
-/// A shard takes no messages; only its children's ends matter.
+/// A shard takes no messages; it only handles its children's exits.
 enum Nothing {}
 
 pub(super) async fn spawn(here: Arc<Calls>, index: usize, supervisor: ActorCell) -> Spawned {
@@ -35,7 +35,7 @@ impl Actor for Shard {
         (here, index): Self::Arguments,
     ) -> Result<Arc<Calls>, ActorProcessingErr> {
         install(&here, index, myself.get_cell());
-        // Calls of a shard that failed died with it.
+        // Clean up the calls that died with this shard's previous instance.
         for (id, call) in here.directory.some(usize::MAX) {
             if super::shard_of(id) == index && matches!(call.actor.get_status(), ActorStatus::Stopped) {
                 undertake(&here, &myself, id, &call);
@@ -60,8 +60,8 @@ impl Actor for Shard {
     }
 }
 
-/// Clears what a failed call leaves behind. It is tried once: what fails again is only forgotten, its channels and ports
-/// given back.
+/// Clears a failed call. This is tried once; after a second failure the call is just removed, and its channels and
+/// ports are released.
 fn undertake(here: &Arc<Calls>, myself: &ActorRef<Nothing>, id: CallId, call: &CallRef) {
     let known = call.slot.checkpoint(supervise::now());
     let crash = call.slot.take_crash();
@@ -84,7 +84,7 @@ fn undertake(here: &Arc<Calls>, myself: &ActorRef<Nothing>, id: CallId, call: &C
     }
 }
 
-/// Turns the wheel of alarms.
+/// Starts the task that advances the timer wheel.
 pub(super) async fn spawn_clock(here: Arc<Calls>, supervisor: ActorCell) -> Spawned {
     let work = async move {
         let mut ticks = tokio::time::interval(TICK);

@@ -1,8 +1,9 @@
-//! What this node has of one call: the call itself, and what outlives its actor and a panic.
+//! This node's state for one call: the call itself, and the data that outlives its actor or a panic.
 //!
-//! There are two locks. One is held for a whole turn; nobody who holds another lock takes it. The other is for what others read and note
-//! while a turn is under way: a trunk grants a channel, an account lends money, a backup confirms a state. It is held for a moment, and under
-//! it nothing is locked but the queue of a backup. What is asked about every message is read without a lock.
+//! There are two locks. One is held for a whole turn and must not be acquired while holding any other lock. The other
+//! guards data that other threads access during a turn, when a trunk grants a channel, an account grants credit or a
+//! standby confirms a checkpoint. It is held briefly, and only a standby's queue may be locked under it. Values needed
+//! for every message are atomics.
 
 use super::crash::CrashState;
 use super::directory::{InviteKey, Keys};
@@ -23,26 +24,26 @@ use std::time::Duration;
 use trace::CallTrace;
 use tracing::Span;
 
-/// Messages that may wait at one call; more are dropped and counted, SIP sends them again.
+/// Maximum queued messages per call. More are dropped and counted, and SIP retransmits them.
 const PENDING: u32 = 64;
-/// A call that is quiet for so long has most likely been set up, and is not worth its bytes twice.
+/// After this idle time a call is most likely set up, and keeping a serialised copy as well is not worth the memory.
 const QUIET: Duration = Duration::from_secs(4);
 
-/// How far a call is on this node.
+/// A call's lifecycle stage on this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Stage {
-    /// Nothing has happened to it yet.
+    /// It has not processed any input yet.
     #[default]
     New,
-    /// It goes on here.
+    /// It is active on this node.
     Live,
-    /// It has ended, and answers what comes again. Whoever sends the same INVITE by another way means another call.
+    /// It has ended and only answers retransmissions. The same INVITE over another path starts a new call.
     Ended,
-    /// The same, without an actor.
+    /// Like `Ended`, without an actor.
     Lingering,
-    /// Its state is packed for another node: it says nothing until that has answered.
+    /// Its checkpoint is being sent to another node; it stays silent until that node responds.
     Leaving,
-    /// Another node leads it. This one carries its media until the parties have followed.
+    /// Another node controls it. This one relays its media until the parties have switched over.
     Left,
     /// It has panicked.
     Failed,
@@ -53,45 +54,46 @@ impl Stage {
         [Self::New, Self::Live, Self::Ended, Self::Lingering, Self::Leaving, Self::Left, Self::Failed];
 }
 
-/// See the module.
+/// The per-call state on this node.
 #[derive(Default)]
 pub struct CallSlot {
-    /// Messages that wait or are being handled.
+    /// The number of messages queued or being handled.
     pending: AtomicU32,
-    /// The place of its [`Stage`] in [`Stage::ALL`]; changed in turns alone.
+    /// The index of its [`Stage`] in [`Stage::ALL`]; changed only within a turn.
     stage: AtomicU8,
-    /// It was given to a backup: what only such a call has need not be asked of any other, several times a turn.
+    /// Whether the call was ever replicated. Lets other calls skip the replica checks, which run several times per
+    /// turn.
     is_replicated: AtomicBool,
     turn: Mutex<TurnState>,
     shared: Mutex<Shared>,
     /// The key of the initial INVITE.
     pub(super) key: Option<InviteKey>,
-    /// The key that it has whichever way it comes.
+    /// The INVITE's path-independent key.
     pub(super) request: Option<InviteKey>,
 }
 
-/// What only a turn touches.
+/// State accessed only within a turn.
 #[derive(Default)]
 pub(crate) struct TurnState {
     /// Absent before the call has begun, after it has failed, and once it is over.
     pub(super) call: Option<Box<Call>>,
-    /// Of the call, once it has taken a turn, where calls have spans.
+    /// The call's tracing span, created in its first turn if per-call spans are used.
     pub(super) span: Option<Span>,
     pub(crate) memory: Memory,
 }
 
-/// What one turn keeps for the next.
+/// State carried from one turn to the next.
 #[derive(Default)]
 pub(crate) struct Memory {
-    /// What this node must not do while it has no lease; everything else waits behind it.
+    /// An effect held back while this node has no lease; all later effects wait behind it.
     pub(super) stash: Option<Box<Effect>>,
     /// Finished rows that another node may write as well. They wait until the call is known to be this node's.
     pub(super) held_rows: Vec<Row>,
-    /// The tables that the call is set up by.
+    /// The tables pinned for the call's setup.
     pub(super) view: Option<Weak<View>>,
-    /// Until when this node carries the media of a call that has left.
+    /// Until when this node relays the media of a call that has moved.
     pub(super) carries_until: Instant,
-    /// What explains the call afterwards.
+    /// The call's SIP trace.
     pub(crate) trace: CallTrace,
 }
 
@@ -101,7 +103,7 @@ impl TurnState {
         self.call.as_deref()
     }
 
-    /// The lines in the call.
+    /// The SIP users in the call.
     pub(super) fn lines(&self) -> Lines {
         self.call.as_ref().map_or_else(Lines::new, |call| call.lines())
     }
@@ -111,24 +113,24 @@ impl TurnState {
         self.call.as_ref()?.dependence_on(node)
     }
 
-    /// What is left of the call if it breaks in its next turn.
+    /// The state to recover from if the call panics in its next turn.
     fn crash_state(&self, written: Instant, now: Now) -> CrashState {
         let state = self.call.as_ref().and_then(|call| call.snapshot(now));
         state.map_or(CrashState::Nothing, |state| CrashState::Snapshot(Box::new(state), written))
     }
 }
 
-/// What others touch as well.
+/// State that other threads also access.
 #[derive(Default)]
 struct Shared {
     crash: CrashState,
-    /// Trunks of which it holds a channel, one entry each. What is not here is given back by nobody.
+    /// The trunks on which it holds a channel, one entry per channel. A channel not listed here is never released.
     channels: SmallVec<[Arc<str>; 2]>,
-    /// The call is forgotten: what is noted now would be given back by nobody.
+    /// The call has been removed, so anything recorded now would never be released.
     is_forgotten: bool,
-    /// What its legs have reserved of their payers' money.
+    /// The credit reserved by its legs.
     stakes: Stakes,
-    /// Its legs that cost somebody money.
+    /// Its chargeable legs.
     unbilled: Unbilled,
     /// The relay session, once there is one.
     media: Option<relay::SessionId>,
@@ -136,51 +138,51 @@ struct Shared {
     replica: Replica,
 }
 
-/// When a call wants to be woken, and what the wheel knows of that.
+/// A call's deadline and the state of its timer in the wheel.
 #[derive(Default)]
 struct Alarm {
-    /// What the call wants.
+    /// The call's current deadline.
     deadline: Option<Instant>,
-    /// The earliest alarm that is set.
+    /// The earliest armed timer.
     armed: Option<Instant>,
 }
 
-/// What an alarm meant.
+/// The result of a timer firing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Rung {
     /// The deadline has passed.
     Due,
-    /// It has moved to here.
+    /// The deadline has moved to this time.
     Later(Instant),
-    /// The call wants none any more.
+    /// The call no longer has a deadline.
     Never,
 }
 
 impl CallSlot {
-    /// Of a call that an INVITE of this key began elsewhere.
+    /// A slot for a call that started on another node, with its INVITE key.
     #[must_use]
     pub fn new(key: Option<InviteKey>) -> Self {
         Self { key, ..Self::default() }
     }
 
-    /// Of this call, which an INVITE of these keys is about to begin.
+    /// A slot for a new call that is about to receive the INVITE with these keys.
     pub(super) fn beginning(keys: Keys, call: Call) -> Self {
         let turn = TurnState { call: Some(Box::new(call)), ..TurnState::default() };
         Self { key: Some(keys.invite), request: Some(keys.request), turn: Mutex::new(turn), ..Self::default() }
     }
 
-    /// How far the call is.
+    /// The call's stage.
     #[must_use]
     pub fn stage(&self) -> Stage {
         Stage::ALL.get(usize::from(self.stage.load(Ordering::Acquire))).copied().unwrap_or_default()
     }
 
-    /// Notes how far it is. For turns.
+    /// Sets the stage. Call this only within a turn.
     pub(super) fn set_stage(&self, stage: Stage) {
         self.stage.store(stage as u8, Ordering::Release);
     }
 
-    /// Whether another node leads it now.
+    /// Whether another node now controls the call.
     pub(crate) fn has_left(&self) -> bool {
         self.stage() == Stage::Left
     }
@@ -190,17 +192,17 @@ impl CallSlot {
         matches!(self.stage(), Stage::Ended | Stage::Lingering)
     }
 
-    /// Its turn. For whoever holds no lock, and is in no turn of any call.
+    /// Locks the call for a turn. The caller must not hold a lock or be in any call's turn.
     pub(crate) fn turn(&self) -> MutexGuard<'_, TurnState> {
         self.turn.lock()
     }
 
-    /// The same, unless somebody has it.
+    /// Like `turn`, but returns `None` if a turn is running.
     pub(super) fn try_turn(&self) -> Option<MutexGuard<'_, TurnState>> {
         self.turn.try_lock()
     }
 
-    /// Counts a message that is about to wait; `false` if too many do, and this one is of a bounded kind.
+    /// Counts a message about to be queued; returns `false` if it `is_bounded` and the queue is full.
     pub(super) fn expect(&self, is_bounded: bool) -> bool {
         let fits = self.pending.fetch_add(1, Ordering::Relaxed) < PENDING || !is_bounded;
         if !fits {
@@ -209,17 +211,17 @@ impl CallSlot {
         fits
     }
 
-    /// The same for a message that is handled at once; `false` if another one is being handled or waits.
+    /// Counts a message for inline handling; returns `false` if another is queued or being handled.
     pub(super) fn expect_none_before(&self) -> bool {
         self.pending.compare_exchange(0, 1, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
 
-    /// A message has been handled, or is lost.
+    /// Marks a message as handled or dropped.
     pub(super) fn taken(&self) {
         self.pending.fetch_sub(1, Ordering::AcqRel);
     }
 
-    /// Works on what is known of the call's state at its backups.
+    /// Accesses the call's replication state.
     pub(crate) fn replica<R>(&self, work: impl FnOnce(&mut Replica) -> R) -> R {
         let mut shared = self.shared.lock();
         let result = work(&mut shared.replica);
@@ -227,12 +229,12 @@ impl CallSlot {
         result
     }
 
-    /// The same of a call that was given to a backup.
+    /// Like `replica`, but only if the call was ever replicated.
     fn replicated<R>(&self, work: impl FnOnce(&mut Replica) -> Option<R>) -> Option<R> {
         if self.is_replicated.load(Ordering::Acquire) { self.replica(work) } else { None }
     }
 
-    /// The life of this node in which the call was given to a backup, if it ever was.
+    /// This node's incarnation when the call was replicated, if it ever was.
     pub(crate) fn replicated_in(&self) -> Option<u64> {
         self.replicated(|replica| replica.life())
     }
@@ -252,20 +254,20 @@ impl CallSlot {
         self.replicated(|replica| replica.held_until())
     }
 
-    /// Lets effects go on if they have waited long enough; whether they had to go unprotected.
+    /// Releases held effects once the wait for the standby has timed out. Returns whether they proceed unreplicated.
     pub(super) fn lose_patience(&self, now: Instant) -> bool {
         self.replicated(|replica| replica.lose_patience(now).then_some(())).is_some()
     }
 }
 
-/// How the call is brought back after a panic.
+/// Recovery after a panic.
 impl CallSlot {
-    /// Notes it.
+    /// Sets the recovery state.
     pub(super) fn set_crash(&self, crash: CrashState) {
         self.shared.lock().crash = crash;
     }
 
-    /// Takes it out.
+    /// Takes the recovery state.
     pub(super) fn take_crash(&self) -> CrashState {
         std::mem::take(&mut self.shared.lock().crash)
     }
@@ -276,14 +278,14 @@ impl CallSlot {
         Some((bytes.clone(), *flow))
     }
 
-    /// Whether nothing is kept of it but the call itself.
+    /// Whether the call itself is the only recovery state.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         matches!(self.shared.lock().crash, CrashState::Whole(_))
     }
 
-    /// The call as it may be brought back, and when that was written; nothing of one that has not come as far or is over. For whoever
-    /// is in no turn of any call and holds no lock.
+    /// The call's restorable checkpoint and its time; `None` if it has none yet or has ended. The caller must not hold
+    /// a lock or be in any call's turn.
     pub(crate) fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)> {
         let is_whole = |shared: &Shared| matches!(shared.crash, CrashState::Whole(_));
         if let Some(mut shared) = Some(self.shared.lock()).filter(|shared| !is_whole(shared)) {
@@ -291,16 +293,16 @@ impl CallSlot {
         }
         let turn = self.turn.lock();
         let mut shared = self.shared.lock();
-        // It may have taken a turn meanwhile.
+        // A turn may have run meanwhile.
         if let CrashState::Whole(written) = shared.crash {
             shared.crash = turn.crash_state(written, now);
         }
         shared.crash.checkpoint()
     }
 
-    /// Forgets what is written down of a call that has been quiet since long: the call itself will do.
+    /// Drops the serialised checkpoint of a long-idle call, which can be recovered from the call itself.
     pub(crate) fn let_go(&self, now: Instant) {
-        // In a turn it may be anything.
+        // Skip a call that is in a turn, since its state may be inconsistent.
         let Some(_idle) = self.try_turn() else { return };
         let mut shared = self.shared.lock();
         if let CrashState::Checkpoint(_, written) = shared.crash
@@ -310,7 +312,8 @@ impl CallSlot {
         }
     }
 
-    /// A turn begins, after which the call may be broken. Answers when its last checkpoint was, if only the call itself is kept.
+    /// Called before a turn, which may corrupt the call. If the call itself is the only recovery state, takes a
+    /// snapshot and returns the last checkpoint's time.
     pub(super) fn rise(&self, turn: &TurnState) -> Option<Instant> {
         let mut shared = self.shared.lock();
         let CrashState::Whole(written) = shared.crash else { return None };
@@ -318,8 +321,8 @@ impl CallSlot {
         Some(written)
     }
 
-    /// A turn has ended, and the call is whole again: what was kept of it is needed no more. What somebody has written down of just this state
-    /// meanwhile stays for a while ([`Self::let_go`]).
+    /// Called after a successful turn to drop the snapshot. A checkpoint of this same state that was serialised
+    /// meanwhile is kept for a while ([`Self::let_go`]).
     pub(super) fn rest(&self, since: Instant) {
         let mut shared = self.shared.lock();
         if !matches!(shared.crash, CrashState::Checkpoint(_, written) if written == since) {
@@ -327,15 +330,15 @@ impl CallSlot {
         }
     }
 
-    /// Whether the call can be brought back, be it as it was a moment ago.
+    /// Whether the call can be restored, if only to a slightly earlier state.
     pub(super) fn is_restorable(&self) -> bool {
         matches!(self.shared.lock().crash, CrashState::Snapshot(..) | CrashState::Checkpoint(..))
     }
 }
 
-/// What the call holds.
+/// The resources that the call holds.
 impl CallSlot {
-    /// Notes a channel that was taken; `false` if the call is forgotten already.
+    /// Records an acquired channel; returns `false` if the call was already removed.
     pub(crate) fn took(&self, trunk: &Arc<str>) -> bool {
         let mut shared = self.shared.lock();
         if !shared.is_forgotten {
@@ -344,7 +347,8 @@ impl CallSlot {
         !shared.is_forgotten
     }
 
-    /// Whether its call is not over: one that has ended, and waits only for an ACK or a retransmission, has given everything back.
+    /// Whether the call holds a channel or media. One that has ended and only awaits an ACK or retransmission has
+    /// released everything.
     pub(crate) fn holds_any(&self) -> bool {
         let shared = self.shared.lock();
         shared.media.is_some() || !shared.channels.is_empty()
@@ -355,12 +359,12 @@ impl CallSlot {
         self.shared.lock().channels.iter().filter(|held| ***held == *trunk).count()
     }
 
-    /// The trunks and lines of which it holds channels, one entry each.
+    /// The trunks and SIP users on which it holds channels, one entry per channel.
     pub(crate) fn held(&self) -> SmallVec<[Arc<str>; 2]> {
         self.shared.lock().channels.clone()
     }
 
-    /// Crosses out a channel; `false` if this call holds none of that trunk.
+    /// Removes a channel from the list; returns `false` if the call holds none on that trunk.
     #[must_use]
     pub(crate) fn gave(&self, trunk: &str) -> bool {
         let mut shared = self.shared.lock();
@@ -368,7 +372,7 @@ impl CallSlot {
         place.map(|place| shared.channels.swap_remove(place)).is_some()
     }
 
-    /// Crosses out every channel that is left, for good.
+    /// Takes all remaining channels and marks the call as removed.
     #[must_use]
     pub(crate) fn gave_all(&self) -> SmallVec<[Arc<str>; 2]> {
         let mut shared = self.shared.lock();
@@ -376,7 +380,7 @@ impl CallSlot {
         std::mem::take(&mut shared.channels)
     }
 
-    /// Notes that a leg has more reserved of its payer's money; that comes back if the call is forgotten already.
+    /// Adds to a leg's credit reservation. Returns the reservation if the call was already removed.
     pub(crate) fn stake(&self, attempt: u32, account: &Name, stake: Stake) -> Option<Stake> {
         let mut shared = self.shared.lock();
         if shared.is_forgotten {
@@ -386,12 +390,12 @@ impl CallSlot {
         None
     }
 
-    /// Works on what its legs have reserved.
+    /// Accesses the legs' credit reservations.
     pub(crate) fn stakes<R>(&self, work: impl FnOnce(&mut Stakes) -> R) -> R {
         work(&mut self.shared.lock().stakes)
     }
 
-    /// Works on its legs that cost somebody money.
+    /// Accesses the chargeable legs.
     pub(crate) fn unbilled<R>(&self, work: impl FnOnce(&mut Unbilled) -> R) -> R {
         work(&mut self.shared.lock().unbilled)
     }
@@ -401,22 +405,22 @@ impl CallSlot {
         self.shared.lock().media
     }
 
-    /// Notes its relay session.
+    /// Records its relay session.
     pub(crate) fn set_media(&self, session: relay::SessionId) {
         self.shared.lock().media = Some(session);
     }
 
-    /// Crosses out its relay session.
+    /// Takes its relay session.
     pub(crate) fn take_media(&self) -> Option<relay::SessionId> {
         self.shared.lock().media.take()
     }
 }
 
-/// When the call wants to be woken.
+/// The call's timer.
 impl CallSlot {
-    /// Notes it. Answers when the wheel has to ring for that, if it would not in time.
+    /// Sets the deadline. Returns the time to arm in the wheel if no earlier timer is armed.
     ///
-    /// The wheel is told once: a deadline that has moved back by the time that it rings costs the call nothing.
+    /// Postponing a deadline does not touch the wheel, and costs the call nothing when the old timer fires.
     #[must_use]
     pub(super) fn wants(&self, deadline: Option<Instant>) -> Option<Instant> {
         let alarm = &mut self.shared.lock().alarm;
@@ -426,7 +430,7 @@ impl CallSlot {
         Some(sooner)
     }
 
-    /// The wheel has rung: whether something is due, or else when to ring again.
+    /// Handles a fired timer: returns whether the deadline has passed, or when to fire again.
     pub(super) fn rung(&self, now: Instant) -> Rung {
         let alarm = &mut self.shared.lock().alarm;
         alarm.armed = alarm.deadline.filter(|deadline| *deadline > now);

@@ -1,8 +1,8 @@
-//! Whose turn it is, for what is logged in it: each line of a turn stands in a span of its call.
+//! Attributes log lines to calls: every line logged in a turn is in that call's span.
 //!
-//! With a subscriber that knows nothing of calls, each has one span, made with its first turn and entered in every one. To enter a span costs
-//! memory that has gone cold, several times a turn, and almost no turn logs anything: a subscriber that calls [`told_by_line`] asks
-//! [`turn`] when there is a line, and makes the span then.
+//! With a generic subscriber, each call has one span, created in its first turn and entered in every turn. Entering a
+//! span touches cold memory several times per turn, although few turns log anything. A subscriber that calls
+//! [`told_by_line`] instead queries [`turn`] for each line and creates the span on demand.
 
 use ::call::CallId;
 use std::cell::Cell;
@@ -15,23 +15,23 @@ thread_local! {
 }
 static BY_LINE: AtomicBool = AtomicBool::new(false);
 
-/// From now on calls make no spans: the subscriber of this process sees to that.
+/// Disables per-call spans, because this process's subscriber creates them on demand.
 pub fn told_by_line() {
     BY_LINE.store(true, Ordering::Relaxed);
 }
 
-/// The call whose turn this thread takes, where calls make no spans.
+/// The call whose turn this thread is running, if per-call spans are disabled.
 #[must_use]
 pub fn turn() -> Option<CallId> {
     TURN.get()
 }
 
-/// The span of a call, in no other one. It is wanted by whoever wants any line at all.
+/// A call's root span. It has error level, so that it is enabled whenever any logging is.
 fn of(id: CallId) -> Span {
     tracing::error_span!(parent: None, "call", call = %id)
 }
 
-/// A turn of a call, until it is dropped.
+/// Marks the current thread as running a call's turn, until dropped.
 #[derive(Debug)]
 pub struct Turn {
     before: Option<CallId>,
@@ -51,14 +51,14 @@ impl Drop for Turn {
     }
 }
 
-/// A turn, either way.
+/// The guard for a turn, in either logging mode.
 #[expect(dead_code, reason = "what is in it ends as it is dropped")]
 pub(super) enum Within<'a> {
     Span(Entered<'a>),
     Named(Turn),
 }
 
-/// Begins a turn of this call, whose span, if it has one, is kept there.
+/// Enters a call's logging context. `span` caches its span, if it has one.
 pub(super) fn enter(span: &mut Option<Span>, id: CallId) -> Within<'_> {
     if BY_LINE.load(Ordering::Relaxed) {
         return Within::Named(Turn::of(id));

@@ -1,7 +1,9 @@
-//! A turn of a call: something comes in, the pure call takes it, effects go out in their order, one alarm is set.
+//! A turn, one processing step of a call: the state machine handles an input, its effects are executed in order, and
+//! one timer is set.
 //!
-//! Turns are taken wherever a message is brought ([`super::place`]), one at a time. A panic is caught here and handed to the call's actor,
-//! which fails with it, so that supervision sees what it would have seen. Whatever is logged in a turn says whose it is ([`super::span`]).
+//! Turns run one at a time, on whichever thread delivers the message ([`super::place`]). A panic is caught here and
+//! passed to the call's actor, which then fails, so supervision works as usual. Log lines within a turn carry the
+//! call's ID ([`super::span`]).
 
 use super::Calls;
 use super::between;
@@ -27,36 +29,36 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A call that may not do what is due is looked at again after this: its peers send again meanwhile, and its timers wait.
+/// The recheck interval for a call that may not act. Meanwhile its peers retransmit and its timers wait.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long this node still carries the media of a call that has left: its parties follow meanwhile.
+/// How long this node keeps relaying a moved call's media while its parties switch over.
 const FOLLOW: Duration = Duration::from_secs(3);
 
-/// What became of a message.
+/// The result of delivering a message.
 pub(super) enum Taken {
     /// The call has handled it.
     Done,
-    /// There is no call.
+    /// The slot has no call.
     Vacant(CallMessage),
-    /// The call has panicked, with these words: it is gone, and its actor has to fail with it.
+    /// The call panicked with this message. It is gone, and its actor must fail.
     Failed(String),
 }
 
-/// Takes the turns of one call.
+/// Runs the turns of one call.
 #[derive(Clone, Copy)]
 pub(super) struct Turns<'a> {
     pub(super) id: CallId,
     pub(super) slot: &'a Arc<CallSlot>,
-    /// Absent where the call has none any more.
+    /// `None` if the call no longer has an actor.
     pub(super) actor: Option<&'a ActorRef<Mail>>,
     pub(super) here: &'a Arc<Calls>,
 }
 
 impl Turns<'_> {
-    /// Puts a call that comes from a checkpoint into its slot, and takes its first turn.
+    /// Puts a restored call into its slot and runs its first turn.
     ///
     /// # Errors
-    /// The words of a panic.
+    /// The panic message, if the turn panics.
     pub(super) fn begin(&self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
         let mut state = self.slot.turn();
         let trace = std::mem::take(&mut state.memory.trace);
@@ -65,7 +67,7 @@ impl Turns<'_> {
         self.guarded(&mut state, take)
     }
 
-    /// One message.
+    /// Processes one message.
     pub(super) fn take(&self, message: CallMessage) -> Taken {
         let mut state = self.slot.turn();
         if state.call.is_none() {
@@ -77,7 +79,7 @@ impl Turns<'_> {
         }
     }
 
-    /// Takes a turn, from which no panic escapes, and sees to the call that is over with it.
+    /// Runs a turn, catching panics, and cleans up if the call has ended.
     fn guarded(&self, state: &mut TurnState, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
         state.memory.trace.fetch();
         let whole = self.slot.rise(state);
@@ -107,8 +109,8 @@ impl Turns<'_> {
         }
     }
 
-    /// Forgets a call that has panicked, if its supervisor is not to clear it: one that lingers holds nothing, and its record is closed; and
-    /// to the parties of one that another node has, or may have, this one says nothing.
+    /// Handles a panic, removing the call if its supervisor must not clear it. A lingering call holds nothing and its
+    /// CDR is closed, and this node must not contact the parties of a call that another node has or may have.
     fn fail(&self, state: &mut TurnState) {
         let stage = self.slot.stage();
         let is_elsewhere = matches!(stage, Stage::Leaving | Stage::Left);
@@ -122,7 +124,7 @@ impl Turns<'_> {
         self.slot.set_stage(Stage::Failed);
     }
 
-    /// Takes a call that is over out, and its actor from one of which nothing is left but to answer what comes again.
+    /// Removes a finished call, or stops the actor of one that only has retransmissions left to answer.
     fn end(&self, state: &mut TurnState, over: bool) {
         if over {
             (state.call, state.span) = (None, None);
@@ -144,8 +146,9 @@ impl Turns<'_> {
         {
             self.slot.set_stage(Stage::Lingering);
             self.here.directory.linger(self.id, Arc::clone(self.slot));
-            // What waits in the mailbox is handled first; what comes now finds the call in the directory. One that has not begun
-            // to read its mailbox could not be drained, but nothing waits there either: every message found the call idle.
+            // Queued messages are handled first, and new ones find the call in the directory. An actor that has not
+            // started reading its mailbox cannot be drained, but its mailbox is empty, because every message found the
+            // call idle.
             if actor.get_status() < ActorStatus::Running {
                 actor.stop(None);
             } else {
@@ -156,7 +159,7 @@ impl Turns<'_> {
     }
 }
 
-/// What a panic said.
+/// Extracts a panic's message.
 fn words(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without a message".to_owned())
@@ -170,22 +173,22 @@ pub(super) struct Turn<'a> {
     actor: Option<&'a ActorRef<Mail>>,
     here: &'a Arc<Calls>,
     memory: &'a mut Memory,
-    /// When the checkpoint was for which the call itself will do once the turn has ended.
+    /// The last checkpoint's time, if the call itself will serve as its recovery state after this turn.
     whole: Option<Instant>,
-    /// A message of a party has begun it.
+    /// Whether a party's message triggered this turn.
     asked: bool,
     over: bool,
 }
 
 impl Turn<'_> {
-    /// The whole of it.
+    /// Runs the whole turn.
     pub(super) fn take(&mut self, now: Now, message: CallMessage) {
         match self.voice(now) {
             Voice::Gone => return self.abandon(),
             Voice::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Alarm) => {
                 return self.arm(Some(now.mono + LOOK));
             }
-            // Time does not pass for a call that may not do what is due.
+            // Timers are suspended while an effect is held back.
             Voice::Curbed if self.memory.stash.is_some() && matches!(message, CallMessage::Alarm) => {
                 return self.arm(Some(now.mono + LOOK));
             }
@@ -210,7 +213,7 @@ impl Turn<'_> {
                 let _ = reply.send(self.call.summary(now));
             }
             CallMessage::Channel(waited) => self.channel(now, *waited),
-            // Its effects go on below.
+            // The held effects resume below.
             CallMessage::Kept => {}
             CallMessage::Move(Move::GiveUp) if self.is_in_doubt() => return self.give_up(now),
             CallMessage::Move(step) => self.move_on(now, step),
@@ -219,19 +222,19 @@ impl Turn<'_> {
         self.settle(now);
     }
 
-    /// Another node has the call, or may have: here it is dropped without a word to its parties.
+    /// Drops the call without signalling its parties, because another node has or may have it.
     fn abandon(&mut self) {
         self.over = true;
         self.carried(false);
-        // As long as the call is here its record counts as that of a call that goes on.
+        // Remove it first, because the CDR of a call in the directory counts as live.
         self.here.directory.remove(self.id);
         self.here.effects.records.abandon(self.id);
         metrics::counter!("tandem_calls_abandoned_total").increment(1);
         self.say_over();
     }
 
-    /// Another node has taken the call of a former life. The messages that would end it are kept, for parties that the other
-    /// node does not reach.
+    /// Another node has taken the call of a former life. The messages that would end it are kept, for parties that the
+    /// other node does not reach.
     fn give_up(&mut self, now: Now) {
         let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
@@ -255,8 +258,8 @@ impl Turn<'_> {
         self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), farewells);
     }
 
-    /// Where a party has ended the call here, the node that has taken it over cannot know. Any other end, such as a media
-    /// timeout, may only mean that the parties have moved to that node.
+    /// Where a party has ended the call here, the node that has taken it over cannot know. Any other end, such as a
+    /// media timeout, may only mean that the parties have moved to that node.
     fn say_over(&self) {
         if self.call.is_ended_by_party() {
             self.here.takeover.say_over(self.here, self.id, true);
@@ -274,21 +277,21 @@ impl Turn<'_> {
         self.here.contexts.with_pinned(&mut self.memory.view, is_set_up, |cx| self.call.handle_input(cx, now, input));
     }
 
-    /// The call goes on with what it has waited for a channel for, or goes without.
+    /// Resumes the call with the result of its wait for a channel.
     fn channel(&mut self, now: Now, waited: Waited) {
-        // Without an actor it is over, and what is noted in its slot is given back with it.
+        // Without an actor the call has ended, and the resources in its slot are released with it.
         let Some(me) = self.me() else { return };
         if let Performed::Answer(input) = self.here.effects.waited(&me, now, waited) {
             self.input(now, input);
         }
     }
 
-    /// The way back to the call, if it has an actor.
+    /// A reference to this call, if it has an actor.
     fn me(&self) -> Option<CallRef> {
         self.actor.map(|actor| CallRef { actor: actor.clone(), slot: Arc::clone(self.slot) })
     }
 
-    /// Says whose audio cannot be decrypted: somebody has to mend that on one of both ends.
+    /// Logs which party's audio cannot be decrypted, since an operator must fix that at one end.
     fn tell_undecipherable(&self, now: Now, side: MediaSide, reason: &str) {
         let call = self.call.summary(now);
         let trunk = if side == MediaSide::A { call.ingress_trunk } else { call.egress_trunk };
@@ -299,7 +302,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Audio of a side is heard for the first time here.
+    /// Handles the first audio received from a side on this node.
     fn heard(&mut self, now: Now, side: MediaSide) {
         self.here.effects.traces.heard(&mut self.memory.trace, now, side);
         if let Some(gap) = self.slot.replica(|replica| replica.heard(now.mono)) {
@@ -312,7 +315,7 @@ impl Turn<'_> {
         let is_new = self.slot.stage() == Stage::New;
         let Ok(message) = Message::parse(bytes) else {
             counters::reject("unparsable");
-            // Nothing but the initial INVITE can have been the first message: there is no call then.
+            // The first message can only be the initial INVITE, so without it there is no call.
             self.over |= is_new;
             return;
         };
@@ -345,10 +348,10 @@ impl Turn<'_> {
         self.settle(now);
     }
 
-    /// Counts the call's legs as up on this node, or not any more.
+    /// Counts the call's legs as active on this node, or as no longer active.
     fn carried(&mut self, here: bool) {
         let call = &mut *self.call;
-        // What has ended already is counted as that, though the rest of it is not for this node to do.
+        // Still count events that already happened, although this node must not execute the other effects.
         let ended = std::iter::from_fn(|| if here { None } else { call.poll_effect() });
         ended
             .filter_map(|effect| if let Effect::Event(event) = effect { Some(event) } else { None })
@@ -356,12 +359,13 @@ impl Turn<'_> {
         call.carried(here).iter().for_each(|event| self.here.effects.trunks.count(event));
     }
 
-    /// The call goes to another node, or stays after all.
+    /// Handles a step of moving the call to another node.
     fn move_on(&mut self, now: Now, step: Move) {
         match step {
             Move::Pack(reply) => {
                 let free = self.voice(now) == Voice::Free && self.slot.held_until().is_none();
-                // Without an uplink nothing that is under way can finish here, so the call moves as it would after a crash.
+                // Without an uplink nothing that is under way can finish here, so the call moves as it would after a
+                // crash.
                 let is_stranded =
                     || self.here.cluster.reach.is_deaf(self.here.cluster.me()) && self.call.snapshot(now).is_some();
                 let packed =
@@ -373,7 +377,7 @@ impl Turn<'_> {
                         self.slot.set_stage(Stage::Leaving);
                         state
                     });
-                // Should nobody hear that it is packed, it was not.
+                // If the requester is gone, undo the move.
                 let is_packed = packed.is_some();
                 if reply.send(packed).is_err() && is_packed {
                     self.slot.set_stage(Stage::Live);
@@ -394,7 +398,7 @@ impl Turn<'_> {
                 let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
                 self.here.effects.traces.went(&mut self.memory.trace, now, owner);
                 self.here.replication.release(self.here, self.id, self.slot);
-                // A party may have ended it here while it was on its way.
+                // A party may have ended the call here during the move.
                 self.say_over();
             }
         }
@@ -422,7 +426,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Performs everything that the call wants done, as far as it may be seen already, then arms the alarm.
+    /// Executes the call's effects, as far as they may be externally visible yet, then arms the timer.
     fn settle(&mut self, now: Now) {
         let voice = self.voice(now);
         if voice == Voice::Free {
@@ -493,14 +497,14 @@ impl Turn<'_> {
         self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, effect)
     }
 
-    /// Whether a node that takes the call over would write a row with the same `id`. The row of a leg that a transfer has
-    /// replaced is not held: the parties were here for that, and a later checkpoint no longer has the leg.
+    /// Whether a node that takes the call over would write a row with the same `id`. The row of a leg that a transfer
+    /// has replaced is not held: the parties were here for that, and a later checkpoint no longer has the leg.
     fn may_be_written_twice(&self, row: &Row) -> bool {
         row.answered.is_none() || self.call.has_ended()
     }
 
-    /// Stores a finished row until it is known which node writes it. If a party has ended the call, the other nodes are told
-    /// at once, for this one may die before it knows.
+    /// Stores a finished row until it is known which node writes it. If a party has ended the call, the other nodes are
+    /// told at once, for this one may die before it knows.
     fn hold_row(&mut self, row: Row) {
         if let Err(error) = self.here.effects.records.hold(&row) {
             tracing::error!(%error, "call: failed to store the call's end time");
@@ -511,8 +515,8 @@ impl Turn<'_> {
         self.memory.held_rows.push(row);
     }
 
-    /// Whether this point needs a state of its own on a node alone, which keeps it only to end the call after a panic. With the end of a turn
-    /// after which the call is quiet it needs none, and who rings is left by the state of its INVITE.
+    /// Whether a standalone node needs a snapshot at this point, which it keeps only to end the call after a panic.
+    /// None is needed if the call is idle after the turn, and a ringing call can be ended from its INVITE-time state.
     fn needs_state(&self, point: Point) -> bool {
         match point {
             Point::C0 | Point::C2 => true,
@@ -521,11 +525,11 @@ impl Turn<'_> {
         }
     }
 
-    /// Keeps what is needed to clean up after a panic of this call, and tells its backup.
+    /// Stores the state needed to clean up after a panic, and sends it to the standby.
     fn checkpoint(&mut self, now: Now, point: Point) {
         let replication = &self.here.replication;
         let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();
-        // Where there are others a backup may come later: what is kept here is sent to it as the newest state.
+        // In a cluster, a standby may be assigned later and is then sent this state as the latest.
         let is_alone = !has_backup && self.here.cluster.parts() == 1;
         if is_alone && !self.call.has_ended() && !self.needs_state(point) {
             self.whole = (!point.is_passing()).then_some(now.mono);
@@ -542,7 +546,8 @@ impl Turn<'_> {
             return replication.note(self.slot, point, now);
         }
         self.whole = None;
-        // An acknowledgement is told without its state; anything else leaves before it is replaced, and is in the caches now.
+        // An ACK is replicated without its state. Any other state is sent before it is replaced, so serialise it now
+        // while it is in the CPU cache.
         let bytes = if self.actor.is_some() && point == Point::C3 {
             self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
             None

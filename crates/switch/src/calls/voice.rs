@@ -1,28 +1,28 @@
-//! What a call may do while this node has no lease, or is about to give the call away: another node may have it, and no party is to hear
-//! of two.
+//! Restricts a call while this node has no lease or is handing the call over. Another node may have the call, and a
+//! party must never get messages from both.
 
 use super::Calls;
 use super::slot::{CallSlot, Stage};
 use ::call::Effect;
 use clock::Instant;
 
-/// Whether a call may be heard outside.
+/// Whether a call may act externally.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Voice {
-    /// It may.
+    /// Unrestricted.
     Free,
-    /// This node has no lease, or was fenced and does not know yet whether another node has taken the call. What a party asks
-    /// for is passed on, but nothing is begun within a dialog, and the call's records wait.
+    /// This node has no lease, or was fenced and does not know yet whether another node has taken the call. What a
+    /// party asks for is passed on, but nothing is begun within a dialog, and the call's records wait.
     Curbed,
-    /// Not at all: this node has just stood still, or asks another one to take the call.
+    /// Silent, because this node has just stalled or is asking another to take the call.
     Mute,
     /// Never again: another node has taken it, or it has ended in a former life of this node.
     Gone,
 }
 
 impl Voice {
-    /// One that another node keeps is that node's as soon as this one has no lease. `carries_until`: for so long this node carries the media
-    /// of a call that has left.
+    /// Determines a call's restriction. A replicated call may be taken over as soon as this node has no lease.
+    /// `carries_until` is when this node stops relaying a moved call's media.
     pub(super) fn of(here: &Calls, slot: &CallSlot, now: Instant, carries_until: Instant) -> Self {
         match slot.stage() {
             Stage::Leaving => return Self::Mute,
@@ -39,8 +39,8 @@ impl Voice {
         }
     }
 
-    /// Whether an effect has to wait: it begins something within a dialog, and no party has `asked` for that. A party that
-    /// sends a request here would have sent it elsewhere, had the call been taken.
+    /// Whether an effect has to wait: it begins something within a dialog, and no party has `asked` for that. A party
+    /// that sends a request here would have sent it elsewhere, had the call been taken.
     pub(super) fn holds_back(self, effect: &Effect, asked: bool) -> bool {
         self == Self::Curbed && !asked && matches!(effect, Effect::Send { outline, .. } if outline.is_within)
     }

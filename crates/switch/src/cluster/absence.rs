@@ -1,5 +1,5 @@
-//! Whether this node can say that there is no such call. 481 ends a call at whoever hears it (RFC 5057 §5.1), so only the
-//! owner of the call's shard says it, and only once whoever kept the shard's calls has had the time to hand them over.
+//! Decides whether this node may report that a call does not exist. A 481 ends the call at its recipient (RFC 5057
+//! §5.1), so only the shard's owner sends one, and only after the shard's calls have had time to be handed over.
 
 use arc_swap::ArcSwap;
 use clock::Instant;
@@ -7,28 +7,28 @@ use placement::{Cluster, SHARDS};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// For so long after a shard has come to a node its calls may still be handed over.
+/// How long after a shard moves to a node its calls may still be handed over.
 const HANDED_OVER: Duration = Duration::from_secs(10);
 
-/// Since when each shard is in its present epoch, as seen from here.
+/// When this node first saw each shard's current epoch.
 pub(super) struct Epochs(ArcSwap<Vec<Seen>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Seen {
     epoch: u32,
-    /// Nothing: since before there could be a call in it.
+    /// `None` if the epoch predates any call in the shard.
     since: Option<Instant>,
 }
 
 impl Epochs {
-    /// The shards at the start of a node. One that was a member before may be given its calls back.
+    /// The state at node startup. A returning member may be given its calls back.
     pub(super) fn new(cluster: &Cluster, returned: bool, now: Instant) -> Self {
         let since = returned.then_some(now);
         let seen = (0..SHARDS).map(|number| Seen { epoch: cluster.shard(number).epoch, since });
         Self(ArcSwap::from_pointee(seen.collect()))
     }
 
-    /// Looks at the shards anew.
+    /// Updates the epochs from the cluster state.
     pub(super) fn follow(&self, cluster: &Cluster, now: Instant) {
         let before = self.0.load();
         let moved = |number: u16, was: Seen| cluster.shard(number).epoch != was.epoch;
@@ -36,7 +36,7 @@ impl Epochs {
             return;
         }
         let seen = (0..SHARDS).zip(before.iter()).map(|(number, was)| match moved(number, *was) {
-            // The first owner of a shard takes nothing over.
+            // A shard's first owner has no calls to take over.
             true if was.epoch == 0 => Seen { epoch: cluster.shard(number).epoch, since: was.since },
             true => Seen { epoch: cluster.shard(number).epoch, since: Some(now) },
             false => *was,
@@ -44,7 +44,7 @@ impl Epochs {
         self.0.store(Arc::new(seen.collect()));
     }
 
-    /// Whether the calls of a shard that is acted for here must all have been handed over, those of an epoch among them.
+    /// Whether all calls of a local shard, including those of `epoch`, must have been handed over by now.
     pub(super) fn is_complete(&self, shard: u16, epoch: u32, now: Instant) -> bool {
         let Some(seen) = self.0.load().get(usize::from(shard)).copied() else { return true };
         epoch <= seen.epoch && seen.since.is_none_or(|since| now.since(since) > HANDED_OVER)

@@ -1,22 +1,22 @@
-//! How the bodies of parcels are written: a version, then postcard. A version that is not known is refused, never guessed.
+//! The encoding of inter-node message bodies: a version byte, then postcard. Unknown versions are rejected.
 
 use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
 
-/// What this release writes. It rises when a body gains or loses a field.
+/// The version that this release writes. Increment it when a body gains or loses a field.
 const VERSION: u8 = 1;
 
-/// Room of this size is kept for the next body.
+/// The largest scratch buffer kept for reuse.
 const ROOM: usize = 256 << 10;
 
 thread_local! {
-    /// Where bodies are written before their size is known: a vector that grew from one byte would move each of them many times.
+    /// A scratch buffer for encoding, which avoids reallocating repeatedly for each body.
     static DESK: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Writes a body.
+/// Encodes a body.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
     let mut out = DESK.take();
     out.clear();
@@ -30,7 +30,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
     body
 }
 
-/// Reads a body; nothing if it is of another version or damaged.
+/// Decodes a body; `None` if it is damaged or has another version.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (version, rest) = bytes.split_first()?;
     if *version != VERSION {

@@ -1,5 +1,5 @@
-//! SIP messages on their way between nodes: one that came in where its call is not, and one that must leave by the socket
-//! of another node.
+//! SIP messages forwarded between nodes, because they arrived at a node without their call or must be sent through
+//! another node's socket.
 
 use super::body;
 use bytes::Bytes;
@@ -7,19 +7,20 @@ use placement::{NodeId, PAST};
 use serde::{Deserialize, Serialize};
 use sip::Flow;
 
-/// A message for somebody else's call, registration or socket.
+/// A SIP message for another node's call, registration or socket.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Carried {
     /// The whole message.
     pub(crate) bytes: Bytes,
-    /// How it came, or by which way it leaves. Its edge is always named.
+    /// The flow on which it arrived or must be sent. Its edge node is always set.
     pub(crate) flow: Flow,
-    /// Who has passed it on already, since its call was not there.
+    /// The nodes that have already forwarded it because they did not have its call.
     pub(crate) tried: Vec<NodeId>,
 }
 
 impl Carried {
-    /// Nodes that may pass a message on: everybody who has owned a shard as far as is remembered, and its owner for the answer.
+    /// Maximum forwarding nodes: every remembered owner of the shard, plus the current owner again for the final
+    /// response.
     pub(crate) const MAX_TRIED: usize = PAST + 2;
 
     pub(crate) fn encode(&self) -> Bytes {

@@ -1,4 +1,5 @@
-//! Which callers were recently delivered to which customers, so that a PBX can forward a call with the original caller ID.
+//! Which callers were recently delivered to which customers, so that a PBX can forward a call with the original caller
+//! ID.
 //!
 //! Each node remembers its own deliveries. A PBX may forward through any node, which then queries the others.
 
@@ -21,7 +22,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 /// The first protocol with this query.
 const PROTOCOL: u32 = 8;
 
-/// See the module.
+/// This node's recent deliveries.
 #[derive(Default)]
 pub(crate) struct Deliveries(Mutex<Generations>);
 

@@ -1,4 +1,4 @@
-//! Follows members, shards and liveness, and tells those of this node's parts that are placed by them.
+//! Watches members, shards and liveness, and notifies the components that depend on them.
 
 use crate::calls::Calls;
 use crate::error::Error;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use supervise::Task;
 
-/// What no change announces, such as a time that passes, is looked at so often.
+/// The polling interval for changes without a notification, such as timeouts.
 const LOOK: Duration = Duration::from_millis(200);
 
 struct Follower;
@@ -16,7 +16,7 @@ struct Follower;
 enum Message {
     /// Something may have changed.
     Look,
-    /// Nobody watches any more.
+    /// The watching task ended.
     Ended(String),
 }
 
@@ -26,7 +26,7 @@ struct State {
     _watching: Task,
 }
 
-/// Starts it.
+/// Starts the actor.
 ///
 /// # Errors
 /// [`Error::Spawn`].
@@ -59,7 +59,7 @@ impl Actor for Follower {
                         None => std::future::pending().await,
                     }
                 };
-                // Several changes in a row are one look.
+                // Several changes in a row are coalesced into one update.
                 let _ = tokio::time::timeout(LOOK, changed).await;
                 if myself.cast(Message::Look).is_err() {
                     return "its actor is gone".to_owned();

@@ -1,28 +1,30 @@
-//! Where new calls are named: in shards of this node, for a while in those of one backup and then of another. The states of calls
-//! that begin together so travel together, which costs both nodes less than as many small batches to everybody.
+//! Chooses the shard for each new call ID. It uses the shards of one standby for a while, then those of another.
+//! Checkpoints of calls that start together then travel in one batch, which is cheaper for both nodes than many small
+//! batches.
 
 use clock::Instant;
 use placement::NodeId;
 use rand::Rng;
 use std::time::Duration;
 
-/// How long it is one backup's turn: long beside the time from a call to its answer, so that both find others on the same way.
+/// How long one standby is used. Long compared with the time to answer, so that both of a call's checkpoints can be
+/// batched with others.
 const TURN: Duration = Duration::from_millis(500);
 
 /// A shard, and the epoch in which this node owns it.
 pub(super) type Place = (u16, u32);
 
-/// See the module.
+/// This node's shards, grouped by standby.
 #[derive(Default)]
 pub(super) struct Minting {
-    /// Those with the same backup next to each other.
+    /// Sorted so that shards with the same standby are adjacent.
     shards: Vec<Place>,
-    /// Where those of each backup end.
+    /// The end index of each standby's group.
     ends: Vec<usize>,
 }
 
 impl Minting {
-    /// Of these shards, each with its backup.
+    /// Groups the given shards by their standby.
     pub(super) fn new(mut shards: Vec<(Option<NodeId>, Place)>) -> Self {
         shards.sort_unstable();
         let by_backup = shards.chunk_by(|(backup, _), (next, _)| backup == next);
@@ -33,14 +35,15 @@ impl Minting {
         Self { ends: ends.collect(), shards: shards.iter().map(|(_, shard)| *shard).collect() }
     }
 
-    /// All of them.
+    /// All the shards.
     pub(super) fn shards(&self) -> &[Place] {
         &self.shards
     }
 
-    /// One of the shards of the backup whose turn it is; each backup has as many turns as it has shards. `None` without any shard.
+    /// Picks a shard of the current standby. Each standby gets turns in proportion to its shards. `None` if there are
+    /// no shards.
     pub(super) fn pick(&self, random: &mut impl Rng, now: Instant) -> Option<Place> {
-        /// 2^64 by the golden ratio: its multiples fall as evenly as any do.
+        /// 2^64 divided by the golden ratio, whose multiples are spread as evenly as possible.
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
         let turn = now.as_micros() / u64::try_from(TURN.as_micros()).unwrap_or(u64::MAX);
         let part = u128::from(turn.wrapping_mul(STEP));

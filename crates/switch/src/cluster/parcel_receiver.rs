@@ -1,5 +1,5 @@
-//! What other nodes send to this one's actors. It opens each parcel and hands it on; a parcel that cannot be read is
-//! counted and dropped.
+//! Decodes messages from other nodes and dispatches them to this node's components. Undecodable messages are counted
+//! and dropped.
 
 use super::carried::Carried;
 use crate::calls::{Calls, dependents};
@@ -10,13 +10,14 @@ use placement::NodeId;
 use sip::Flow;
 use std::sync::{Arc, OnceLock};
 
-/// Answers questions of other nodes about what is alive here: the composition root knows how to tell it.
+/// Answers other nodes' queries about this node's live state. The executable supplies the implementation.
 pub trait QueryHandler: Send + Sync + 'static {
-    /// Answers with the reply when it can. Must not block: it runs where everything else of that node comes in.
+    /// Responds through `reply` when ready. Must not block, because it runs on the task that receives all messages from
+    /// that node.
     fn handle(&self, query: bytes::Bytes, reply: Reply);
 }
 
-/// The receiver of the mesh. It is made before what it leads to, and drops what comes before that.
+/// The mesh's message receiver. It is created before the components it dispatches to, and drops messages until then.
 #[derive(Default)]
 pub(crate) struct ParcelReceiver {
     inside: OnceLock<Inside>,
@@ -30,13 +31,13 @@ struct Inside {
 }
 
 impl ParcelReceiver {
-    /// From now on parcels lead there.
+    /// Starts dispatching messages to these components.
     pub(crate) fn open(&self, calls: Arc<Calls>, dispatcher: Arc<Dispatcher>, registrations: Registrations) {
-        // It is opened once, by the node that made it.
+        // Called only once, by the node that created it.
         let _ = self.inside.set(Inside { calls, dispatcher, registrations });
     }
 
-    /// Who answers questions about this node.
+    /// Sets the handler for queries about this node.
     pub(crate) fn answer_with(&self, handler: Arc<dyn QueryHandler>) {
         let _ = self.handler.set(handler);
     }
@@ -78,13 +79,13 @@ impl Inside {
         true
     }
 
-    /// Sends a message by a socket of this node for another one.
+    /// Sends a SIP message through a local socket on behalf of another node.
     fn send(&self, parcel: &Parcel) -> bool {
         let Some(carried) = Carried::decode(&parcel.body) else { return false };
         let outlet = &self.calls.effects.outlet;
         outlet.messages.count_sent(&carried.bytes);
         let flow = Flow { edge: 0, ..carried.flow };
-        // The transaction of the other node notices silence by itself.
+        // The other node's transaction detects a failure by timing out.
         let _ = outlet.transports.send(carried.bytes, &flow, None);
         true
     }

@@ -1,5 +1,5 @@
-//! Asks the SIP address of a node that the mesh does not hear whether anybody is there (RFC 3261 §11): a site that only lost
-//! its links to the others still carries its calls, and nobody may take them over.
+//! Probes the SIP address of a node that is unreachable over the mesh (RFC 3261 §11). A site that has only lost its
+//! inter-site links still carries its calls, which must not be taken over.
 
 use crate::transport::net::{Datagrams, Net, readable};
 use mesh::SipProbe;
@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::lookup_host;
 
-/// How long an answer may take.
+/// The probe timeout.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// When the request is sent again: one datagram may be lost.
+/// The retransmission interval, in case a datagram is lost.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Asks with OPTIONS over UDP, from a port of its own.
+/// Sends OPTIONS over UDP from a dedicated port.
 pub(crate) struct Probe(pub(crate) Arc<dyn Net>);
 
 impl SipProbe for Probe {
@@ -39,7 +39,7 @@ async fn ask(net: &dyn Net, address: &str) -> bool {
         }
         match tokio::time::timeout(AGAIN, receive(&*socket, &mut buffer)).await {
             Ok(Ok(length)) => return buffer[..length].starts_with(b"SIP/2.0 "),
-            // The port is closed: nobody is there.
+            // The port is closed, so the node is not running.
             Ok(Err(_)) => return false,
             Err(_) => {}
         }
@@ -57,7 +57,7 @@ async fn receive(socket: &dyn Datagrams, buffer: &mut [u8]) -> io::Result<usize>
 }
 
 fn request(to: SocketAddr, local: SocketAddr) -> bytes::Bytes {
-    // The port is this question's own, so it tells it from all others.
+    // Each probe has its own port, which therefore serves as a unique ID.
     let own = local.port();
     Builder::request(Method::Options, &format!("sip:{to}"))
         .header(Name::Via, format_args!("SIP/2.0/UDP {local};branch=z9hG4bKprobe{own:x};rport"))

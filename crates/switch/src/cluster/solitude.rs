@@ -1,26 +1,28 @@
-//! Whether this node has been left alone: it has had no lease for longer than it takes to find another leader. Then most of the others
-//! are dead, or they go on without this one; it cannot tell which, and serves whoever comes to it within the share that it had.
+//! Detects isolation: this node has had no lease for longer than a leader election takes. Either most other nodes are
+//! dead or they continue without this one. It cannot tell which, and serves all requests within its previous share of
+//! the limits.
 
 use clock::Instant;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Shorter is a moment, in which calls wait.
+/// The time without a lease that counts as isolation. During a shorter gap, calls wait.
 const LONG: Duration = Duration::from_secs(2);
-/// Between two looks no more than this counts: a process that stood still has no lease when it wakes, and has one again at once.
+/// The most time counted between two checks. A stalled process has no lease when it resumes, but regains one
+/// immediately.
 const STEP: Duration = Duration::from_millis(400);
 
-/// See the module.
+/// Tracks how long this node has been without a lease.
 #[derive(Default)]
 pub(super) struct Solitude {
     looked: AtomicU64,
-    /// Microseconds without a lease, as far as they were looked at.
+    /// The observed time without a lease, in microseconds.
     lasts: AtomicU64,
     is_long: AtomicBool,
 }
 
 impl Solitude {
-    /// To be told several times a second whether there is a lease.
+    /// Records whether there is a lease. Call this several times per second.
     pub(super) fn look(&self, now: Instant, leased: bool) {
         let before = Instant::from_micros(self.looked.swap(now.as_micros(), Ordering::Relaxed));
         if leased {
@@ -40,7 +42,7 @@ impl Solitude {
         }
     }
 
-    /// Whether it has been alone for long.
+    /// Whether the node is isolated.
     pub(super) fn is_long(&self) -> bool {
         self.is_long.load(Ordering::Relaxed)
     }

@@ -1,5 +1,5 @@
-//! What calls do for money: an attempt has some reserved before it is made, a leg that talks has more from time to time, and its record gives back
-//! what it has not cost.
+//! Credit control for calls: each attempt reserves credit first, an answered leg extends its reservation periodically,
+//! and closing the CDR releases the unspent part.
 
 use crate::booking;
 use crate::calls::message::CallMessage;
@@ -15,14 +15,14 @@ use ::credit::{Money, Refusal, Stake, Want};
 use model::Name;
 use std::ops::ControlFlow;
 
-/// An attempt that waits for money.
+/// An attempt waiting for credit.
 struct Attempt {
     call: CallRef,
     purpose: Purpose,
     number: u32,
 }
 
-/// An answered leg that waits for more.
+/// An answered leg waiting for more credit.
 struct Talking {
     call: CallRef,
     attempt: u32,
@@ -31,7 +31,7 @@ struct Talking {
 impl Waiter for Attempt {
     fn granted(self: Box<Self>, account: &Name, stake: Stake) -> Option<Stake> {
         let Self { call, purpose, number } = *self;
-        // Noted before the call hears of it: whoever forgets the call gives it back.
+        // Record it before notifying the call, so that it is released if the call is removed.
         let unclaimed = call.slot.stake(number, account, stake);
         if unclaimed.is_some() || call.tell(waited(purpose, Ok(()))) {
             return unclaimed;
@@ -59,7 +59,7 @@ impl Waiter for Talking {
 }
 
 impl Talking {
-    /// The leg goes on for what it has.
+    /// Reports the leg's total reservation to the call, which continues on that amount.
     fn tell(&self) {
         let total = reserved(&self.call.slot, self.attempt);
         self.call.tell(CallMessage::Input(Box::new(Input::Reserved { attempt: self.attempt, total })));
@@ -88,8 +88,8 @@ fn count(why: Refusal) {
 }
 
 impl CallEffects {
-    /// All channels of an attempt are there; now the money of whoever pays for it, if that one is held to it. What becomes of the effect where it is
-    /// not there at once comes back in place of the purpose.
+    /// Reserves the payer's credit, if it is under credit control, once an attempt has all its channels. If it is not
+    /// granted immediately, returns the effect's result instead of the purpose.
     pub(crate) fn enter_credit(&self, me: &CallRef, purpose: Purpose) -> ControlFlow<Performed, Purpose> {
         let Purpose::Seize { attempt, wants: Some(wants), .. } = &purpose else {
             return ControlFlow::Continue(purpose);
@@ -114,14 +114,14 @@ impl CallEffects {
         }
     }
 
-    /// A leg talks, and needs more. A call that is over goes on for what it has.
+    /// Extends an answered leg's reservation. A call that has ended keeps what it has.
     pub(crate) fn reserve(&self, slot: &CallSlot, me: Option<CallRef>, attempt: u32, wants: &Reservation) -> Performed {
         let want = missing(slot, attempt, wants);
         if let Some(me) = me.filter(|_| want.most > Money::ZERO) {
             let wait = || -> Box<dyn Waiter> { Box::new(Talking { call: me, attempt }) };
             match self.credit.reserve(&wants.account, want, wait) {
                 Reserved::Now(stake) => self.note_stake(slot, attempt, &wants.account, stake),
-                // As if there was enough for the next stretch: with nothing the call would end at once.
+                // Report enough for the next period; with nothing, the call would end immediately.
                 Reserved::Uncounted => return Performed::Answer(Input::Reserved { attempt, total: wants.most }),
                 Reserved::Refused(why) => count(why),
                 Reserved::Later => return Performed::Done,
@@ -136,7 +136,7 @@ impl CallEffects {
         }
     }
 
-    /// A leg is over: what it has reserved and not cost is free.
+    /// Releases the unspent reservation of a leg that has ended.
     pub(crate) fn charge(&self, slot: &CallSlot, record: &Record) {
         let Record::Close(row) = record else { return };
         if row.answered.is_some() && *row.reason == *NO_CREDIT {
@@ -152,7 +152,7 @@ impl CallEffects {
         }
     }
 
-    /// What a leg has cost its payer, as the ledger counts it.
+    /// A leg's payer and cost, as the ledger counts it.
     fn cost(&self, row: &Row) -> Option<(Name, Money)> {
         let deal = row.deal.as_deref().filter(|_| row.answered.is_some())?;
         let view = self.trunks.view();
@@ -160,14 +160,14 @@ impl CallEffects {
         Some((deal.payer.clone(), booking::cost(&view, deal, row.duration_ms, row.started)?))
     }
 
-    /// Gives back what is left of what a call has reserved.
+    /// Releases all of a call's remaining reservations.
     pub(crate) fn return_stakes(&self, slot: &CallSlot) {
         for (account, stake) in slot.stakes(Stakes::take_all) {
             self.credit.release(&account, stake, Money::ZERO);
         }
     }
 
-    /// A call that another node carried has reserved money as well.
+    /// Recreates the reservations of a call taken over from another node.
     pub(crate) fn adopt_stakes(&self, slot: &CallSlot, call: &Call) {
         for (attempt, account, amount) in call.reservations() {
             let stake = self.credit.adopt(&account, amount);
@@ -176,12 +176,12 @@ impl CallEffects {
     }
 }
 
-/// All that is reserved for a leg.
+/// The total reserved for a leg.
 fn reserved(slot: &CallSlot, attempt: u32) -> Money {
     slot.stakes(|stakes| stakes.total(attempt))
 }
 
-/// What a leg still lacks of what it wants to have.
+/// The amount that a leg still needs beyond its reservation.
 fn missing(slot: &CallSlot, attempt: u32, wants: &Reservation) -> Want {
     let total = reserved(slot, attempt);
     let rest = |amount: Money| (amount - total).max(Money::ZERO);

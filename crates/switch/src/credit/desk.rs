@@ -1,4 +1,4 @@
-//! Enters in the books what the accounts of this node want, reads what stands there then, and keeps their time.
+//! The task that submits this node's credit requests to the ledger, reads the results and runs the accounts' timers.
 
 use super::{Credit, Purse};
 use crate::error::Error;
@@ -10,19 +10,19 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// How often it is looked whether the tables have changed, and nothing else wakes the task.
+/// The interval for checking for table changes when nothing else wakes the task.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Accounts in one entry of the log: it has to fit into a message. The others are entered next.
+/// Maximum accounts per log entry, which must fit in one message. The rest go in the next entry.
 const TOGETHER: usize = 4_096;
 
-/// Wishes that are being entered, and what becomes of that.
+/// The credit requests in flight and their result.
 struct Entering {
     wishes: Vec<(Arc<Purse>, Wish)>,
     ended: JoinHandle<Result<(), tables::Error>>,
 }
 
-/// Starts it.
+/// Starts the task.
 ///
 /// # Errors
 /// [`Error::Spawn`].
@@ -63,7 +63,7 @@ async fn changed(changes: &mut watch::Receiver<u64>) -> bool {
     changes.changed().await.is_ok()
 }
 
-/// Returns when nothing is being entered any more; never if nothing is.
+/// Waits for the proposal in flight; never returns if there is none.
 async fn ended(entering: &mut Option<Entering>) -> Result<(), tables::Error> {
     match entering {
         Some(entering) => match (&mut entering.ended).await {
@@ -75,7 +75,7 @@ async fn ended(entering: &mut Option<Entering>) -> Result<(), tables::Error> {
 }
 
 impl Credit {
-    /// What a former task has entered is not known to this one.
+    /// Marks all outstanding requests as failed, because this task does not know what its predecessor submitted.
     fn begin_anew(&self) {
         let purses: Vec<Arc<Purse>> = self.purses.read().values().map(Arc::clone).collect();
         self.wishes.lock().clear();
@@ -85,7 +85,7 @@ impl Credit {
         }
     }
 
-    /// Does what is due; answers when something is again.
+    /// Handles expired timers and returns the next deadline.
     fn tick(&self) -> Option<Instant> {
         let busy: Vec<Arc<Purse>> = self.busy.lock().values().map(Arc::clone).collect();
         let now = supervise::now();
@@ -98,7 +98,7 @@ impl Credit {
         next.min()
     }
 
-    /// Begins to enter what is wanted, if it is anything.
+    /// Submits the pending requests, if any.
     fn enter(&self) -> Option<Entering> {
         let wishes: Vec<(Arc<Purse>, Wish)> = {
             let mut waiting = self.wishes.lock();
@@ -124,12 +124,12 @@ impl Credit {
         }
         let now = supervise::now();
         for (purse, wish) in wishes {
-            // One that stands in the books was answered.
+            // This has no effect on a request that reached the ledger and was answered.
             self.work(purse, now, |state| state.member.failed(now.mono, wish.sequence));
         }
     }
 
-    /// Reads the books of those accounts that have changed since a version; answers up to which.
+    /// Reads the ledger state of the accounts that changed since version `seen`, and returns the new version.
     fn read_changed(&self, seen: u64) -> u64 {
         let (version, changed) = {
             let books = self.tables.books();

@@ -1,5 +1,5 @@
-//! When the money is free that a node was lent which is gone: not before the books know what whoever has taken its calls over has reserved for them.
-//! Else that would be lent a second time.
+//! Decides when a failed node's credit allocation can be released: only after the ledger knows the reservations of the
+//! nodes that took over its calls. Otherwise that credit would be allocated twice.
 
 use crate::calls::Calls;
 use crate::replication::wire::{Known, Life, Message};
@@ -7,19 +7,20 @@ use mesh::Kind;
 use placement::NodeId;
 use std::time::Duration;
 
-/// How long another node may take to answer.
+/// The query timeout.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Whether the books may not know yet of all that calls here have reserved or cost which another process had: they were taken over a moment ago, are
-/// on their way to whoever takes them, or have ended with an earlier process of this node.
+/// Whether the ledger may not yet know all reservations and costs of calls here that another process had: calls just
+/// taken over, calls being handed to their new owners, or calls that ended with an earlier process of this node.
 pub(crate) fn owes(here: &Calls) -> bool {
     here.effects.credit.owes()
         || here.replication.kept.is_sharing_out(&here.cluster, supervise::now().mono)
         || !here.effects.records.has_booked_its_past()
 }
 
-/// Whether the runs of these nodes before a number can be settled: nobody [owes](owes). All members are asked, one after the other and then once more,
-/// since a call may come from one that was not asked yet to one that was. One that is down may have died with what it owed.
+/// Whether these nodes' runs before the given numbers can be settled, because no node [owes](owes) an update. All
+/// members are queried in turn, twice, since a call may move from an unqueried node to a queried one. A member that is
+/// down may have died with unreported amounts.
 pub(crate) async fn is_told(here: &Calls, due: &[(NodeId, u64)]) -> bool {
     let has_lent = {
         let books = here.contexts.tables.books();

@@ -1,13 +1,14 @@
-//! What the legs of one call have reserved, noted in its slot, where it outlives a panic: what is not here is given back by nobody.
+//! The credit reservations of one call's legs. They are kept in its slot to survive a panic; a reservation not listed
+//! here is never released.
 
 use ::credit::{Money, Stake};
 use model::Name;
 
-/// See the module.
+/// A call's reservations, by leg.
 #[derive(Default)]
 pub(crate) struct Stakes(Vec<Leg>);
 
-/// By the attempt that has called it.
+/// One leg's reservation, identified by its attempt number.
 struct Leg {
     attempt: u32,
     account: Name,
@@ -15,7 +16,8 @@ struct Leg {
 }
 
 impl Stakes {
-    /// Notes that more is reserved. [`CallSlot::stake`](crate::calls::slot::CallSlot::stake) looks first whether the call is there still.
+    /// Adds to a leg's reservation. [`CallSlot::stake`](crate::calls::slot::CallSlot::stake) first checks that the call
+    /// still exists.
     pub(crate) fn add(&mut self, attempt: u32, account: &Name, stake: Stake) {
         match self.0.iter_mut().find(|leg| leg.attempt == attempt) {
             Some(leg) => leg.stake = leg.stake.with(stake),
@@ -23,19 +25,19 @@ impl Stakes {
         }
     }
 
-    /// All that is reserved for a leg.
+    /// The total reserved for a leg.
     pub(super) fn total(&self, attempt: u32) -> Money {
         self.0.iter().filter(|leg| leg.attempt == attempt).map(|leg| leg.stake.amount).sum()
     }
 
-    /// Crosses out a leg, with its account.
+    /// Removes a leg's reservation and returns it with its account.
     pub(super) fn take(&mut self, attempt: u32) -> Option<(Name, Stake)> {
         let at = self.0.iter().position(|leg| leg.attempt == attempt)?;
         let leg = self.0.swap_remove(at);
         Some((leg.account, leg.stake))
     }
 
-    /// Crosses out all that is left.
+    /// Removes all remaining reservations.
     pub(crate) fn take_all(&mut self) -> Vec<(Name, Stake)> {
         std::mem::take(&mut self.0).into_iter().map(|leg| (leg.account, leg.stake)).collect()
     }

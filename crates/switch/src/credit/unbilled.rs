@@ -1,5 +1,5 @@
-//! What calls that are up have cost so far. Their records say it when they are over, and a call may last for hours: whoever looks for a stolen
-//! account cannot wait for that.
+//! The accrued cost of established calls. CDRs only show it when a call ends, which may take hours and is too late for
+//! fraud detection.
 
 use crate::booking::cost;
 use crate::calls::Calls;
@@ -12,15 +12,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The legs of one call that are sold to somebody, from their answer to their last row.
+/// A call's chargeable legs, from their answer until their final CDR.
 #[derive(Default)]
 pub(crate) struct Unbilled(Vec<Leg>);
 
 struct Leg {
-    /// That has called it.
+    /// The attempt that created the leg.
     attempt: u32,
     deal: Arc<Deal>,
-    /// When its row was opened on this node, and how long it had lasted by then.
+    /// When its CDR was opened on this node, and its duration by then.
     opened: Instant,
     lasted: Duration,
 }
@@ -32,14 +32,14 @@ impl Leg {
 }
 
 impl Unbilled {
-    /// Follows the records of the call.
+    /// Updates the legs from a CDR event of the call.
     pub(crate) fn follow(&mut self, record: &Record, now: Instant) {
         match record {
             Record::Open(row) => {
                 let Some(deal) = row.deal.as_ref().filter(|deal| deal.sold.is_some()) else { return };
                 let lasted = Duration::from_millis(row.duration_ms);
                 let leg = Leg { attempt: row.attempt, deal: Arc::clone(deal), opened: now, lasted };
-                // A leg that stays while the other one is transferred is opened once more.
+                // A leg that stays while the other is transferred has its CDR opened again.
                 self.0.retain(|known| known.attempt != row.attempt);
                 self.0.push(leg);
             }
@@ -50,14 +50,14 @@ impl Unbilled {
 }
 
 impl Calls {
-    /// What the calls that are up on this node have cost so far, in the currency of whoever pays. Goes through all of them.
+    /// The accrued cost of this node's established calls per payer, in the payer's currency. Scans all calls.
     #[must_use]
     pub fn unbilled(&self) -> BTreeMap<Name, Money> {
         let (view, now) = (self.contexts.tables.view(), supervise::now());
         let mut all = BTreeMap::<Name, Money>::new();
         let life = self.cluster.incarnation();
         self.directory.each(|slot| {
-            // Whoever has the call now counts it.
+            // The call's current owner counts it.
             if slot.has_left() || slot.is_of_former_life(life) {
                 return;
             }

@@ -1,4 +1,4 @@
-//! What the watched lines do: asked of the calls of this node and of all others again and again, and kept nowhere else.
+//! Polls the calls of all nodes for the state of the watched users, which is stored nowhere else.
 
 use super::DialogEvents;
 use crate::cluster::body;
@@ -11,21 +11,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// Nodes that speak this say what lines do.
+/// The first protocol version that supports this query.
 const PROTOCOL: u32 = 7;
-/// How often it is looked.
+/// The polling interval.
 const LOOK: Duration = Duration::from_millis(500);
-/// How long a node may take for an answer, this one too: a call may hold its turn for as long as a disk takes.
+/// The timeout for each node, including this one, where a call's turn may be blocked on the disk.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// What a node has said counts for so long: its calls go on elsewhere by then, should it be dead.
+/// How long a node's response stays valid. If the node has died, its calls have been taken over by then.
 const KEPT: Duration = Duration::from_secs(3);
 
-/// Lines that are in calls.
+/// The users in calls, with their state.
 pub(super) type Doing = FxHashMap<Box<str>, Engaged>;
-/// What other nodes have said, and without a number what was seen here; and when.
+/// Each node's last response and its time. `None` is the local node.
 type Heard = FxHashMap<Option<NodeId>, (Instant, Doing)>;
 
-/// Ends all subscriptions when nobody looks any more.
+/// Ends all subscriptions when the polling task stops.
 struct Closing<'a>(&'a DialogEvents);
 
 impl Drop for Closing<'_> {
@@ -35,7 +35,7 @@ impl Drop for Closing<'_> {
 }
 
 impl DialogEvents {
-    /// Looks at what is watched, for as long as this runs.
+    /// Polls the watched users for as long as this future runs.
     pub(crate) async fn follow(self: Arc<Self>) -> String {
         let _closing = Closing(&self);
         let mut heard = Heard::default();
@@ -78,12 +78,12 @@ impl DialogEvents {
         });
     }
 
-    /// Tells another node what these lines do here; `false` if the question cannot be read.
+    /// Answers another node's query for these users' state; returns `false` if it cannot be decoded.
     pub(crate) fn answer(self: &Arc<Self>, question: &[u8], reply: Option<Reply>) -> bool {
         let (Some(lines), Some(reply)) = (body::decode(question), reply) else { return false };
         let events = Arc::clone(self);
         tokio::spawn(async move {
-            // Without an answer the other node goes by the last one for a while.
+            // Without a response, the other node keeps using the last one for a while.
             if let Some(doing) = events.of_calls(lines).await {
                 reply.send(body::encode(&doing));
             }
@@ -91,7 +91,7 @@ impl DialogEvents {
         true
     }
 
-    /// What these lines do in the calls of this node; nothing if that cannot be seen in time.
+    /// These users' state in this node's calls; `None` on timeout.
     async fn of_calls(&self, lines: FxHashSet<Box<str>>) -> Option<Doing> {
         let calls = Arc::clone(&self.calls);
         let look = move || {

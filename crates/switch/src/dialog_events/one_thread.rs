@@ -1,10 +1,10 @@
-//! Work that may hang takes one thread of the node, however often it is asked for.
+//! Limits work that may hang to one thread, however often it is requested.
 
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 
-/// Does one job after the other. The tables and the records need the threads that may block as well.
+/// Runs jobs one at a time, leaving the other blocking threads for the tables and CDRs.
 #[derive(Debug)]
 pub(super) struct OneThread(Arc<Semaphore>);
 
@@ -15,8 +15,8 @@ impl Default for OneThread {
 }
 
 impl OneThread {
-    /// Does the job where it may block, when those before it are done. Nothing if that takes longer than `patience`: a job that has
-    /// begun goes on all the same.
+    /// Runs the job on a blocking thread after earlier jobs finish. Returns `None` if that takes longer than
+    /// `patience`; a job that has started keeps running.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         patience: Duration,
@@ -26,7 +26,7 @@ impl OneThread {
         let work = async {
             let place = free.acquire_owned().await.ok()?;
             let job = move || {
-                // Held by the thread, not by whoever waits for it.
+                // The thread holds the permit, not the waiting caller.
                 let _place = place;
                 job()
             };

@@ -1,4 +1,4 @@
-//! One phone that watches one line: its dialog, and what it is told.
+//! One phone's BLF subscription to one user: its dialog and its NOTIFYs.
 
 use super::Engaged;
 use ::call::Locals;
@@ -15,58 +15,58 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Seconds that are granted at most: a phone whose node has died subscribes anew no later.
+/// The maximum expiry granted, in seconds. A phone whose node has died resubscribes within this time.
 const LONGEST: u32 = 300;
 
-/// See the module.
+/// One BLF subscription.
 pub(super) struct Subscription {
     subscriber: Arc<str>,
     line: Arc<str>,
     tag: Box<str>,
-    /// The number of the SUBSCRIBE that has begun it.
+    /// The CSeq of the initial SUBSCRIBE.
     first: u32,
-    /// The line as the phone has named it.
+    /// The watched user's URI as the phone sent it.
     entity: Box<str>,
     /// Event, with the phone's own parameters.
     event: Box<str>,
     state: Mutex<State>,
-    /// The phone has asked, and is to be told whatever it was told before.
+    /// The phone has sent a SUBSCRIBE, so a NOTIFY is due even if nothing changed.
     owed: AtomicBool,
     woken: Notify,
 }
 
 struct State {
     dialog: Dialog,
-    /// The way that the phone was heard by last: behind a NAT there is no other.
+    /// The flow of the phone's last request, the only way to reach it behind a NAT.
     flow: Flow,
     until: Instant,
     version: u32,
 }
 
-/// Whether a phone hears more (RFC 6665 §4.1.3).
+/// The Subscription-State (RFC 6665 §4.1.3).
 #[derive(Clone, Copy)]
 pub(super) enum Standing {
-    /// For so many seconds, unless it asks again.
+    /// Active for this many seconds unless refreshed.
     Active(u64),
-    /// Its time is over.
+    /// Expired.
     Timeout,
-    /// This node ends: the phone is to subscribe anew at once.
+    /// This node is shutting down; the phone should resubscribe immediately.
     Deactivated,
 }
 
-/// Until when a SUBSCRIBE is granted.
+/// The expiry time granted to a SUBSCRIBE.
 fn until(request: &Message, now: Instant) -> Instant {
     let asked = request.get(Name::Expires).map_or(LONGEST, expires_seconds);
     now + Duration::from_secs(asked.min(LONGEST).into())
 }
 
-/// Begun seconds count.
+/// Rounds up to whole seconds.
 pub(super) fn seconds(left: Duration) -> u64 {
     left.as_secs() + u64::from(left.subsec_nanos() > 0)
 }
 
 impl Subscription {
-    /// What a first SUBSCRIBE begins; nothing if it has no Contact.
+    /// Creates a subscription from an initial SUBSCRIBE; `None` if it has no Contact.
     pub(super) fn new(
         request: &Message,
         flow: Flow,
@@ -89,7 +89,7 @@ impl Subscription {
         })
     }
 
-    /// A further SUBSCRIBE in its dialog.
+    /// Handles an in-dialog SUBSCRIBE.
     pub(super) fn refresh(&self, request: &Message, flow: Flow, now: Instant) -> Result<(), Reject> {
         let mut state = self.state.lock();
         if let Some(cseq) = request.cseq() {
@@ -100,7 +100,7 @@ impl Subscription {
         Ok(())
     }
 
-    /// Whether this SUBSCRIBE, which has no tag of ours, is the one that has begun it.
+    /// Whether this SUBSCRIBE without a To tag is the one that created the subscription.
     pub(super) fn is_begun_by(&self, request: &Message) -> bool {
         let state = self.state.lock();
         request.cseq().is_some_and(|cseq| cseq.number == self.first)
@@ -108,12 +108,12 @@ impl Subscription {
             && request.from_tag().unwrap_or_default() == state.dialog.remote_tag()
     }
 
-    /// Who watches.
+    /// The subscribing user.
     pub(super) fn subscriber(&self) -> &str {
         &self.subscriber
     }
 
-    /// Whom it watches.
+    /// The watched user.
     pub(super) fn line(&self) -> &str {
         &self.line
     }
@@ -123,33 +123,33 @@ impl Subscription {
         &self.tag
     }
 
-    /// How long it still runs.
+    /// The time until expiry.
     pub(super) fn left(&self, now: Instant) -> Duration {
         self.state.lock().until.since(now)
     }
 
-    /// The phone is to be told anew.
+    /// Requests a new NOTIFY.
     pub(super) fn owe(&self) {
         self.owed.store(true, Ordering::Release);
         self.woken.notify_one();
     }
 
-    /// Whether it is, once.
+    /// Returns and clears the pending NOTIFY request.
     pub(super) fn is_owed(&self) -> bool {
         self.owed.swap(false, Ordering::AcqRel)
     }
 
-    /// Waits until it may be.
+    /// Waits until a NOTIFY may have been requested.
     pub(super) async fn woken(&self) {
         self.woken.notified().await;
     }
 
-    /// Where the phone refreshes it: at this node alone.
+    /// Our Contact, which directs refreshes to this node.
     pub(super) fn contact(&self, locals: &Locals) -> String {
         contact(locals, &self.state.lock().flow)
     }
 
-    /// The next NOTIFY, and its way.
+    /// Builds the next NOTIFY and returns it with its flow.
     pub(super) fn notify(
         &self,
         locals: &Locals,

@@ -1,4 +1,4 @@
-//! The actor of one address of record, while it is awake.
+//! The actor of one active address of record.
 
 use super::reader::{self, Asked};
 use super::shard::Registering;
@@ -14,16 +14,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// Without a message for so long, it sleeps: a challenge and its answer meet the same actor, a refresh in an hour does not.
+/// The idle time after which the actor stops. A challenge and its response reach the same actor; a refresh an hour
+/// later does not.
 const IDLE: Duration = Duration::from_secs(5);
 
 pub(super) struct AorActor;
 
 pub(super) enum Act {
     Register(Box<Registering>),
-    /// This connection of this node has closed.
+    /// A connection closed, identified by its node and ID.
     Closed(placement::NodeId, u64),
-    /// Nothing has come.
+    /// The idle timeout expired.
     Sleep,
 }
 
@@ -59,7 +60,7 @@ impl Actor for AorActor {
                 state.rest(&myself);
             }
             Act::Sleep => {
-                // What came meanwhile is served first.
+                // Messages that arrived meanwhile are handled first.
                 let _ = myself.drain();
             }
         }
@@ -79,7 +80,7 @@ impl State {
             Asked::Refuse(403, _) if self.registrar.guessed(source, self.user()) == Guess::Unanswered => return,
             Asked::Refuse(code, reason) => Builder::response(request, code, Some(reason), &self.tag()).finish(),
             Asked::User { name, grant } => {
-                // Its other phones may have registered with whoever owned the shard before.
+                // The AoR's other phones may have registered with the shard's previous owner.
                 placed::gather(&self.registrar, self.aor.name()).await;
                 let now = supervise::now();
                 // Another node may have written the row since.
@@ -122,7 +123,7 @@ impl State {
         }
     }
 
-    /// Sleeps unless something comes within [`IDLE`].
+    /// Restarts the [`IDLE`] timer, after which the actor stops.
     fn rest(&mut self, myself: &ActorRef<Act>) {
         if let Some(idle) = self.idle.take() {
             idle.abort();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 /// Addresses tracked per connection. A proxy has more; their bindings expire as usual.
 const PER_CONNECTION: usize = 16;
 
-/// See the module. It has at most one entry per open connection.
+/// The AoRs registered over each connection, with at most one entry per open connection.
 #[derive(Default)]
 pub(super) struct Connections(Mutex<FxHashMap<u64, SmallVec<[Arc<str>; 1]>>>);
 

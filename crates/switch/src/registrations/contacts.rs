@@ -1,5 +1,5 @@
-//! Who is registered where, as far as this node holds it: rows of the addresses of record that it owns or backs up, read by
-//! calls and written by the actors of the addresses.
+//! This node's registration bindings: the rows of the AoRs that it owns or is standby for. Calls read them, and the AoR
+//! actors write them.
 
 use super::disk::Disk;
 use super::keepalive;
@@ -20,29 +20,30 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-/// Addresses in one shard of the cluster.
+/// Maximum AoRs per cluster shard.
 const ROWS: usize = 8_000;
-/// Addresses that wait for another node to hear of them; those beyond have it at their next REGISTER. Half of it is for backups and owners alone.
+/// Maximum AoRs waiting to be replicated; any beyond are replicated at their next REGISTER. Half is reserved for
+/// updates to standbys and owners.
 const LACKING: usize = 100_000;
 
-/// An address of which another node has not heard the last: one that phones of it have registered over, or, where none is named, whoever
-/// keeps its shard beside this node.
+/// An AoR whose latest state another node lacks. The node is one that its phones registered through, or `None` for the
+/// shard's other holder (standby or owner).
 pub(super) type Lack = (Option<NodeId>, Box<str>);
 
 /// The rows of this node.
 #[derive(Clone)]
 pub struct Contacts {
-    /// By shard of the cluster: whoever takes one over, or is rid of it, has no other looked at.
+    /// One store per cluster shard, so that taking over or dropping a shard touches no other.
     shards: Arc<Vec<Mutex<Registrar>>>,
-    /// In which epoch of each shard of the cluster all that others had of it was here.
+    /// Per cluster shard, the epoch in which all other nodes' rows for it had been fetched.
     whole: Arc<Vec<AtomicU32>>,
-    /// What other nodes have not heard, each with a number that rises with it.
+    /// Pending updates for other nodes, each with a counter that increases on every change.
     lacking: Arc<Mutex<BTreeMap<Lack, u64>>>,
-    /// What outlives the process; absent in simulations.
+    /// Persistent storage; `None` in simulations.
     disk: Option<Arc<Disk>>,
 }
 
-/// In whose turn something is written: the epoch of the address's shard, and the life of the node that owns it then.
+/// The version context of a write: the epoch of the AoR's shard and the incarnation of its owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Turn {
     pub(super) epoch: u32,
@@ -63,33 +64,33 @@ impl Default for Contacts {
 pub struct Address {
     /// The address of record.
     pub aor: Arc<str>,
-    /// Its bindings, preferred ones first; none if they have just run out.
+    /// Its bindings, preferred ones first; empty if they have just expired.
     pub bindings: Vec<Listed>,
 }
 
 /// One binding, for listings.
 #[derive(Clone, Debug)]
 pub struct Listed {
-    /// The line or PBX.
+    /// The SIP user or PBX.
     pub name: String,
     /// Its contact.
     pub contact: String,
-    /// Seconds that are left.
+    /// Seconds until expiry.
     pub expires: u32,
     /// The transport that it came over.
     pub transport: &'static str,
-    /// What it calls itself.
+    /// The User-Agent header.
     pub user_agent: String,
 }
 
-/// A clock for rows: its calendar is the monotonic clock's, so that a jump of the real one neither ends a registration nor
-/// keeps one alive.
+/// The clock for rows. Its wall time follows the monotonic clock, so a jump of the real clock neither ends nor extends
+/// a registration.
 fn steady(now: Now) -> Now {
     Now { wall: Wall(now.mono.as_micros() / 1000), ..now }
 }
 
 impl Contacts {
-    /// With what an earlier process has left in a folder. Reads every row, which may take seconds.
+    /// Loads the registrations that an earlier process stored in `folder`. Reads every row, which may take seconds.
     ///
     /// # Errors
     /// [`Error::DataDir`].
@@ -100,7 +101,7 @@ impl Contacts {
         Ok(contacts)
     }
 
-    /// What outlives the process, if anything does.
+    /// The persistent storage, if any.
     pub(super) const fn disk(&self) -> Option<&Arc<Disk>> {
         self.disk.as_ref()
     }
@@ -111,14 +112,15 @@ impl Contacts {
         }
     }
 
-    /// Returns when what was stored so far outlives the process.
+    /// Waits until all changes so far would survive a process crash.
     pub(crate) async fn written(&self) {
         if let Some(disk) = &self.disk {
             disk.written().await;
         }
     }
 
-    /// Takes back what a former process of this node, then `edge`, has written so many milliseconds ago; whether anything is left of it.
+    /// Restores a row that an earlier process of this node, with ID `edge`, wrote `passed` milliseconds ago. Returns
+    /// whether any binding remains.
     pub(super) fn bring_back(&self, copies: &Copies, passed: u64, edge: NodeId, now: Now) -> bool {
         let (here, sent) = (steady(now), Now { wall: Wall(copies.at.0.saturating_add(passed)), ..now });
         copies.iter().any(|(name, row, stamp)| {
@@ -131,7 +133,8 @@ impl Contacts {
         })
     }
 
-    /// The contacts of phones behind NAT, in the `round`th of `rounds` parts of one of so many shares of the rows that `acts` for.
+    /// The bindings of phones behind NAT, in part `round` of `rounds` of the given share of the shards, limited to
+    /// those for which `acts` is true.
     pub(super) fn behind_nat(
         &self,
         (share, of): (usize, usize),
@@ -160,12 +163,13 @@ impl Contacts {
         self.find(aor, now).map_or_else(Hops::new, |aor| hops_of(&aor, now, |_| true))
     }
 
-    /// What is here of an address.
+    /// The local state of an AoR.
     pub(super) fn find(&self, aor: &str, now: Now) -> Option<Aor> {
         self.rows(aor).lock().peek(steady(now), aor)
     }
 
-    /// The addresses in one of so many shares of all rows whose bindings were let in by a secret that `holds` no longer.
+    /// The AoRs in the given share of the shards whose bindings were made with a credential for which `holds` is now
+    /// false.
     pub(super) fn revoked(&self, share: usize, of: usize, holds: impl Fn(&str, u32) -> bool) -> Vec<Arc<str>> {
         let shards = self.shards.iter().skip(share).step_by(of);
         let of_shard = |rows: &Mutex<Registrar>| {
@@ -176,29 +180,29 @@ impl Contacts {
         shards.flat_map(of_shard).collect()
     }
 
-    /// The addresses of all rows.
+    /// The AoRs of all rows.
     pub(super) fn names(&self) -> Vec<Arc<str>> {
         let of_shard =
             |rows: &Mutex<Registrar>| rows.lock().rows().map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>();
         self.shards.iter().flat_map(of_shard).collect()
     }
 
-    /// Everything that others had of a shard is here.
+    /// Records that all other nodes' rows for a shard have been fetched.
     pub(super) fn set_whole(&self, shard: u16, epoch: u32) {
         self.whole[usize::from(shard)].store(epoch, Ordering::Relaxed);
     }
 
-    /// Whether what is not here of a shard is nowhere, in this epoch.
+    /// Whether the local rows of a shard are complete in this epoch.
     pub(super) fn is_whole(&self, shard: u16, epoch: u32) -> bool {
         self.whole[usize::from(shard)].load(Ordering::Relaxed) == epoch
     }
 
-    /// Whoever keeps the shard of this address beside this node has not heard what it holds now, and is told as soon as it can be reached.
+    /// Queues an AoR for replication to the shard's other holder, as soon as that node is reachable.
     pub(super) fn lacks_copy(&self, aor: &str) {
         self.lacks((None, aor.into()));
     }
 
-    /// Another node has not heard of an address, or not the last.
+    /// Records that another node lacks an AoR's latest state.
     pub(super) fn lacks(&self, lack: Lack) {
         let mut lacking = self.lacking.lock();
         let is_full = lacking.len() >= if lack.0.is_none() { LACKING } else { LACKING / 2 };
@@ -211,12 +215,12 @@ impl Contacts {
         }
     }
 
-    /// What other nodes have to be told.
+    /// The pending updates for other nodes.
     pub(super) fn lacking(&self) -> BTreeMap<Lack, u64> {
         self.lacking.lock().clone()
     }
 
-    /// The other node has heard of an address, or need not, unless there was something new since.
+    /// Clears a pending update that was delivered or is unnecessary, unless the AoR has changed since.
     pub(super) fn lacks_nothing(&self, lack: &Lack, number: u64) {
         let mut lacking = self.lacking.lock();
         if lacking.get(lack) == Some(&number) {
@@ -224,12 +228,12 @@ impl Contacts {
         }
     }
 
-    /// The bindings of `aor` as a machine to work on.
+    /// Loads the bindings of `aor` into a state machine.
     pub(super) fn wake(&self, aor: &Arc<str>, now: Now) -> Aor {
         self.rows(aor).lock().peek(steady(now), aor).unwrap_or_else(|| Aor::new(Arc::clone(aor)))
     }
 
-    /// Puts back what the machine holds now.
+    /// Stores the state machine's current bindings.
     pub(super) fn store(&self, aor: &Aor, turn: Turn, now: Now) -> Result<(), ::registrar::Error> {
         let (now, mut rows) = (steady(now), self.rows(aor.name()).lock());
         let row = aor.checkpoint(now);
@@ -243,7 +247,7 @@ impl Contacts {
         Ok(())
     }
 
-    /// Drops what has run out in one of so many shares of all rows.
+    /// Drops expired bindings in the given share of the shards.
     pub(super) fn expire(&self, share: usize, of: usize, now: Now) {
         for rows in self.shards.iter().skip(share).step_by(of) {
             let mut rows = rows.lock();
@@ -254,7 +258,7 @@ impl Contacts {
         }
     }
 
-    /// What these addresses hold, for another node.
+    /// The state of these AoRs, for sending to another node.
     pub(super) fn copies<'a>(&self, aors: impl IntoIterator<Item = &'a str>, now: Now) -> Copies {
         let now = steady(now);
         let mut copies = Copies { at: now.wall, ..Copies::default() };
@@ -265,8 +269,8 @@ impl Contacts {
         copies
     }
 
-    /// Takes over what another node has sent, where that was written later than what is here. Answers the shards of which there
-    /// was something new. A row that cannot be taken keeps no other out.
+    /// Merges rows from another node where they are newer than ours. Returns the shards that changed. A row that fails
+    /// does not block the others.
     pub(super) fn adopt(&self, copies: &Copies, now: Now) -> Result<BTreeSet<u16>, ::registrar::Error> {
         let (mut news, mut all) = (BTreeSet::new(), Ok(()));
         for (name, row, stamp) in copies.iter() {
@@ -281,7 +285,7 @@ impl Contacts {
         all.map(|()| news)
     }
 
-    /// Whether it was news.
+    /// Merges one row and returns whether it was newer.
     fn adopt_one(
         &self,
         name: &str,
@@ -291,7 +295,7 @@ impl Contacts {
         now: Now,
     ) -> Result<bool, ::registrar::Error> {
         let (here, aor) = (steady(now), Arc::<str>::from(name));
-        // The times of a row are of the sender's clock: what is left of them counts from now on.
+        // A row's times are on the sender's clock, so count the remaining time from now.
         let woken = row.map(|row| Aor::wake(Arc::clone(&aor), row, Now { wall: sent, ..now })).transpose()?;
         let mut rows = self.rows(name).lock();
         let before = rows.stamp(name);
@@ -304,7 +308,7 @@ impl Contacts {
         Ok(is_news)
     }
 
-    /// The next page of what is here of some shards of the cluster, by shard and name.
+    /// The next page of the local rows of these cluster shards, ordered by shard and name.
     pub(super) fn page(&self, shards: &[u16], after: Option<&str>, now: Now) -> Copies {
         let mut page = Copies { at: steady(now).wall, ..Copies::default() };
         let first = after.map(shard_of);
@@ -328,7 +332,7 @@ impl Contacts {
         page
     }
 
-    /// Forgets a shard of the cluster, but for the addresses of phones that have registered over this node.
+    /// Drops a cluster shard's rows, except for AoRs with phones registered through this node.
     pub(super) fn forget(&self, shard: u16, me: NodeId) {
         let now = steady(supervise::now());
         let mut rows = self.shards[usize::from(shard)].lock();
@@ -340,15 +344,15 @@ impl Contacts {
         }
         let former = std::mem::replace(&mut *rows, Registrar::new(now, ROWS));
         for (name, row, stamp) in former.writings().filter(|(name, ..)| !gone.contains(*name)) {
-            // There is room: it was here.
+            // Cannot be full: the row was already stored.
             let _ = rows.write(now, name, row.cloned(), stamp);
         }
         drop(rows);
         gone.iter().for_each(|name| self.note(name));
     }
 
-    /// Sets the metrics: each address is counted once over the cluster by the owner of its shard, and once by the backup. What is
-    /// left here of shards that have moved on is not counted.
+    /// Updates the metrics. Each AoR is counted once by its shard's owner and once by its standby. Leftover rows of
+    /// shards that have moved are not counted.
     pub(super) fn publish(&self, cluster: &placement::Cluster, me: NodeId) {
         let (mut owned, mut backed_up) = (0, 0);
         for (shard, rows) in cluster.shards().iter().zip(self.shards.iter()) {
@@ -366,7 +370,7 @@ impl Contacts {
         set(metrics::gauge!("tandem_registrations_lacking"), lacking);
     }
 
-    /// AORs with a binding, those that this node backs up included.
+    /// The number of AoRs with a binding, including those held as standby.
     #[must_use]
     pub fn len(&self) -> usize {
         self.count(|_| true)
@@ -378,7 +382,7 @@ impl Contacts {
         self.len() == 0
     }
 
-    /// Addresses in these shards of the cluster.
+    /// The number of AoRs in the selected cluster shards.
     #[must_use]
     pub fn count(&self, shows: impl Fn(u16) -> bool) -> usize {
         (0..placement::SHARDS)
@@ -387,11 +391,11 @@ impl Contacts {
             .sum()
     }
 
-    /// The first `limit` addresses after `after`, by name, of those in these shards of the cluster; there are more if there
-    /// are as many. Looks at every row of them.
+    /// The first `limit` AoRs after `after`, by name, in the selected cluster shards. A full page means that more may
+    /// follow. Scans every row of those shards.
     #[must_use]
     pub fn list(&self, after: Option<&str>, limit: usize, now: Now, shows: impl Fn(u16) -> bool) -> Vec<Address> {
-        // The greatest stands on top, to give way to a smaller one.
+        // A max-heap, so the greatest name is evicted for a smaller one.
         let mut first: BinaryHeap<Arc<str>> = BinaryHeap::new();
         for shard in (0..placement::SHARDS).filter(|shard| shows(*shard)) {
             let rows = self.shards[usize::from(shard)].lock();
@@ -417,19 +421,19 @@ impl Contacts {
     }
 }
 
-/// What another node says of an address.
+/// Decodes the AoR in another node's response.
 pub(super) fn aor_in(copies: &Copies, now: Now) -> Option<Aor> {
     let (name, Some(row), _) = copies.iter().next()? else { return None };
     Aor::wake(Arc::from(name), row, Now { wall: copies.at, ..now }).ok()
 }
 
-/// Whether a phone of this address has registered over this node. The calendar of `now` is that of the row.
+/// Whether a phone of this AoR registered through this node. `now` must use the row's wall clock.
 pub(super) fn is_over(me: NodeId, name: &str, row: &Row, now: Now) -> bool {
     let aor = Aor::wake(name, row, now);
     aor.is_ok_and(|aor| aor.contacts(now.mono).iter().any(|binding| binding.flow.edge == me))
 }
 
-/// Where calls to an address go.
+/// The targets for calls to an AoR.
 pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> bool) -> Hops {
     aor.targets(now.mono, is_usable).into_iter().filter_map(hop).collect()
 }
@@ -444,8 +448,8 @@ fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {
     }
 }
 
-/// A call goes back the way that the REGISTER came: through the NAT, over the connection. A PBX that has registered all its numbers
-/// by one Contact (RFC 6140 §7.1) is called by the number.
+/// Builds a hop on the REGISTER's flow, through its NAT or connection. A PBX that registered all its numbers with one
+/// Contact (RFC 6140 §7.1) is addressed by the called number.
 fn hop(binding: &Binding) -> Option<Hop> {
     let uri = Uri::parse(&binding.contact)?;
     let holds_numbers = uri.user.is_none() && uri.params.has("bnc");
@@ -463,8 +467,9 @@ fn hop(binding: &Binding) -> Option<Hop> {
     })
 }
 
-/// Where a new connection goes once that of the REGISTER is gone: to the port of the next hop, which is the first Path entry
-/// or else the Contact (RFC 3261 §18.1.1). Only on the host that registered: any other address is behind NAT, or is not its own.
+/// Where a new connection goes once that of the REGISTER is gone: to the port of the next hop, which is the first Path
+/// entry or else the Contact (RFC 3261 §18.1.1). Only on the host that registered: any other address is behind NAT, or
+/// is not its own.
 fn listens_at(binding: &Binding) -> Option<SocketAddr> {
     let Flow { transport, remote, .. } = binding.flow;
     if !matches!(transport, Transport::Tcp | Transport::Tls) {

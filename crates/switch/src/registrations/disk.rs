@@ -1,11 +1,11 @@
-//! What is registered, on the disk of this node: a phone that was told that it is registered for an hour is called after a restart too,
-//! also where there is no other node to ask.
+//! Persists registrations on this node's disk, so that a phone registered for an hour can still be called after a
+//! restart, even with no other node to ask.
 //!
-//! Changes are noted by name and written together, in the background: each name as it then is. Whoever has to know that its change
-//! survives the process waits for it. The machine's own death costs the last second.
+//! Changed AoRs are recorded by name and written in batches in the background, with their state at that time. A caller
+//! that needs its change to survive a process crash waits for the write. A machine crash loses the last second.
 //!
-//! After a write or a sync that failed nobody knows what its files lack: RocksDB takes no further write, and Linux has let go of what it could not
-//! write. So they are opened anew, and all that is registered is written once more.
+//! After a failed write or sync, the files' content is unknown: RocksDB accepts no further writes, and Linux has
+//! discarded the unwritten data. The database is therefore reopened and all registrations are rewritten.
 
 use super::contacts::Contacts;
 use super::wire::Copies;
@@ -26,25 +26,25 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 use tokio::sync::{Notify, watch};
 
-/// Names that are written together.
+/// AoRs written per batch.
 const TOGETHER: usize = 1_000;
-/// How long a phone waits for the disk before it hears that it is registered: as long as for a backup.
+/// How long the 200 to a REGISTER waits for the disk: the same as for the standby.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// After a failure.
+/// The backoff after a failure.
 const PAUSE: Duration = Duration::from_secs(1);
-/// How often what was written is forced to the disk.
+/// The disk sync interval.
 const SYNC: Duration = Duration::from_secs(1);
 
-/// See the module.
+/// The on-disk store of registrations.
 pub(super) struct Disk {
     folder: PathBuf,
-    /// Nothing after a failure, until it could be opened again.
+    /// `None` after a failure, until it is reopened.
     db: Mutex<Option<DB>>,
     noted: Mutex<Noted>,
     wake: Notify,
     /// The number of the last change that is written.
     written: watch::Sender<u64>,
-    /// Since when something is written that the machine may still lose.
+    /// Since when there has been unsynced data.
     unsynced: Mutex<Option<Instant>>,
     fails: AtomicBool,
 }
@@ -52,26 +52,26 @@ pub(super) struct Disk {
 #[derive(Default)]
 struct Noted {
     names: FxHashSet<Arc<str>>,
-    /// Of the last change.
+    /// The number of the last change.
     number: u64,
 }
 
-/// One address of record.
+/// The stored form of one AoR.
 #[derive(Serialize, Deserialize)]
 struct Kept {
-    /// The calendar when it was written: the clock that its row counts by begins anew with the machine.
+    /// The wall time of the write, needed because the row's monotonic clock restarts with the machine.
     written: Wall,
-    /// This node's number then: connections of that process are gone.
+    /// This node's ID at that time; that process's connections are gone.
     edge: NodeId,
-    /// The address alone.
+    /// Contains only this AoR.
     copies: Copies,
 }
 
 impl Disk {
-    /// Opens it. One that cannot be read is put aside: phones register again.
+    /// Opens the store. An unreadable one is moved aside, and phones register again.
     ///
     /// # Errors
-    /// [`Error::DataDir`] if it cannot be opened, and not even a new one can be made.
+    /// [`Error::DataDir`] if it cannot be opened and no new one can be created.
     pub(super) fn open(folder: &Path) -> Result<Self, Error> {
         let (folder, db) = (folder.to_owned(), Mutex::new(Some(Self::open_db(folder)?)));
         let (noted, wake, written) = (Mutex::default(), Notify::new(), watch::Sender::new(0));
@@ -82,7 +82,7 @@ impl Disk {
         let failed = |source| Error::DataDir { path: folder.to_owned(), source };
         match db(folder) {
             Ok(db) => Ok(db),
-            // A full disk, or another process: what is there is not damaged.
+            // A full disk or another process; the data is not damaged.
             Err(error) if matches!(error.kind(), IOError | Aborted | Busy) => Err(failed(io::Error::other(error))),
             Err(error) => {
                 let aside = folder.with_extension("damaged");
@@ -96,10 +96,11 @@ impl Disk {
         }
     }
 
-    /// Opens it anew after a failure, and notes everything that is in it or is to be; whether the disk lets it.
+    /// Reopens the database after a failure and marks all stored and current AoRs for rewriting. Returns whether that
+    /// succeeded.
     fn renew(&self, contacts: &Contacts) -> bool {
         let mut db = self.db.lock();
-        // Its lock on the folder goes first.
+        // Release its directory lock first.
         *db = None;
         let opened = match Self::open_db(&self.folder) {
             Ok(opened) => opened,
@@ -107,14 +108,14 @@ impl Disk {
         };
         let keys =
             opened.iterator(IteratorMode::Start).filter_map(|entry| String::from_utf8(entry.ok()?.0.into()).ok());
-        // Before the lock: who holds a shard's rows notes what changes in them.
+        // Collect before locking `noted`, which is also locked while a shard's rows are held.
         let names: Vec<Arc<str>> = keys.map(Arc::from).chain(contacts.names()).collect();
         self.noted.lock().names.extend(names);
         *db = Some(opened);
         self.tell(Ok::<(), Error>(()))
     }
 
-    /// Does something with it; whether that went well.
+    /// Runs `work` on the database and returns whether it succeeded.
     fn with_db(&self, work: impl FnOnce(&DB) -> Result<(), rocksdb::Error>) -> bool {
         match &*self.db.lock() {
             Some(db) => self.tell(work(db)),
@@ -122,7 +123,7 @@ impl Disk {
         }
     }
 
-    /// Takes over what an earlier process has left, and drops what has run out since.
+    /// Loads an earlier process's registrations and deletes those that have expired.
     pub(super) fn load(&self, contacts: &Contacts) {
         let now = supervise::now();
         let (db, mut gone) = (self.db.lock(), WriteBatch::default());
@@ -147,7 +148,7 @@ impl Disk {
         self.with_db(|db| db.write(gone));
     }
 
-    /// An address of record has changed.
+    /// Marks an AoR as changed.
     pub(super) fn note(&self, name: &Arc<str>) {
         let mut noted = self.noted.lock();
         noted.names.insert(Arc::clone(name));
@@ -156,7 +157,7 @@ impl Disk {
         self.wake.notify_one();
     }
 
-    /// Returns when all changes so far survive this process, or the disk has taken too long.
+    /// Waits until all changes so far would survive a process crash, or until the timeout.
     pub(super) async fn written(&self) {
         let number = self.noted.lock().number;
         let mut written = self.written.subscribe();
@@ -166,7 +167,7 @@ impl Disk {
     /// Writes changes for as long as this runs.
     pub(super) async fn keep(self: Arc<Self>, contacts: Contacts, me: impl Fn() -> NodeId) -> String {
         loop {
-            // What came last is forced to the disk when it is quiet, or a second has passed since that was done.
+            // Wake up even when idle, so that the last writes are synced within a second or so.
             let _ = tokio::time::timeout(SYNC, self.wake.notified()).await;
             let (disk, contacts, edge) = (Arc::clone(&self), contacts.clone(), me());
             let is_written = tokio::task::spawn_blocking(move || disk.write(&contacts, edge) && disk.sync());
@@ -177,7 +178,7 @@ impl Disk {
         }
     }
 
-    /// Forces to the disk what was written, at most once in [`SYNC`]; whether the disk takes it.
+    /// Syncs written data, at most once per [`SYNC`]. Returns whether that succeeded.
     fn sync(&self) -> bool {
         let mut unsynced = self.unsynced.lock();
         if unsynced.is_none_or(|since| since.elapsed() < SYNC) {
@@ -188,7 +189,7 @@ impl Disk {
         self.with_db(|db| db.flush_wal(true))
     }
 
-    /// Writes what is noted now; whether it could. What could not stays noted.
+    /// Writes the changed AoRs and returns whether that succeeded. Unwritten ones stay marked.
     pub(super) fn write(&self, contacts: &Contacts, edge: NodeId) -> bool {
         if self.fails.load(Ordering::Relaxed) && !self.renew(contacts) {
             return false;
@@ -219,7 +220,7 @@ impl Disk {
         true
     }
 
-    /// Says once that the disk fails, and once that it does no more.
+    /// Logs once when the disk fails and once when it recovers.
     fn tell(&self, done: Result<(), impl Display>) -> bool {
         let had_failed = self.fails.swap(done.is_err(), Ordering::Relaxed);
         match &done {
@@ -240,7 +241,8 @@ fn db(folder: &Path) -> Result<DB, rocksdb::Error> {
     settings.set_max_background_jobs(1);
     settings.set_max_total_wal_size(32 << 20);
     settings.set_keep_log_file_num(1);
-    // A RocksDB with assertions, as Debian's, ends the process when it writes to its own log a second time after the disk was full.
+    // A RocksDB built with assertions, such as Debian's, aborts on its second write to its info log after the disk was
+    // full.
     settings.set_log_level(LogLevel::Header);
     settings.set_stats_dump_period_sec(0);
     DB::open(&settings, folder)

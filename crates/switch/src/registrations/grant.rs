@@ -1,17 +1,17 @@
-//! Which secret let a registration in. With the line, the trunk or the password it ends: else the phone of a former customer is
-//! called for the next one of the same name.
+//! Ties a registration to the credential that authenticated it. It ends when the SIP user, trunk or password is gone;
+//! otherwise a former customer's phone would get calls for the next user of that name.
 
 use routing::View;
 use sip::digest::Ha1;
 
-/// A mark of a secret: never 0, which stands for one that is not known.
+/// A short hash of a credential. Never 0, which means unknown.
 pub(super) fn of_secret(ha1: &Ha1) -> u32 {
     let digits = ha1.md5.get(..8).and_then(|digits| u32::from_str_radix(digits, 16).ok());
     digits.unwrap_or_default().max(1)
 }
 
-/// Whether bindings of this address of record that a secret let in may stay. Those of the release before do not say which it was:
-/// they stay as long as there is somebody of that name.
+/// Whether an AoR's bindings made with this credential are still valid. Bindings from the previous release have no
+/// hash, and stay valid as long as the name exists.
 pub(super) fn holds(view: &View, aor: &str, grant: u32) -> bool {
     let Some((name, realm)) = aor.strip_prefix("sip:").and_then(|aor| aor.split_once('@')) else { return false };
     let secret = match realm {

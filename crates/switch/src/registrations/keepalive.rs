@@ -1,6 +1,6 @@
-//! Keeps the NATs open behind which phones have registered over UDP: most forget a phone that neither sends nor hears anything for a
-//! minute, and nobody could call it until it registers again. A phone answers an OPTIONS, which also convinces the NATs that count only
-//! what comes from within (RFC 4787 §4.3).
+//! NAT keepalives for phones registered over UDP. Most NATs drop a mapping after a minute of silence, leaving the phone
+//! unreachable until it registers again. The phone's response to an OPTIONS also satisfies NATs that only count
+//! outbound traffic (RFC 4787 §4.3).
 
 use super::{Registrar, SHARDS};
 use crate::chance;
@@ -10,17 +10,17 @@ use sip::uri::Uri;
 use sip::{Builder, Method, Name, Transport};
 use std::net::SocketAddr;
 
-/// Each phone hears from us once in so many rounds, of which there is one a second. NATs may forget a phone after 30 seconds.
+/// Each phone gets a keepalive once in this many one-second rounds. NATs may drop a mapping after 30 seconds.
 pub(super) const ROUNDS: usize = 27;
-/// What every branch of such a request begins with. Nobody waits for the answers.
+/// The branch prefix of keepalives. Their responses are ignored.
 const PREFIX: &str = "z9hG4bKk-";
 
-/// Whether an answer is to one of these requests.
+/// Whether a response belongs to a keepalive.
 pub(crate) fn is_answer(branch: &[u8]) -> bool {
     branch.starts_with(PREFIX.as_bytes())
 }
 
-/// Whether a phone is reached at another address than it believes. One behind a proxy is that proxy's to reach.
+/// Whether a phone's source address differs from its Contact. A phone behind a proxy is left to that proxy.
 pub(super) fn is_behind_nat(binding: &Binding) -> bool {
     let told = || {
         let uri = Uri::parse(&binding.contact)?;
@@ -30,10 +30,10 @@ pub(super) fn is_behind_nat(binding: &Binding) -> bool {
     binding.flow.transport == Transport::Udp && binding.path.is_none() && told() != Some(binding.flow.remote)
 }
 
-/// Sends to the phones whose turn it is, of one of the [`SHARDS`] of this node.
+/// Sends this round's keepalives for one of this node's [`SHARDS`].
 pub(super) fn send(registrar: &Registrar, share: usize, round: usize) {
     let now = supervise::now();
-    // One that is left alone acts for no shard, and is the only one that its phones have.
+    // An isolated node acts for no shard, but is the only node that its phones have.
     let acts = |shard| registrar.cluster.whose(shard, now.mono) == Whose::Ours;
     for phone in registrar.contacts.behind_nat((share, SHARDS), (round % ROUNDS, ROUNDS), now, acts) {
         let Some(local) = registrar.outlet.locals.at(Transport::Udp, phone.flow.local) else { continue };
@@ -46,7 +46,7 @@ pub(super) fn send(registrar: &Registrar, share: usize, round: usize) {
             .header(Name::CallId, format_args!("k{seed:016x}"))
             .header(Name::CSeq, "1 OPTIONS")
             .header(Name::Contact, us);
-        // One that is lost is made up for by the next.
+        // The next keepalive makes up for a lost one.
         registrar.outlet.send(request.finish(), &phone.flow);
     }
 }

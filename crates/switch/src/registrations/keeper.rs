@@ -1,5 +1,6 @@
-//! Keeps registrations where their shards are: whoever takes a shard over asks all others what they have of it, the backup is
-//! given a copy of all, and one that could not be reached is told later what it has missed. So are the nodes that phones have registered over.
+//! Keeps registrations with their shards. A new owner fetches the shard's rows from all other nodes and sends a full
+//! copy to the standby. A node that was unreachable, including one that phones registered through, is later sent the
+//! updates it missed.
 
 use super::Registrar;
 use super::contacts::{Lack, is_over};
@@ -14,28 +15,28 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// How long another node may take for one page.
+/// The timeout for one page.
 const PAGE: Duration = Duration::from_secs(2);
-/// Addresses in one page of what another node has missed.
+/// AoRs per page of missed updates.
 const MISSED: usize = 256;
-/// Shards that are forgotten at one look: each row is read for that.
+/// Maximum shards dropped per check, since each of their rows must be read.
 const FORGOTTEN: usize = 16;
 
-/// What is to be done for the shards of this node, and whether somebody does it.
+/// The pending replication work for this node's shards, and the locks of the tasks that do it.
 #[derive(Default)]
 pub(super) struct Keeper {
     work: Mutex<Work>,
-    /// Held by who moves rows, one at a time: what is left over, or comes meanwhile, is done after the next look.
+    /// Held by the single task that transfers rows. Remaining or new work is done after the next check.
     moving: Arc<tokio::sync::Mutex<()>>,
-    /// Held by who tells others what they have missed.
+    /// Held by the task that sends missed updates.
     telling: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// What nodes that are up have missed, each with the number that it has in [`super::Contacts`].
+/// The missed updates of each reachable node, with their counters from [`super::Contacts`].
 type Missed = BTreeMap<NodeId, Vec<(Lack, u64)>>;
 
 impl Keeper {
-    /// Looks whether shards have moved, and moves their rows in the background.
+    /// Checks whether shards have moved, and transfers their rows in the background.
     pub(super) fn follow(self: &Arc<Self>, registrar: &Arc<Registrar>) {
         self.tell(registrar);
         let (me, replicated, now) = (registrar.cluster.me(), registrar.cluster.replicated(), supervise::now().mono);
@@ -62,8 +63,8 @@ impl Keeper {
         });
     }
 
-    /// Copies are about to be taken in: their shards are not forgotten now, though this node may not have heard yet that it backs
-    /// them up. What comes since its phones are here is kept in any case, and keeps nothing else.
+    /// Delays dropping the shards of incoming rows, since this node may not know yet that it is their standby. Rows
+    /// sent because their phones registered here are kept anyway and delay nothing.
     pub(super) fn expect(&self, copies: &Copies, me: NodeId) {
         let now = supervise::now();
         let sent = Now { wall: copies.at, ..now };
@@ -73,7 +74,8 @@ impl Keeper {
         shards.into_iter().for_each(|shard| work.comes(shard, now.mono));
     }
 
-    /// Tells others what they have missed, all at once: many phones that come over one node keep no backup waiting.
+    /// Sends missed updates to all nodes concurrently, so that many phones on one node do not delay a standby's
+    /// updates.
     fn tell(&self, registrar: &Arc<Registrar>) {
         let Ok(turn) = Arc::clone(&self.telling).try_lock_owned() else { return };
         let missed = missed(registrar);
@@ -92,7 +94,7 @@ impl Keeper {
         });
     }
 
-    /// All others are asked at once: the slowest keeps nobody else waiting. What does not succeed is left for the next time.
+    /// Contacts all nodes concurrently, so that the slowest delays no other. Failures are retried next time.
     async fn perform(&self, registrar: &Arc<Registrar>, todo: Todo) {
         let mut asked = JoinSet::new();
         for (node, shards) in todo.ask {
@@ -108,7 +110,7 @@ impl Keeper {
         let mut told = JoinSet::new();
         for (node, shards) in todo.copy {
             let registrar = Arc::clone(registrar);
-            // What comes in from now on is noted anew.
+            // Changes from now on are marked again.
             self.work.lock().copies(node, &shards);
             told.spawn(async move { (node, copy(&registrar, node, &shards).await, shards) });
         }
@@ -129,11 +131,11 @@ async fn tell_one(registrar: &Registrar, node: NodeId, lacks: &[(Lack, u64)]) {
     }
 }
 
-/// What can be told now. What nobody has to hear is nothing to tell.
+/// The updates that can be sent now. Those without a recipient are cleared.
 fn missed(registrar: &Registrar) -> Missed {
     let (mut missed, cluster) = (Missed::new(), &registrar.cluster);
     if !cluster.holds_lease(supervise::now().mono) {
-        // Others may have taken the shards over, and this node has not heard of it.
+        // Other nodes may have taken over the shards without this node knowing.
         return missed;
     }
     let (me, replicated) = (cluster.me(), cluster.replicated());
@@ -147,8 +149,9 @@ fn missed(registrar: &Registrar) -> Missed {
     missed
 }
 
-/// Who has to hear of an address. The owner of another's shard does: this node has taken a REGISTER for it while it was alone. Nobody does where
-/// there is no owner or no backup: whoever becomes that is given everything. A dead node has lost its phones.
+/// The node that needs an AoR's update. For another node's shard that is its owner, because this node accepted a
+/// REGISTER while isolated. There is none if the shard has no owner or standby, since a new one gets a full copy, or if
+/// the edge node is dead and has lost its phones.
 fn hearer((edge, aor): &Lack, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
     let shard = cluster.shard(shard_of(aor));
     let lives = |edge: NodeId| cluster.member(edge).is_some_and(|member| member.liveness != Liveness::Fenced);
@@ -160,7 +163,8 @@ fn hearer((edge, aor): &Lack, cluster: &placement::Cluster, me: NodeId) -> Optio
     hearer.filter(|node| *node != me)
 }
 
-/// Takes over what a node has of these shards; the shards of which there was something new, or nothing if it has not said all.
+/// Fetches and merges a node's rows for these shards. Returns the shards that changed, or `None` if the transfer was
+/// incomplete.
 async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BTreeSet<u16>> {
     let (mut after, mut news) = (None, BTreeSet::new());
     loop {
@@ -177,7 +181,7 @@ async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BT
     }
 }
 
-/// Gives a backup all that is here of these shards; whether it has it.
+/// Sends a standby all local rows of these shards, and returns whether it received them.
 async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
     let mut after: Option<Box<str>> = None;
     loop {

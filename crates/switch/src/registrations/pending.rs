@@ -1,6 +1,6 @@
-//! REGISTERs that came over a connection, until they are certain to have been read by whoever acts for their address. Over a connection nothing is
-//! sent twice, so one that was passed to a node in its last moment would keep its phone waiting for half a minute (RFC 3261 §17.1.2.2); and when a
-//! site dies, all its phones come to the others before these know who takes its place.
+//! Holds REGISTERs received over a connection until the AoR's owner has certainly processed them. There are no
+//! retransmissions over a connection, so one forwarded to a dying node would leave its phone waiting half a minute (RFC
+//! 3261 §17.1.2.2). Also, when a site fails, all its phones reach the other nodes before the new owners are known.
 
 use crate::cluster::Whose;
 use clock::Instant;
@@ -11,9 +11,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// By then a node that has died has been replaced.
+/// How long a REGISTER is held; a failed node has been replaced by then.
 const PATIENCE: Duration = Duration::from_secs(4);
-/// Those beyond are told to come again.
+/// Maximum held REGISTERs; further ones are asked to retry.
 const MOST: usize = 20_000;
 
 /// One REGISTER.
@@ -21,16 +21,16 @@ pub(super) struct Pending {
     pub(super) aor: Arc<str>,
     pub(super) request: Message,
     pub(super) flow: Flow,
-    /// Since when.
+    /// When it was received.
     pub(super) at: Instant,
-    /// Who has it; nobody yet where this is absent.
+    /// The node it was forwarded to, if any.
     pub(super) with: Option<NodeId>,
-    /// Another node has passed it on to this one: it is not passed on again.
+    /// Whether another node forwarded it here, in which case it is not forwarded again.
     pub(super) is_carried: bool,
 }
 
 impl Pending {
-    /// Whether it can be placed, now that this is said of its address.
+    /// Whether it can be dispatched, given its AoR's current owner.
     fn is_due(&self, whose: Whose) -> bool {
         match whose {
             Whose::Ours => true,
@@ -40,12 +40,12 @@ impl Pending {
     }
 }
 
-/// All of them, the oldest first.
+/// The held REGISTERs, oldest first.
 #[derive(Default)]
 pub(super) struct Waiting(Mutex<VecDeque<Pending>>);
 
 impl Waiting {
-    /// Keeps one, or gives it back where there is no room.
+    /// Holds a REGISTER, or returns it if the queue is full.
     pub(super) fn keep(&self, pending: Pending) -> Result<(), Box<Pending>> {
         let mut waiting = self.0.lock();
         if waiting.len() >= MOST {
@@ -55,7 +55,7 @@ impl Waiting {
         Ok(())
     }
 
-    /// Those that somebody else acts for by now, and those that nobody has taken in time.
+    /// Removes and returns the REGISTERs that have a new owner, and those that timed out without one.
     pub(super) fn sort(&self, now: Instant, whose: impl Fn(u16) -> Whose) -> [Vec<Pending>; 2] {
         let (mut due, mut late) = (Vec::new(), Vec::new());
         let mut waiting = self.0.lock();

@@ -1,6 +1,6 @@
-//! Registrations over the cluster: each address of record belongs to the owner of its shard, and the shard's backup, in
-//! another site, has a copy. A REGISTER goes to the owner from wherever it comes in; whoever calls an address asks the owner. The nodes
-//! that its phones registered over have copies too, for when they are left alone.
+//! The distributed registrar. Each AoR belongs to its shard's owner, with a replica on the standby in another site. A
+//! REGISTER is forwarded to the owner from any node, and calls query the owner. The nodes that an AoR's phones
+//! registered through also hold replicas, for use when they are isolated.
 
 use super::contacts::{Turn, aor_in, hops_of};
 use super::wire::{Copies, Message};
@@ -16,32 +16,32 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// How long an owner or a backup may take to say where an address is: within a call's setup.
+/// The timeout for a lookup at the owner or standby, short enough for call setup.
 const LOOKUP: Duration = Duration::from_millis(500);
-/// How long others may take to say what they hold: whoever asks the owner is still waiting then.
+/// The timeout for the owner's queries to other nodes, short enough that its own requester is still waiting.
 const HELD: Duration = Duration::from_millis(250);
-/// How long a backup may take to hold a copy before the phone hears that it is registered.
+/// How long the 200 to a REGISTER waits for the standby to store its replica.
 const COPY: Duration = Duration::from_millis(500);
 
-/// Where an address can be reached, if this node knows without asking another.
+/// An AoR's targets, if this node knows them without querying another.
 pub(crate) fn known(registrar: &Registrar, aor: &str) -> Option<Hops> {
     let now = supervise::now();
     let (cluster, shard) = (&registrar.cluster, shard_of(aor));
     let ours = match cluster.whose(shard, now.mono) {
-        // A shard that has just come here may have left its rows behind, or older ones here. Where several nodes are left alone, each has what came
-        // to it.
+        // A newly acquired shard's local rows may be missing or stale. If several nodes are without quorum, each has
+        // only the REGISTERs it received.
         Whose::Ours | Whose::Nobody => is_whole(registrar, shard) || cluster.is_alone() && !cluster.has_others(),
         Whose::Of(owner) => !cluster.is_up(owner) && cluster.replicated().shard(shard).backup == Some(cluster.me()),
     };
     ours.then(|| reachable(registrar, registrar.contacts.find(aor, now)))
 }
 
-/// Asks the owner of an address where it can be reached, and its backup when the owner says nothing.
+/// Queries an AoR's owner for its targets, or its standby if the owner does not respond.
 pub(crate) async fn find(registrar: &Arc<Registrar>, aor: &str) -> Hops {
     reachable(registrar, look_up(registrar, aor).await)
 }
 
-/// The same with all that is known of each contact, and the way to it; none where the node is gone that it registered over.
+/// Like `find`, but returns each full binding with its flow, which is `None` if the node it registered through is gone.
 pub(super) async fn bindings(registrar: &Arc<Registrar>, aor: &str) -> Vec<(Binding, Option<Flow>)> {
     let found = allowed(registrar, look_up(registrar, aor).await);
     let contacts = found.iter().flat_map(|aor| aor.contacts(supervise::now().mono));
@@ -63,19 +63,19 @@ async fn look_up(registrar: &Arc<Registrar>, aor: &str) -> Option<Aor> {
             return aor_in(&copies, supervise::now());
         }
     }
-    // Without owner and backup there are those that its phones have registered over.
+    // Without owner and standby, fall back to the nodes that its phones registered through.
     gather(registrar, aor).await;
     registrar.contacts.find(aor, supervise::now())
 }
 
-/// Whether everything that others had of a shard of this node is here.
+/// Whether all other nodes' rows for one of this node's shards have been fetched.
 pub(super) fn is_whole(registrar: &Registrar, shard: u16) -> bool {
     let alone = registrar.cluster.mesh().is_none();
     alone || registrar.contacts.is_whole(shard, registrar.cluster.replicated().shard(shard).epoch)
 }
 
-/// Has here what any other node holds of an address whose shard has just come to this one, or has lost its nodes. Whoever does not
-/// answer in time is not waited for.
+/// Fetches an AoR from all other nodes if its shard has just moved here or has lost its nodes. Nodes that do not
+/// respond in time are skipped.
 pub(super) async fn gather(registrar: &Arc<Registrar>, aor: &str) {
     if is_whole(registrar, shard_of(aor)) {
         return;
@@ -95,13 +95,13 @@ pub(super) async fn gather(registrar: &Arc<Registrar>, aor: &str) {
     }
 }
 
-/// One whose line or password is gone is not reached, even before its registration has been ended.
+/// Hides an AoR whose SIP user or password is gone, even before its registration is revoked.
 fn allowed(registrar: &Registrar, aor: Option<Aor>) -> Option<Aor> {
     let view = registrar.contexts.tables.view();
     aor.filter(|aor| grant::holds(&view, aor.name(), aor.grant()))
 }
 
-/// If the node is gone that a phone registered over, this one tries the address itself.
+/// An AoR's hops. If the node that a phone registered through is gone, this node tries the phone's address directly.
 fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
     let Some(aor) = allowed(registrar, aor) else { return Hops::new() };
     let mut hops = hops_of(&aor, supervise::now(), |flow| way(&registrar.cluster, *flow).is_some());
@@ -111,7 +111,7 @@ fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
     hops
 }
 
-/// A phone is reached through the node that it registered over: its NAT knows no other.
+/// The usable flow to a phone: through the node it registered with, the only one that its NAT knows.
 fn way(cluster: &Cluster, flow: Flow) -> Option<Flow> {
     if cluster.reach.is_deaf(flow.edge) {
         return None;
@@ -122,25 +122,25 @@ fn way(cluster: &Cluster, flow: Flow) -> Option<Flow> {
     Some(flow).filter(|flow| flow.edge == 0 || cluster.is_up(flow.edge))
 }
 
-/// The flow of a REGISTER as a binding keeps it: whichever node reads it later must know whose socket it was.
+/// Sets a flow's edge node explicitly, so that any node reading the binding knows whose socket it is.
 pub(super) fn absolute(cluster: &Cluster, flow: Flow) -> Flow {
     Flow { edge: if flow.edge == 0 { cluster.me() } else { flow.edge }, ..flow }
 }
 
-/// In whose turn a REGISTER is written down.
+/// The version context for storing a REGISTER.
 pub(super) fn turn(cluster: &Cluster, aor: &str) -> Turn {
     let replicated = cluster.replicated();
     let shard = replicated.shard(shard_of(aor));
-    // A node that is left alone writes for others as well. It does so in a turn that is over: whatever the owner writes counts more.
+    // An isolated node also writes for other owners. It uses the previous epoch, so that the owner's writes always win.
     let is_owner = shard.owner == Some(cluster.me());
     Turn { epoch: if is_owner { shard.epoch } else { shard.epoch.saturating_sub(1) }, life: cluster.incarnation() }
 }
 
-/// Has the backup keep what an address holds now. Without a backup, or without its word in time, the registration stands all
-/// the same and is counted: it would not survive this node. The keeper tells the backup once it can be reached.
+/// Replicates an AoR to its standby. If there is none or it does not confirm in time, the registration still succeeds
+/// but is counted as unreplicated. The keeper updates the standby once it is reachable.
 pub(super) async fn protect(registrar: &Registrar, aor: &str) {
     if !registrar.cluster.acts_for(shard_of(aor), supervise::now().mono) {
-        // This node is alone, and others may act for the address: they are told when it is with them again.
+        // This node is isolated and another may act for the AoR, so update that node after reconnecting.
         registrar.contacts.lacks_copy(aor);
     }
     let Some(backup) = backup_of(&registrar.cluster, aor) else { return };
@@ -157,20 +157,20 @@ fn backup_of(cluster: &Cluster, aor: &str) -> Option<NodeId> {
     cluster.replicated().shard(shard_of(aor)).backup
 }
 
-/// The nodes that phones of an address have registered over.
+/// The nodes that an AoR's phones registered through.
 pub(super) fn edges(aor: &Aor) -> BTreeSet<NodeId> {
     aor.contacts(supervise::now().mono).iter().map(|binding| binding.flow.edge).collect()
 }
 
-/// Has those nodes told what an address holds now, and those that it had `before`: one that loses all others goes on with its own phones. The
-/// phone does not wait for that.
+/// Queues an AoR's update for its current edge nodes and those in `before`, so that an isolated node can still serve
+/// its own phones. The phone does not wait for this.
 pub(super) fn tell_edges(registrar: &Registrar, aor: &Aor, before: &BTreeSet<NodeId>) {
     let (me, backup, now) = (registrar.cluster.me(), backup_of(&registrar.cluster, aor.name()), edges(aor));
     let others = now.union(before).filter(|edge| **edge != 0 && **edge != me && Some(**edge) != backup);
     others.for_each(|edge| registrar.contacts.lacks((Some(*edge), (&**aor.name()).into())));
 }
 
-/// What a node has taken while it was alone has come to the owner: the backup has to hear of it too.
+/// On the owner, passes registrations accepted by an isolated node on to the standby.
 pub(super) fn pass_on(registrar: &Registrar, copies: &Copies, news: &BTreeSet<u16>) {
     let is_owned = registrar.cluster.owned();
     let names = copies.iter().map(|(name, ..)| (name, shard_of(name)));

@@ -1,4 +1,4 @@
-//! Reads a REGISTER: for whom it is, who sends it, and what it asks.
+//! Parses a REGISTER: its AoR, its sender and its contacts.
 
 use super::{Registrar, grant, trunk_aor, user_aor};
 use crate::counters;
@@ -28,27 +28,27 @@ fn name_in_to(request: &Message) -> Option<String> {
     request.to()?.parsed_uri()?.number().filter(|name| !name.is_empty())
 }
 
-/// What is to be done with a REGISTER.
+/// The result of authenticating a REGISTER.
 pub(super) enum Asked {
-    /// Ask for its digest.
+    /// Send a digest challenge.
     Challenge {
-        /// With this one.
+        /// The algorithm to request.
         algorithm: Algorithm,
-        /// The digest was right, but old or of a weaker algorithm.
+        /// The digest was right, but its nonce was old or its algorithm too weak.
         stale: bool,
     },
-    /// Refuse it.
+    /// Reject it.
     Refuse(u16, &'static str),
-    /// It is from one of ours.
+    /// It is authenticated.
     User {
         /// The name in its AOR.
         name: String,
-        /// Which secret proved it.
+        /// A short hash of the credential used.
         grant: u32,
     },
 }
 
-/// Checks the digest. An unknown user is challenged like a known one, so that nobody learns which names exist.
+/// Verifies the digest. An unknown user is challenged like a known one, so that usernames cannot be enumerated.
 pub(super) fn authenticate(registrar: &Registrar, request: &Message) -> Asked {
     let name = name_in_to(request);
     let algorithm = name.as_ref().and_then(|name| registrar.contexts.tables.view().digest_of(name)).unwrap_or_default();
@@ -79,7 +79,7 @@ pub(super) fn authenticate(registrar: &Registrar, request: &Message) -> Asked {
     }
 }
 
-/// The name within the AOR, and the secret.
+/// The name used in the AoR, and the HA1.
 fn secret(registrar: &Registrar, name: &str) -> Option<(String, Ha1)> {
     let view = registrar.contexts.tables.view();
     if let Some(user) = view.user(name) {
@@ -89,7 +89,7 @@ fn secret(registrar: &Registrar, name: &str) -> Option<(String, Ha1)> {
     Some((trunk.name.to_string(), trunk.ingress.as_ref()?.ha1.clone()?))
 }
 
-/// Reads the Contacts and hands the whole over.
+/// Parses the Contacts and passes the complete request to `then`.
 pub(super) fn with_register(
     request: &Message,
     flow: Flow,
@@ -123,8 +123,8 @@ pub(super) fn with_register(
     })
 }
 
-/// Whether calls go back over the flow of this REGISTER, as its sender has asked by RFC 5626; then it hears so (§6). A proxy in between has to know of
-/// that too. Over UDP it would promise answers to keep-alives by STUN as well (§4.4.2), and nobody gives them here.
+/// Whether the sender requested RFC 5626 outbound and we confirm it (§6). An intermediate proxy must support it too.
+/// Not over direct UDP, where it would also promise responses to STUN keepalives (§4.4.2), which we do not send.
 pub(super) fn uses_outbound(request: &Message) -> bool {
     let is_marked =
         |path| NameAddr::parse(path).and_then(|path| path.parsed_uri()).is_some_and(|uri| uri.params.has("ob"));
@@ -137,7 +137,7 @@ pub(super) fn uses_outbound(request: &Message) -> bool {
         && (is_direct && !is_datagram || !is_direct && request.values(Name::Path).last().is_some_and(is_marked))
 }
 
-/// One Contact.
+/// Parses one Contact.
 fn contact(value: &str) -> Option<Contact<'_>> {
     let addr = NameAddr::parse(value)?;
     Uri::parse(addr.uri)?;

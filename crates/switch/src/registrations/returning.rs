@@ -10,7 +10,8 @@ use sip::uri::Uri;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How soon it is looked again. Whoever stays away for longer is looked for less often: a site leaves thousands of them behind.
+/// The minimum and maximum polling interval. It grows over time, because a failed site leaves thousands of parties to
+/// wait for.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
 /// After this wait an older registration is tried too: a connection may have broken long before the call needed it.
@@ -48,7 +49,7 @@ pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &Absent) -> Opt
     }
 }
 
-/// Which of the phones of a line is the one in the call.
+/// Determines which of a SIP user's phones is the one in the call.
 struct Search<'a> {
     contact: &'a str,
     /// Starting with the flow of the leg.
@@ -56,9 +57,9 @@ struct Search<'a> {
     is_line: bool,
     /// When the search began.
     began: Instant,
-    /// It has lasted for as long as most take to come back.
+    /// Whether the search has lasted as long as most phones take to reconnect.
     is_late: bool,
-    /// What it calls itself (`+sip.instance`, RFC 5626), once its former registration was seen.
+    /// The phone's `+sip.instance` (RFC 5626), once its previous registration has been seen.
     instance: Option<Box<str>>,
 }
 
@@ -78,8 +79,8 @@ impl Search<'_> {
         if let Some(way) = certain.iter().find_map(|(_, way)| new(way)) {
             return Some(way);
         }
-        // A guess may hit another phone of the line, whose 481 would end the call. Over UDP a binding stays usable while
-        // its node is up, so the party is merely slow; a connection may be gone without the binding showing it.
+        // A guess may hit another phone of the line, whose 481 would end the call. Over UDP a binding stays usable
+        // while its node is up, so the party is merely slow; a connection may be gone without the binding showing it.
         if !lost.transport.is_reliable() && certain.iter().any(|(_, way)| way.is_some()) {
             return None;
         }
@@ -105,8 +106,9 @@ impl Search<'_> {
         (is_same_socket || same_uri(&binding.contact, self.contact)).then_some(true)
     }
 
-    /// A browser keeps its Contact. That of a phone often names the port of its connection, and changes with it. Where a registration is the only one,
-    /// it has taken the place of the former. A phone that looks like it, and registered long before, comes last.
+    /// Whether a binding belongs to the phone. A browser keeps its Contact, but a phone's often contains its
+    /// connection's port and changes with it. A sole binding must have replaced the previous one. A similar phone that
+    /// registered long before is the last resort.
     fn looks_like(&self, binding: &Binding, lost: &Flow, is_only: bool) -> bool {
         if !self.is_late && self.began.since(binding.refreshed_at) > LOOK_BACK {
             return false;

@@ -1,4 +1,4 @@
-//! One shard: wakes the actor of an AOR when a message for it comes, supervises it, and expires rows.
+//! A registration supervisor shard: starts an AoR's actor on demand, supervises it, and expires rows.
 
 use super::aor_actor::{Act, AorActor, Arguments};
 use super::{Registrar, SHARDS, grant, keepalive, placed};
@@ -12,10 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// How often rows are looked at that may have run out. Calls never see an expired binding, however late this is.
+/// The interval for expiring rows. Calls never see an expired binding, however late the sweep is.
 const SWEEP: Duration = Duration::from_secs(1);
 
-/// A place in a shard's queue; given back when dropped.
+/// A slot in a shard's queue, released on drop.
 pub(crate) struct Permit(pub(super) Arc<AtomicUsize>);
 
 impl Drop for Permit {
@@ -24,7 +24,7 @@ impl Drop for Permit {
     }
 }
 
-/// A REGISTER on its way.
+/// A queued REGISTER.
 pub(crate) struct Registering {
     pub(super) aor: Arc<str>,
     pub(super) request: Message,
@@ -33,12 +33,12 @@ pub(crate) struct Registering {
     pub(super) permit: Permit,
 }
 
-/// What a shard is asked.
+/// A shard's messages.
 pub(crate) enum Ask {
     Register(Box<Registering>),
     /// A connection has closed: address of record, its node, and the connection.
     Closed(Arc<str>, placement::NodeId, u64),
-    /// Expire what has run out, and keep NATs open.
+    /// Expire bindings and send NAT keepalives.
     Sweep,
 }
 
@@ -49,7 +49,7 @@ struct State {
     index: usize,
     awake: FxHashMap<Arc<str>, ActorRef<Act>>,
     names: FxHashMap<ActorId, Arc<str>>,
-    /// The tables and the cluster by which it was last looked whose registration has to end.
+    /// The table revision and cluster version at the last revocation check.
     judged: Option<(u64, u64)>,
     /// Sweeps so far.
     round: usize,
@@ -122,8 +122,8 @@ impl Actor for Shard {
 }
 
 impl State {
-    /// Ends the registrations whose line, trunk or password is gone. Only a change of the tables, or a shard that has come here,
-    /// makes one.
+    /// Revokes registrations whose SIP user, trunk or password is gone. This is only needed after a table change or a
+    /// shard move.
     fn revoke(&mut self) {
         let (registrar, now) = (&self.registrar, supervise::now());
         let (view, cluster) = (registrar.contexts.tables.view(), registrar.cluster.replicated().version);
@@ -132,13 +132,13 @@ impl State {
         }
         for name in registrar.contacts.revoked(self.index, SHARDS, |name, grant| grant::holds(&view, name, grant)) {
             if !registrar.cluster.acts_for(shard_of(&name), now.mono) {
-                // Its owner does it; this node looks again when it has become that.
+                // The owner revokes it; this node checks again if it becomes the owner.
                 continue;
             }
             let mut aor = registrar.contacts.wake(&name, now);
             let before = placed::edges(&aor);
             aor.revoke();
-            // What takes no room is always taken.
+            // Storing an empty AoR cannot fail.
             let _ = registrar.contacts.store(&aor, placed::turn(&registrar.cluster, &name), now);
             registrar.contacts.lacks_copy(&name);
             placed::tell_edges(registrar, &aor, &before);
@@ -147,7 +147,7 @@ impl State {
 
     fn deliver(&mut self, myself: &ActorRef<Ask>, name: Arc<str>, mut act: Act) -> Result<(), ActorProcessingErr> {
         if let Some(awake) = self.awake.get(&name) {
-            // An actor that has just gone back to sleep refuses; another is woken.
+            // An actor that has just stopped rejects the message, so start another.
             match awake.send_message(act) {
                 Ok(()) => return Ok(()),
                 Err(ractor::MessagingErr::SendErr(back)) => act = back,

@@ -1,4 +1,4 @@
-//! What nodes say to each other about registrations.
+//! Inter-node messages about registrations.
 
 use crate::cluster::{Carried, body};
 use ::registrar::{Row, Stamp};
@@ -6,11 +6,11 @@ use bytes::Bytes;
 use clock::Wall;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// Names of one answer to [`Message::Fetch`], and what they and their rows may take: a parcel holds 1 MB.
+/// Maximum names and bytes per response to [`Message::Fetch`]; an inter-node message holds 1 MB.
 pub(super) const PAGE: usize = 500;
 pub(super) const PAGE_BYTES: usize = 256 << 10;
 
-/// Of a row from a node that does not say which writing it is: later than nothing, and than another such row.
+/// The version of a row from a node that sends none. It is newer than no row and than another such row.
 pub(super) const UNSTAMPED: Stamp = Stamp { epoch: 0, life: 0, number: 1 };
 
 /// One message.
@@ -18,37 +18,36 @@ pub(super) const UNSTAMPED: Stamp = Stamp { epoch: 0, life: 0, number: 1 };
 pub(super) enum Message {
     /// A REGISTER for an address of record that the other node owns.
     Register(Carried),
-    /// What addresses of record hold now, for their backup; answered with nothing.
+    /// The current state of some AoRs, for their standby. The response is empty.
     Copy(Copies),
-    /// Asks for all that the other node has of these shards, after a name: by whoever takes them over.
+    /// A new owner's request for all the receiver's rows of these shards, after a name.
     Fetch {
         /// Which shards.
         shards: Vec<u16>,
         /// Where the last page ended.
         after: Option<Box<str>>,
     },
-    /// Asks where an address of record can be reached: its owner looks elsewhere for what has not reached it yet. The answer has
-    /// one copy.
+    /// Looks up an AoR. Its owner queries other nodes if its rows are incomplete. The response has one row.
     Lookup(Box<str>),
-    /// Asks what the other node itself has of an address of record: by an owner that looks for it. The answer has one copy.
+    /// An owner's query for the receiver's own row of an AoR. The response has one row.
     Held(Box<str>),
     /// A connection of the sender, over which this address of record registered, has closed. Since protocol 8.
     Closed(Box<str>, u64),
 }
 
-/// Addresses of record with their rows. The times in a row are of the sender's clock.
+/// AoRs with their rows. The times in a row are on the sender's clock.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Copies {
     /// The sender's clock when it wrote this.
     pub(super) at: Wall,
-    /// Names and rows; a row that is absent is gone.
+    /// Names and rows; `None` is a tombstone.
     pub(super) rows: Vec<(Box<str>, Option<Row>)>,
     /// More follow after the last name.
     pub(super) more: bool,
-    /// Which writing each row is. Nodes of before have none, and read no further than the above.
+    /// Each row's version. Older nodes send none and ignore the fields from here on.
     #[serde(deserialize_with = "or_none")]
     pub(super) stamps: Vec<Stamp>,
-    /// [`Row::grant`] of each row; nodes of the release before have none.
+    /// [`Row::grant`] of each row; nodes on the previous release send none.
     #[serde(deserialize_with = "or_none")]
     pub(super) grants: Vec<u32>,
 }
@@ -73,14 +72,14 @@ impl Message {
 }
 
 impl Copies {
-    /// One more.
+    /// Appends a row.
     pub(super) fn push(&mut self, name: &str, row: Option<Row>, stamp: Stamp) {
         self.grants.push(row.as_ref().map_or(0, |row| row.grant));
         self.rows.push((name.into(), row));
         self.stamps.push(stamp);
     }
 
-    /// Names, what they hold, and which writing that is.
+    /// Iterates over names, rows and versions.
     pub(super) fn iter(&self) -> impl Iterator<Item = (&str, Option<&Row>, Stamp)> {
         let stamps = self.stamps.iter().copied().chain(std::iter::repeat(UNSTAMPED));
         self.rows.iter().zip(stamps).map(|((name, row), stamp)| (&**name, row.as_ref(), stamp))
@@ -94,7 +93,7 @@ impl Copies {
         body::decode(bytes).map(Self::complete)
     }
 
-    /// Gives each row what came beside it.
+    /// Copies the separately sent grants into their rows.
     pub(super) fn complete(mut self) -> Self {
         for ((_, row), grant) in self.rows.iter_mut().zip(&self.grants) {
             row.iter_mut().for_each(|row| row.grant = *grant);

@@ -1,38 +1,39 @@
-//! What a node has still to do so that all rows of its shards are here and with their backups. Decides, and moves nothing.
+//! Tracks the transfers needed for this node's shards to be complete here and on their standbys. It only plans them and
+//! transfers nothing.
 
 use clock::Instant;
 use placement::{Cluster, Liveness, NodeId, SHARDS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a node that is not heard may keep what it has of a shard: a node that has just started hears nobody yet.
+/// How long to wait for an unreachable node's rows. A node that has just started cannot reach any other yet.
 const UNHEARD: Duration = Duration::from_secs(10);
-/// How long a node keeps what it has of a shard that has left it: a new owner may die before its backup has a copy.
+/// How long a node keeps the rows of a shard that has moved away, since the new owner may die before its standby has a
+/// replica.
 const KEPT: Duration = Duration::from_secs(60);
-/// How often what can wait is done.
+/// The interval for non-urgent work.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// What is still to be done.
+/// The pending transfers.
 #[derive(Debug)]
 pub(super) struct Work {
-    /// The cluster that was looked at last, and this node's number then: it has none yet when it has just started, and no shard is
-    /// its own for so long.
+    /// The cluster version and this node's ID at the last check. Just after startup it has no ID and so owns no shards.
     seen: Option<(u64, NodeId)>,
     shards: Vec<Place>,
-    /// Who has still to say what it has of which shards.
+    /// The nodes whose rows are still to be fetched, with the shards.
     ask: BTreeMap<NodeId, Waiting>,
-    /// Who backs up which shards and has not got all of them.
+    /// The standbys that still need a full copy, with the shards.
     copy: BTreeMap<NodeId, BTreeSet<u16>>,
     looked: Instant,
 }
 
-/// A shard as it was when it was looked at last.
+/// A shard's state at the last check.
 #[derive(Clone, Copy, Debug, Default)]
 struct Place {
-    /// In which epoch it is this node's; 0 if it is not.
+    /// The epoch in which this node owns it; 0 if it does not.
     epoch: u32,
     backup: Option<NodeId>,
-    /// Since when this node neither owns it nor backs it up.
+    /// Since when this node has been neither its owner nor its standby.
     left: Option<Instant>,
 }
 
@@ -42,7 +43,7 @@ struct Waiting {
     shards: BTreeSet<u16>,
 }
 
-/// What can be done now, by the node to ask or to tell.
+/// The transfers that can start now, by node to fetch from or copy to.
 #[derive(Default, Debug, PartialEq, Eq)]
 pub(super) struct Todo {
     pub(super) ask: BTreeMap<NodeId, Vec<u16>>,
@@ -62,8 +63,9 @@ impl Default for Work {
 }
 
 impl Work {
-    /// Looks at where the shards are now. Whoever a shard has come to asks everybody: its rows may be with a former backup alone,
-    /// if the owner died before the next one had them. Answers whether anything may have changed.
+    /// Updates the work from the current shard placement, and returns whether anything may have changed. A new owner
+    /// fetches from all nodes, because if the owner died before the next one had the rows, only a former standby may
+    /// have them.
     pub(super) fn see(&mut self, cluster: &Cluster, me: NodeId, now: Instant) -> bool {
         if self.seen.replace((cluster.version, me)) == Some((cluster.version, me)) {
             return false;
@@ -96,7 +98,7 @@ impl Work {
         true
     }
 
-    /// Whether to do what costs a look at every shard and may be late.
+    /// Whether the non-urgent scan of all shards is due.
     pub(super) fn is_time(&mut self, now: Instant) -> bool {
         let is_time = now.since(self.looked) >= LOOK;
         if is_time {
@@ -111,7 +113,7 @@ impl Work {
         waiting.shards.insert(shard);
     }
 
-    /// Expects nothing more of nodes that are gone, or not heard for too long. Answers whether there was one.
+    /// Stops waiting for nodes that are gone or have been unreachable too long. Returns whether there were any.
     pub(super) fn give_up(&mut self, cluster: &Cluster, is_up: impl Fn(NodeId) -> bool, now: Instant) -> bool {
         let before = self.ask.len();
         self.ask.retain(|node, waiting| {
@@ -122,7 +124,7 @@ impl Work {
         self.ask.len() < before
     }
 
-    /// What can be done now.
+    /// The transfers that can start now.
     pub(super) fn todo(&self, is_up: impl Fn(NodeId) -> bool) -> Todo {
         let now = |(node, shards): (&NodeId, &BTreeSet<u16>)| {
             (is_up(*node) && !shards.is_empty()).then(|| (*node, shards.iter().copied().collect()))
@@ -133,7 +135,7 @@ impl Work {
         }
     }
 
-    /// A node has said all that it has of these shards, and of some there was news: their backups have not heard that.
+    /// Records a completed fetch from a node. The shards in `news` changed and must be copied to their standbys.
     pub(super) fn said(&mut self, node: NodeId, shards: &[u16], news: &BTreeSet<u16>, cluster: &Cluster) {
         if let Some(waiting) = self.ask.get_mut(&node) {
             waiting.shards.retain(|shard| !shards.contains(shard));
@@ -145,19 +147,19 @@ impl Work {
         }
     }
 
-    /// A backup is being given these shards as they are now.
+    /// Records that a copy of these shards to a standby is starting.
     pub(super) fn copies(&mut self, node: NodeId, shards: &[u16]) {
         if let Some(lacks) = self.copy.get_mut(&node) {
             lacks.retain(|shard| !shards.contains(shard));
         }
     }
 
-    /// It has not got them.
+    /// Records that the copy failed.
     pub(super) fn has_no_copy(&mut self, node: NodeId, shards: &[u16]) {
         self.copy.entry(node).or_default().extend(shards);
     }
 
-    /// The shards of this node of which all have said what they have, with their epochs.
+    /// This node's shards that have been fetched from all nodes, with their epochs.
     pub(super) fn whole(&self) -> impl Iterator<Item = (u16, u32)> + '_ {
         let awaited = |shard: &u16| self.ask.values().any(|waiting| waiting.shards.contains(shard));
         let ours =
@@ -165,22 +167,23 @@ impl Work {
         ours.filter(move |(shard, _)| !awaited(shard))
     }
 
-    /// Something of a shard is about to come in: whoever sends it may know already that this node backs it up from now on.
+    /// Restarts a shard's retention time when rows for it arrive; the sender may already know that this node is its new
+    /// standby.
     pub(super) fn comes(&mut self, shard: u16, now: Instant) {
         if let Some(left) = &mut self.shards[usize::from(shard)].left {
             *left = now;
         }
     }
 
-    /// The shards that left long ago, each once in a while: a copy may still have come since. A node without its lease may be the only one that
-    /// its phones have left, and forgets nothing: the time begins anew when it is with the others again.
+    /// The shards to drop because they moved away long ago. Each is returned periodically, since rows may still arrive.
+    /// A node without a lease may be its phones' only node and drops nothing; the time restarts when it reconnects.
     pub(super) fn forgets(&mut self, now: Instant, is_leased: bool) -> impl Iterator<Item = u16> {
         (0..SHARDS).zip(&mut self.shards).filter_map(move |(number, shard)| {
             if !is_leased {
                 shard.left = shard.left.map(|_| now);
             }
             let since = shard.left.filter(|left| now.since(*left) >= KEPT)?;
-            // Looked at again, for a copy may have come late.
+            // Check again later, because rows may arrive late.
             shard.left = Some(since + KEPT);
             Some(number)
         })

@@ -1,4 +1,4 @@
-//! Who keeps the calls of each shard.
+//! Selects the standby nodes for each shard's calls.
 
 use super::wire::ACKNOWLEDGED;
 use crate::cluster::Cluster;
@@ -6,30 +6,30 @@ use placement::{NodeId, SHARDS};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A backup may take so long beyond the round trip to it, …
+/// The time allowed for a standby's confirmation, on top of the round trip.
 const MARGIN: Duration = Duration::from_millis(10);
-/// … and so long in any case, before the message that the state protects goes on without it.
+/// The minimum time allowed, before the message that waits for the checkpoint is sent without confirmation.
 const LEAST: Duration = Duration::from_millis(20);
-/// Other nodes of a site that make it worth a second copy: it loses one and is a site still.
+/// The number of other nodes in a site that justifies a second replica: the site can then lose one and keep operating.
 const MATES: usize = 2;
 
-/// By shard.
+/// Indexed by shard.
 pub(super) type Backups = Vec<Option<Backup>>;
 
-/// Where a call is kept.
+/// The nodes that hold a call's checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Backup {
     pub(super) node: NodeId,
-    /// How long it may take to confirm a state.
+    /// The timeout for confirming a checkpoint.
     pub(super) patience: Duration,
-    /// In a site of three nodes or more: who keeps it a second time.
+    /// The second standby, in a site of three or more nodes.
     pub(super) second: Option<NodeId>,
-    /// It understands that an answer was acknowledged without the whole state.
+    /// Whether it supports being notified of an answer's ACK without the full state.
     pub(super) acknowledges: bool,
 }
 
-/// By the shard's backup or its owner, whoever is not this node and is in another site; where nobody is, in this one. Only who is up can
-/// keep anything.
+/// Picks, per shard, its standby or its owner: a node other than this one, in another site if possible and otherwise in
+/// this one. Only nodes that are up qualify.
 pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> Backups {
     let replicated = cluster.replicated();
     let own = replicated.member(cluster.me()).map(|member| &member.site);
@@ -61,7 +61,7 @@ pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> Backups {
         .collect()
 }
 
-/// Who of the other nodes of this site keeps the calls of a shard for the second time: nobody in a site of less than three.
+/// The second standby for a shard, among this site's other nodes. `None` in a site of fewer than three.
 fn second(mates: &[NodeId], shard: u16, fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
     if mates.len() < MATES {
         return None;

@@ -1,7 +1,8 @@
-//! What is known of the copies of one call: lies in its slot, and outlives its actor.
+//! Replication state of one call. It is stored in the call's slot and outlives the call's actor.
 //!
-//! Its turns write states and ends, while a look at all calls sends what a new backup lacks. So whatever goes to a backup is put on its
-//! way under the lock that this is under: nothing of a call leaves behind its end, and no older state behind a newer one.
+//! The call's turns write checkpoints and releases, while a periodic scan of all calls sends a new standby whatever it
+//! lacks. Every message for a standby is therefore queued under the lock that guards this state, so no checkpoint is
+//! sent after the call's release, and no older checkpoint after a newer one.
 
 use super::stream::Urgency;
 use ::call::effect::Point;
@@ -9,61 +10,62 @@ use clock::Instant;
 use placement::NodeId;
 use std::time::Duration;
 
-/// See the module.
+/// Tracks which nodes hold which checkpoint of one call.
 #[derive(Default)]
 pub(crate) struct Replica {
-    /// The state that was written last, and when.
+    /// Number and time of the latest checkpoint.
     number: u32,
     written: Option<Instant>,
-    /// The backup, once anything was sent there, and the state that it has confirmed.
+    /// The standby, once anything has been sent to it, and the checkpoint number it has acknowledged.
     backup: Option<NodeId>,
     kept: u32,
-    /// Who keeps it a second time, and the state that this node has confirmed.
+    /// The node that holds the secondary replica, and the checkpoint number it has acknowledged.
     second: Option<(NodeId, u32)>,
-    /// The life of this node in which it was sent: should that end, the call may be another node's. Only [`Self::resume`] changes
-    /// it. It stays when the backup is told that the call is over, since one that does not hear it may take the call all the same.
+    /// The life of this node in which it was sent: should that end, the call may be another node's. Only
+    /// [`Self::resume`] changes it. It stays when the backup is told that the call is over, since one that does not
+    /// hear it may take the call all the same.
     life: Option<u64>,
-    /// Effects are held back until this state is kept, or until then.
+    /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
     hold: Option<(u32, Instant)>,
-    /// It came from a node that is no more: when that last carried it, and the legs that have moved since.
+    /// Set after a takeover: when the previous node last served the call, and how many legs have moved since.
     taken: Option<(Instant, u8)>,
-    /// The same moment, and the sides that were heard since.
+    /// The same time, and the number of sides from which media has arrived since.
     silent: Option<(Instant, u8)>,
 }
 
-/// What is to be done with the newest state.
+/// The action needed for the latest checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wants {
-    /// Nothing: the backup has it.
+    /// The standby already has it.
     Alive,
-    /// To be sent again, with the number and time of its writing.
+    /// Resend it. Holds its number and the time it was written.
     State(u32, Instant),
-    /// There is none.
+    /// There is no checkpoint.
     Nothing,
 }
 
-/// A state that was just written.
+/// A checkpoint that was just written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Written {
     pub(super) number: u32,
-    /// Who was sent the states before it, and is not any more.
+    /// The previous standby, if the standby has changed.
     pub(super) former: Option<NodeId>,
-    /// The backup has confirmed the state before.
+    /// The standby has acknowledged the preceding checkpoint.
     pub(super) is_known: bool,
 }
 
-/// Whether what happens at this point must not be seen outside before it is kept.
+/// Whether effects at this point must wait until the checkpoint is acknowledged.
 pub(super) const fn is_awaited(point: Point) -> bool {
     matches!(point, Point::C0 | Point::C2)
 }
 
 impl Replica {
-    /// Whether the backup has confirmed the state before this one.
+    /// Whether the standby has acknowledged the checkpoint that precedes `number`.
     fn has_before(&self, backup: NodeId, number: u32) -> bool {
         self.backup == Some(backup) && self.kept.wrapping_add(1) == number && self.kept > 0
     }
 
-    /// States go to this node from now on; answers the one to which they went before.
+    /// Sets the standby. Returns the previous one if it was a different node.
     fn go_to(&mut self, backup: NodeId, life: u64) -> Option<NodeId> {
         self.life.get_or_insert(life);
         let former = self.backup.replace(backup).filter(|former| *former != backup);
@@ -73,8 +75,8 @@ impl Replica {
         former
     }
 
-    /// A new state was written and goes to a node in a life of this one, on the way that `put` takes; answers its number. With `until`,
-    /// effects are held back where the point asks for that.
+    /// Records a new checkpoint, queues it through `put` and returns its number. `to` is the standby and this node's
+    /// incarnation. If `point` requires it, effects are held back until `until` at the latest.
     pub(super) fn write(
         &mut self,
         now: Instant,
@@ -98,8 +100,8 @@ impl Replica {
         number
     }
 
-    /// The state of this number goes to another backup, or to the same one again, on the way that `put` takes, who is told of the former
-    /// one. Not if it is over by now, or a newer state was written: whoever wrote it has sent it.
+    /// Resends checkpoint `number` to the same or a new standby through `put`, which receives the previous standby.
+    /// Does nothing if the call has been released, or if a newer checkpoint exists, which its writer has already sent.
     pub(super) fn send(&mut self, backup: NodeId, life: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
         if self.written.is_some() && self.number == number {
             let former = self.go_to(backup, life);
@@ -107,8 +109,8 @@ impl Replica {
         }
     }
 
-    /// The state of this number goes to a node, or to none, for the second time, on the way that `put` takes, who is told of the one that
-    /// had it so before and has it no more. Not if it is over by now, or a newer state was written.
+    /// Sends checkpoint `number` to the secondary replica `to`, if any, through `put`, which receives the node that no
+    /// longer holds that replica. Does nothing if the call has been released or a newer checkpoint exists.
     pub(super) fn send_second(&mut self, to: Option<NodeId>, number: u32, put: impl FnOnce(Option<NodeId>)) {
         if self.written.is_none() || self.number != number {
             return;
@@ -120,12 +122,13 @@ impl Replica {
         put(former.filter(|former| Some(*former) != to && Some(*former) != self.backup));
     }
 
-    /// Whether the node that keeps it a second time has the newest state.
+    /// Whether `at` holds the secondary replica and has the latest checkpoint.
     pub(super) fn has_second(&self, at: NodeId) -> bool {
         self.second == Some((at, self.number))
     }
 
-    /// The backup has a state, or who keeps it a second time; whether effects wait for that.
+    /// Records an acknowledgement from the standby or the secondary replica. Returns whether effects were waiting for
+    /// it.
     pub(super) fn confirm(&mut self, at: NodeId, number: u32) -> bool {
         if let Some((_, kept)) = self.second.as_mut().filter(|(node, _)| *node == at) {
             *kept = (*kept).max(number);
@@ -138,7 +141,7 @@ impl Replica {
         self.hold.take_if(|(awaited, _)| *awaited <= number).is_some()
     }
 
-    /// Who kept it has lost it.
+    /// Records that node `by` has lost its replica.
     pub(super) fn lost(&mut self, by: NodeId) {
         match self.second.as_mut().filter(|(node, _)| *node == by) {
             Some((_, kept)) => *kept = 0,
@@ -146,29 +149,30 @@ impl Replica {
         }
     }
 
-    /// The call is over, or nothing of it is worth keeping: `put` is called for each who is to be told.
+    /// Releases the replicas of a call that has ended or no longer needs replication. Calls `put` for each node to
+    /// notify.
     pub(super) fn release(&mut self, put: impl FnMut(NodeId)) {
         (self.hold, self.written) = (None, None);
         let known = [self.backup.take(), self.second.take().map(|(node, _)| node)];
         known.into_iter().flatten().for_each(put);
     }
 
-    /// How soon a state must leave that is sent again: a message may still wait for the one that went to another backup.
+    /// Urgency of a resent checkpoint: a SIP message may still be waiting for the one sent to the previous standby.
     pub(super) fn urgency(&self) -> Urgency {
         if self.hold.is_some() { Urgency::Awaited } else { Urgency::Gathered }
     }
 
-    /// Until when effects are held back.
+    /// The deadline until which effects are held back.
     pub(crate) fn held_until(&self) -> Option<Instant> {
         self.hold.map(|(_, until)| until)
     }
 
-    /// Lets effects go on if they have waited long enough; whether they had to go unprotected.
+    /// Releases held effects on timeout. Returns whether they were released without an acknowledgement.
     pub(crate) fn lose_patience(&mut self, now: Instant) -> bool {
         self.hold.take_if(|(_, until)| *until <= now).is_some()
     }
 
-    /// The life of this node in which the call was given to a backup, if it ever was.
+    /// This node's incarnation when the call was replicated, if it ever was.
     pub(crate) const fn life(&self) -> Option<u64> {
         self.life
     }
@@ -179,7 +183,7 @@ impl Replica {
         self.second = self.second.map(|(node, _)| (node, 0));
     }
 
-    /// What a look finds to be done, if `backup` is the one that should have the state.
+    /// The action that the periodic scan must take, given that `backup` is the intended standby.
     pub(super) fn wants(&self, backup: NodeId) -> Wants {
         match self.written {
             None => Wants::Nothing,
@@ -188,17 +192,17 @@ impl Replica {
         }
     }
 
-    /// The newest state, wherever it is kept.
+    /// The latest checkpoint, regardless of which nodes hold it.
     pub(super) fn newest(&self) -> Wants {
         self.written.map_or(Wants::Nothing, |written| Wants::State(self.number, written))
     }
 
-    /// The call came from a node that carried it last at `alive`.
+    /// Records a takeover from a node that last served the call at `alive`.
     pub(crate) fn came(&mut self, alive: Instant) {
         (self.taken, self.silent) = (Some((alive, 0)), Some((alive, 0)));
     }
 
-    /// Media of a side is heard; for how long it was not, if the call came from a node that is no more.
+    /// Records that media has arrived from one side. Returns the media gap if the call was taken over.
     pub(crate) fn heard(&mut self, now: Instant) -> Option<Duration> {
         let (alive, sides) = self.silent.as_mut()?;
         *sides += 1;
@@ -209,7 +213,7 @@ impl Replica {
         Some(gap)
     }
 
-    /// A leg has moved here; how long the call was without its node, once both have.
+    /// Records that a leg has moved to this node. Once both have, returns how long the call had no node.
     pub(crate) fn moved(&mut self, now: Instant) -> Option<Duration> {
         let (alive, legs) = self.taken.as_mut()?;
         *legs += 1;
@@ -221,12 +225,12 @@ impl Replica {
         both.then_some(took)
     }
 
-    /// Whether the call came from a node that is gone, and its parties have not said yet that it goes on.
+    /// Whether the call was taken over and its parties have not yet confirmed that it is still up.
     pub(crate) const fn is_unsure(&self) -> bool {
         self.taken.is_some()
     }
 
-    /// The call could not be kept; whether that is news.
+    /// Records that the takeover failed. Returns `true` only the first time.
     pub(crate) fn gone(&mut self) -> bool {
         self.taken.take().is_some()
     }

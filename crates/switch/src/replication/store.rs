@@ -1,4 +1,5 @@
-//! What this node keeps of other nodes' calls, in memory: the last state of each, and when its node was last known to carry it.
+//! In-memory replicas of other nodes' calls: each call's latest checkpoint, and when its node was last known to serve
+//! it.
 
 use super::wire::{Life, Piece, What};
 use crate::cluster::Cluster;
@@ -11,34 +12,34 @@ use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Calls that are kept at the most: as many as two nodes carry.
+/// Maximum number of stored calls: the capacity of two nodes.
 const CALLS: usize = 400_000;
-/// Bytes of their states at the most.
+/// Maximum total size of the checkpoints, in bytes.
 const BYTES: usize = 2 << 30;
 
-/// One call.
+/// The replica of one call.
 #[derive(Clone, Debug)]
 pub(crate) struct Entry {
     number: u32,
-    /// The moment that the state is of.
+    /// When the checkpoint was taken.
     pub(crate) written: Instant,
-    /// When its node last carried it.
+    /// When the call's node was last known to serve it.
     pub(crate) alive: Instant,
     bytes: Bytes,
-    /// The caller has acknowledged the answer since the bytes were written.
+    /// The caller's ACK has arrived since `bytes` was written.
     acknowledged: bool,
-    /// It is a second copy; the first one is here.
+    /// For a secondary replica, the node that holds the primary one.
     pub(crate) first: Option<NodeId>,
 }
 
-/// A limit waits at most so long for the calls of the dead to be handed on.
+/// How long a limit waits at most for the calls of failed nodes to be redistributed.
 const SHARING: Duration = Duration::from_secs(3);
 
-/// All of them, by whose they are.
+/// All replicas, grouped by the node incarnation that owns the calls.
 #[derive(Default)]
 pub(crate) struct Store {
     inside: Mutex<Inside>,
-    /// Lives that are over and of which calls are still kept here, and since when.
+    /// Ended incarnations that still have calls stored here, and when each was first seen to have ended.
     over: Mutex<BTreeMap<Life, Instant>>,
 }
 
@@ -79,7 +80,7 @@ impl Inside {
 }
 
 impl Store {
-    /// Takes in what a node says of its calls; answers those that are not kept.
+    /// Applies a batch of updates from a node. Returns the calls that are not stored.
     pub(crate) fn take(&self, now: Instant, life: Life, pieces: Vec<Piece>) -> Vec<CallId> {
         let mut inside = self.inside.lock();
         let mut not = Vec::new();
@@ -111,7 +112,7 @@ impl Store {
         not
     }
 
-    /// Forgets a call, whosever it was.
+    /// Removes a call, regardless of its owner.
     pub(crate) fn drop_call(&self, call: CallId) {
         let mut inside = self.inside.lock();
         let lives: Vec<Life> = inside.lives.keys().copied().collect();
@@ -120,32 +121,33 @@ impl Store {
         }
     }
 
-    /// Forgets everything. A node whose life was ended is nobody's backup any more, and was told of no end since: what it keeps
-    /// may be of calls that ended long ago, and those that go on are kept elsewhere by now.
+    /// Removes all replicas. A fenced node is no longer a standby and has received no releases since. Its replicas may
+    /// belong to calls that ended long ago, and live calls are replicated elsewhere by now.
     pub(crate) fn clear(&self) {
         *self.inside.lock() = Inside::default();
     }
 
-    /// The lives of which anything is kept.
+    /// The incarnations that have calls stored here.
     pub(crate) fn lives(&self) -> Vec<Life> {
         self.inside.lock().lives.keys().copied().collect()
     }
 
-    /// The calls of a life, each with the node that has the first copy where this one is the second.
+    /// The calls of an incarnation. Secondary replicas come with the node that holds the primary one.
     pub(crate) fn of(&self, life: Life) -> Vec<(CallId, Option<NodeId>)> {
         let inside = self.inside.lock();
         let calls = inside.lives.get(&life).into_iter().flatten();
         calls.map(|(call, entry)| (*call, entry.first)).collect()
     }
 
-    /// Whether anything is kept of a life that is a first copy, or whose first copy is gone as `is_gone` says.
+    /// Whether any call of the incarnation is stored as a primary replica, or as a secondary one whose primary node
+    /// `is_gone`.
     fn is_first_of(&self, life: Life, is_gone: impl Fn(NodeId) -> bool) -> bool {
         let inside = self.inside.lock();
         inside.lives.get(&life).is_some_and(|calls| calls.values().any(|entry| entry.first.is_none_or(&is_gone)))
     }
 
-    /// Whether calls of nodes that are gone may be about to go from here to those who take them over, or be taken here. What cannot
-    /// be given to anybody for [`SHARING`] is not waited for, nor what is kept elsewhere first.
+    /// Whether calls of failed nodes may be about to be taken over here or handed from here to their new owners.
+    /// Ignores calls that could not be handed over within [`SHARING`], and those whose primary replica is elsewhere.
     pub(crate) fn is_sharing_out(&self, cluster: &Cluster, now: Instant) -> bool {
         let (replicated, is_gone) = (cluster.replicated(), |node| !cluster.is_up(node));
         let lives = self.lives().into_iter().filter(|life| life.is_over(&replicated));
@@ -153,8 +155,8 @@ impl Store {
         self.waits_for(&lives, now)
     }
 
-    /// Whether any of these lives, which are over, has still got its time. Each has it from when it was first seen to be over, and not one
-    /// behind the other.
+    /// Whether any of these ended incarnations is still within its waiting period. The periods run concurrently, each
+    /// from when the incarnation was first seen to have ended.
     fn waits_for(&self, lives: &[Life], now: Instant) -> bool {
         let mut over = self.over.lock();
         over.retain(|life, _| lives.contains(life));
@@ -164,36 +166,37 @@ impl Store {
         over.values().any(|since| now.since(*since) < SHARING)
     }
 
-    /// Gives one out for good.
+    /// Removes and returns one replica.
     pub(crate) fn remove(&self, life: Life, call: CallId) -> Option<Entry> {
         self.inside.lock().remove(life, call)
     }
 
-    /// Some, which stay.
+    /// Returns copies of the given calls' replicas without removing them.
     pub(crate) fn some(&self, life: Life, calls: &[CallId]) -> Vec<(CallId, Entry)> {
         let inside = self.inside.lock();
         let Some(kept) = inside.lives.get(&life) else { return Vec::new() };
         calls.iter().filter_map(|call| Some((*call, kept.get(call)?.clone()))).collect()
     }
 
-    /// Whether anything is kept of a call, whosever it is but for this one: who carries a call may ask whether others could.
+    /// Whether the call is stored under any incarnation other than `but`, so that a call's node can ask whether others
+    /// could take it over.
     pub(crate) fn knows(&self, call: CallId, but: Life) -> bool {
         self.inside.lock().lives.iter().any(|(life, calls)| *life != but && calls.contains_key(&call))
     }
 
-    /// Whether a state of this call is kept.
+    /// Whether a checkpoint of this call is stored.
     pub(crate) fn has(&self, call: CallId) -> bool {
         self.inside.lock().lives.values().any(|calls| calls.contains_key(&call))
     }
 
-    /// How many are kept.
+    /// The number of stored calls.
     pub(crate) fn len(&self) -> usize {
         self.inside.lock().calls
     }
 }
 
 impl Entry {
-    /// As it was read from what another node said, each state by itself; nothing if there is no state in it.
+    /// Builds an entry from one update sent by another node. Returns `None` if the update has no checkpoint.
     pub(crate) fn read(what: What, now: Instant) -> Option<Self> {
         match what {
             What::State { number, age_ms, silent_ms, bytes } => {
@@ -208,8 +211,8 @@ impl Entry {
         }
     }
 
-    /// Notes that the answer was acknowledged, in the state of this number; whether that is known now. It says nothing of any state but
-    /// the one before it.
+    /// Records the caller's ACK as checkpoint `number`, and returns whether the entry is now up to date. The update
+    /// applies only to the directly preceding checkpoint.
     fn acknowledge(&mut self, number: u32, now: Instant) -> bool {
         if number == self.number.wrapping_add(1) {
             (self.number, self.acknowledged) = (number, true);
@@ -218,20 +221,20 @@ impl Entry {
         self.number >= number
     }
 
-    /// The state.
+    /// The serialised checkpoint, with the ACK applied if one was recorded.
     pub(crate) fn state(&self) -> Bytes {
         let acknowledged = || Checkpoint::acknowledged(&self.bytes).ok();
-        // Whoever restores what cannot be read says so.
+        // An unreadable checkpoint is reported when it is restored.
         let acknowledged = if self.acknowledged { acknowledged() } else { None };
         acknowledged.map_or_else(|| self.bytes.clone(), Bytes::from)
     }
 
-    /// Bytes that are kept of it.
+    /// Size of the stored checkpoint, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.bytes.len()
     }
 
-    /// As it goes on to another node.
+    /// Converts the entry for forwarding to another node.
     pub(crate) fn piece(&self, call: CallId, now: Instant) -> Piece {
         let what = What::State {
             number: self.number,
@@ -243,7 +246,7 @@ impl Entry {
     }
 }
 
-/// Milliseconds on the wire.
+/// Converts a duration to milliseconds for the wire format.
 pub(crate) fn millis(time: Duration) -> u32 {
     u32::try_from(time.as_millis()).unwrap_or(u32::MAX)
 }

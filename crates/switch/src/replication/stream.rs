@@ -1,7 +1,8 @@
-//! The stream of checkpoints to one backup: the newest state of each call, in batches, several of them on their way at a time. What
-//! somebody waits for goes at once or almost; anything else is gathered for longer, and most of it is replaced before it leaves.
+//! The checkpoint stream to one standby: the latest checkpoint of each call, in batches, several of which may be in
+//! flight. Awaited checkpoints are sent almost immediately. Others are batched for longer, and most are superseded
+//! before they are sent.
 //!
-//! A slow backup costs memory for one state a call and nothing else: a newer state takes the place of one that waits.
+//! A slow standby costs only the memory of one checkpoint per call, because a newer checkpoint replaces a queued one.
 
 use super::store::millis;
 use super::wire::{Kept, Life, Message, Piece, What};
@@ -26,94 +27,95 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-/// Calls that may wait.
+/// Maximum number of queued calls.
 const WAITING: usize = 200_000;
-/// Bytes of one batch: well below what a parcel holds.
+/// Batch size in bytes, well below the limit of an inter-node message.
 const BATCH: usize = 256 << 10;
-/// What a state that is not written down yet counts for.
+/// Assumed size of a checkpoint that is not serialised yet.
 const TYPICAL: usize = 2_048;
-/// Room for so many states is made at once.
+/// Maximum number of items preallocated for a batch.
 const TOGETHER: usize = 64;
-/// Batches on their way at a time.
+/// Maximum number of batches in flight.
 const FLIGHTS: usize = 4;
-/// Calls that a batch sees through itself when it is confirmed.
+/// Number of calls that an acknowledged batch resumes inline.
 const DRIVEN: usize = 8;
-/// A backup that has not answered by then has not kept it, as far as we know.
+/// Timeout after which a batch is assumed not to be stored by the standby.
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 
-/// What nobody waits for waits itself at the most so long: a batch costs a call on either side about as much as a state. A batch
-/// that leaves for another reason takes along what has waited for half of it.
+/// Maximum delay of an update that is not awaited. Batching pays because a batch costs each side about as much as a
+/// checkpoint. A batch sent for another reason also includes updates that have waited half this time.
 const GATHER: Duration = Duration::from_millis(50);
-/// What a message waits for leaves at once, unless a batch has left just before: then it gathers others like it until so long after that.
-/// Nobody who calls notices it, and at a thousand calls a second it is what several batches would have cost.
+/// Minimum interval between a batch and the next awaited one. An awaited checkpoint is otherwise sent immediately.
+/// Callers do not notice the delay, and at 1,000 CPS it saves several batches.
 const BRIEF: Duration = Duration::from_micros(2_500);
 
-/// A flight that was lost keeps its place for so long.
+/// How long a lost batch keeps occupying its in-flight slot.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// See the module.
+/// The queue of checkpoints for one standby.
 pub(super) struct Stream {
     node: NodeId,
     waiting: Mutex<Waiting>,
     wake: Notify,
-    /// A batch was lost since this was last asked.
+    /// A batch has been lost since the flag was last read.
     lost: AtomicBool,
-    /// The longest that any state of a batch took, …
+    /// The longest replication delay in each batch.
     lag: metrics::Histogram,
-    /// … and how long each took that something waited for.
+    /// The replication delay of each awaited checkpoint.
     waits: metrics::Histogram,
 }
 
 #[derive(Default)]
 struct Waiting {
     items: FxHashMap<CallId, Item>,
-    /// Calls with something that is waited for, oldest first, …
+    /// Calls with an awaited checkpoint, oldest first.
     brief: VecDeque<CallId>,
-    /// … and when it is time for them.
+    /// When the calls in `brief` are due.
     brief_due: Option<Instant>,
-    /// All others, and when each is due. What has left in the meantime, or is in a hurry by now, is passed over.
+    /// All other calls, with their due times. Entries that have since been sent or become urgent are skipped.
     soon: VecDeque<(CallId, Instant)>,
-    /// When the last batch left.
+    /// When the last batch was sent.
     left: Option<Instant>,
 }
 
-/// What waits for one call.
+/// The queued update for one call.
 pub(super) struct Item {
-    /// Who hears that it is kept; absent where that matters to nobody.
+    /// The call to notify on acknowledgement, if any.
     pub(super) whose: Option<CallRef>,
-    /// What.
+    /// The update.
     pub(super) what: Sent,
-    /// Since when it waits.
+    /// When it was queued.
     pub(super) since: Instant,
     /// How long it may wait.
     pub(super) urgency: Urgency,
 }
 
-/// How soon a batch leaves.
+/// How soon an update must be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Urgency {
-    /// As soon as it is [`BRIEF`] after the last batch: a message waits for it to be kept.
+    /// As soon as [`BRIEF`] has passed since the last batch, because a SIP message waits for the acknowledgement.
     Awaited,
     /// Within [`GATHER`].
     Gathered,
 }
 
-/// What goes to a backup.
+/// An update for a standby.
 pub(super) enum Sent {
-    /// A state, with its number and when it was written. Without bytes, the call's newest at the moment of leaving.
+    /// A checkpoint with its number and time. Without `bytes`, the call's latest state is serialised at send time.
     State { number: u32, written: Instant, bytes: Option<Bytes> },
-    /// A state for the second time; the first copy is with that node.
+    /// A checkpoint for the secondary replica. `first` holds the primary one.
     Second { first: NodeId, number: u32, written: Instant, bytes: Option<Bytes> },
-    /// The answer was acknowledged: what that adds to the state with the number before, which was sent.
+    /// The caller's ACK, as a delta to the preceding checkpoint, which has been sent.
     Acknowledged { number: u32, written: Instant },
-    /// Nothing new.
+    /// Keepalive: the call is unchanged.
     Alive,
-    /// It is over.
+    /// Delete the replica.
     Forget,
 }
 
 impl Sent {
-    /// What is sent of a state that was written at this point; `is_known` where the backup has the one before and can add to it.
+    /// The update for a checkpoint written at `point`. `is_known` means that the standby has the preceding checkpoint
+    /// and can apply a delta.
     pub(super) fn at(point: Point, is_known: bool, (number, written, bytes): (u32, Instant, Option<Bytes>)) -> Self {
         if is_known && point == Point::C3 && bytes.is_none() {
             Self::Acknowledged { number, written }
@@ -142,11 +144,12 @@ impl Stream {
         }
     }
 
-    /// Puts something in; `false` if there is no room.
+    /// Queues an update. Returns `false` if the queue is full.
     pub(super) fn put(&self, call: CallId, mut item: Item) -> bool {
         let mut waiting = self.waiting.lock();
         let before = waiting.due();
-        // The runtime's timers ring up to a millisecond late: whoever comes by then sees to it.
+        // The runtime's timers fire up to a millisecond late, so an update that arrives after the due time wakes the
+        // sender.
         let is_due = item.urgency == Urgency::Awaited && waiting.brief_due.is_some_and(|due| due <= item.since);
         let known = waiting.items.get(&call).map(|known| (known.urgency, known.since));
         if known.is_some() && matches!(item.what, Sent::Alive) {
@@ -157,11 +160,11 @@ impl Stream {
             return false;
         }
         if let (Some(_), Sent::Acknowledged { number, written }) = (known, &item.what) {
-            // The state before it may be what waits: both go as one.
+            // The preceding checkpoint may still be queued, so merge both into a full one.
             item.what = Sent::State { number: *number, written: *written, bytes: None };
         }
         match (known, item.urgency) {
-            // Whoever waited for a state before this one waits for this one.
+            // Effects that waited for an earlier checkpoint now wait for this one.
             (Some((Urgency::Awaited, since)), _) => (item.urgency, item.since) = (Urgency::Awaited, since),
             (_, Urgency::Awaited) => {
                 let due = waiting.left.map_or(item.since, |left| item.since.max(left + BRIEF));
@@ -180,13 +183,13 @@ impl Stream {
         true
     }
 
-    /// When the next batch is due; never while nothing waits.
+    /// When the next batch is due, or `None` if the queue is empty.
     fn due(&self) -> Option<Instant> {
         self.waiting.lock().due()
     }
 
-    /// The next batch, which leaves now: what is waited for, and of the rest what has waited for long enough; all of it if nothing else
-    /// is there.
+    /// Takes the next batch: the awaited updates, and other updates that have waited long enough. If none is awaited,
+    /// takes the others regardless of age.
     fn batch(&self, now: Instant) -> Vec<(CallId, Item)> {
         let mut waiting = self.waiting.lock();
         let (mut batch, mut bytes) = (Vec::with_capacity(waiting.items.len().min(TOGETHER)), 0);
@@ -214,7 +217,7 @@ impl Stream {
         batch
     }
 
-    /// Whether a batch was lost since the last time.
+    /// Returns and clears the flag that a batch was lost.
     pub(super) fn has_lost(&self) -> bool {
         self.lost.swap(false, Ordering::Relaxed)
     }
@@ -226,12 +229,12 @@ impl Waiting {
     }
 }
 
-/// Carries what waits, for as long as the stream is wanted.
+/// Sends queued updates for as long as the stream is needed.
 pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
     let mut flights = JoinSet::new();
     let alarm = tokio::time::sleep(Duration::ZERO);
     tokio::pin!(alarm);
-    // What the alarm is set to: most turns of this loop leave it as it is.
+    // The timer's current deadline, which most iterations leave unchanged.
     let mut rings = None;
     loop {
         let is_free = flights.len() < FLIGHTS;
@@ -255,8 +258,9 @@ pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
     }
 }
 
-/// Begins a flight: what it says is on its way when this returns, ahead of whatever leaves later. A task that was spawned with it may be
-/// run after one that was spawned behind it, and the state of a call would come after its end, to be taken over one day.
+/// Starts sending a batch, and polls it once so that it is queued ahead of later batches on return. Spawned tasks may
+/// run out of order. A checkpoint could then arrive after its call's release, and the ended call could later be taken
+/// over.
 async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Send + 'static) {
     let mut flight = Box::pin(flight);
     let begun = poll_fn(|context| Poll::Ready(flight.as_mut().poll(context))).await;
@@ -286,7 +290,7 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
     if let Some(lag) = batch.iter().map(|(_, item)| waited(item)).reduce(f64::max) {
         stream.lag.record(lag);
     }
-    // No message waits for a second copy, however urgent it is.
+    // No SIP message waits for a secondary replica, whatever its urgency.
     let awaited = |item: &Item| item.urgency == Urgency::Awaited && !matches!(item.what, Sent::Second { .. });
     let awaited = batch.iter().filter(|(_, item)| awaited(item));
     awaited.for_each(|(_, item)| stream.waits.record(waited(item)));
@@ -301,7 +305,7 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
                     go_on(&here, call, &whose, &mut driven);
                 }
             }
-            // The backup has lost it, or has no room: the next look sends it again.
+            // The standby has lost the call or is full. The next scan resends it.
             Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive
                 if not.contains(&call) =>
             {
@@ -313,7 +317,8 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
     }
 }
 
-/// A call goes on, here and now where few do: to be woken costs it more than its turn does. Where many do, their actors share the work.
+/// Resumes a call. The first few run inline, because waking an actor costs more than the turn itself. The rest go to
+/// their actors to spread the work.
 fn go_on(here: &Arc<Calls>, call: CallId, whose: &CallRef, driven: &mut usize) {
     *driven += 1;
     match here.directory.find(call) {
@@ -322,8 +327,8 @@ fn go_on(here: &Arc<Calls>, call: CallId, whose: &CallRef, driven: &mut usize) {
     }
 }
 
-/// A batch has no answer. States are sent again by the next look at their calls; that a call is over is sent until the backup has
-/// heard it, or would one day take over a call that has ended.
+/// Handles an unanswered batch. The next scan resends checkpoints. Releases are requeued until acknowledged, or the
+/// standby could later take over a call that has ended.
 async fn lose(here: &Calls, stream: &Stream, batch: Vec<(CallId, Item)>) {
     metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
     stream.lost.store(true, Ordering::Relaxed);
@@ -336,7 +341,8 @@ async fn lose(here: &Calls, stream: &Stream, batch: Vec<(CallId, Item)>) {
     tokio::time::sleep(AGAIN).await;
 }
 
-/// What is said of a call; nothing if it has no state any more, of which more is on its way.
+/// Converts an update to its wire form. Returns `None` if the call no longer has a checkpoint, in which case another
+/// update follows.
 fn told(item: &Item, now: Instant) -> Option<What> {
     let newest = || item.whose.as_ref()?.slot.checkpoint(supervise::now()).map(|(bytes, _)| bytes);
     let state = |bytes: &Option<Bytes>| bytes.clone().or_else(newest).filter(|bytes| !bytes.is_empty());

@@ -1,4 +1,4 @@
-//! What nodes say to each other about calls that one of them keeps for the other, or takes from it.
+//! Inter-node messages for call replication and takeover.
 
 use crate::cluster::{Cluster, body};
 use ::call::CallId;
@@ -6,22 +6,22 @@ use bytes::Bytes;
 use placement::{Cluster as Replicated, Liveness, NodeId};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// One life of one node.
+/// One incarnation of one node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub(crate) struct Life {
-    /// Which node.
+    /// The node.
     pub(crate) node: NodeId,
     /// Its incarnation.
     pub(crate) incarnation: u64,
 }
 
 impl Life {
-    /// That of this node.
+    /// This node's current incarnation.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         Self { node: cluster.me(), incarnation: cluster.incarnation() }
     }
 
-    /// Whether it can do nothing any more.
+    /// Whether the incarnation has ended: its node was fenced, has rejoined or was removed.
     pub(crate) fn is_over(self, replicated: &Replicated) -> bool {
         replicated.member(self.node).is_none_or(|member| {
             member.incarnation > self.incarnation
@@ -30,49 +30,50 @@ impl Life {
     }
 }
 
-/// One message. All of them want an answer.
+/// A replication or takeover request. Each expects a reply.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// From the node that has the calls to their backup. Answered by [`Kept`].
+    /// From the node that serves the calls to their standby. The reply is [`Kept`].
     Keep {
-        /// Whose calls they are.
+        /// The incarnation that owns the calls.
         life: Life,
-        /// What to keep of them.
+        /// The updates to store.
         pieces: Vec<Piece>,
     },
-    /// To the owner of the shard: these calls have nobody any more, take them. Answered by [`Kept`].
+    /// Asks the shard owner to take over orphaned calls. The reply is [`Kept`].
     Inherit {
-        /// Whose calls they were.
+        /// The incarnation that owned the calls.
         life: Life,
-        /// Their last states.
+        /// Their last checkpoints.
         pieces: Vec<Piece>,
     },
-    /// From a node that drains to the owner of the shard: take these over from me. Answered by [`Kept`].
+    /// From a draining node: asks the shard owner to take over these calls. The reply is [`Kept`].
     Hand {
-        /// Whose calls they are.
+        /// The incarnation that owns the calls.
         life: Life,
-        /// Their states.
+        /// Their checkpoints.
         pieces: Vec<Piece>,
     },
-    /// From a node that carried calls to all others: their parties have ended them there. Answered by [`Kept`], which names those
-    /// that cannot be ended yet.
+    /// From the calls' former node to all others: the parties have ended the calls there. The reply is [`Kept`],
+    /// listing the calls that cannot be ended yet.
     Over {
         /// The calls.
         calls: Vec<CallId>,
     },
-    /// Which of these calls has the node taken over, or may it still? Answered by [`Known`]. Without any call: [`Known::owes`].
+    /// Asks which of these calls the node has taken over or may still take over. The reply is [`Known`]. An empty list
+    /// queries [`Known::owes`].
     Ask {
-        /// Of the node that asks, as it is now: what is kept of that is not meant.
+        /// The sender's current incarnation, whose replicas are ignored.
         life: Life,
         /// The calls.
         calls: Vec<CallId>,
     },
-    /// Like [`Message::Inherit`] or [`Message::Hand`], but to a node that reaches the calls' trunks better than the owner
-    /// of their shards. Since protocol 8.
+    /// Like [`Message::Inherit`] or [`Message::Hand`], but to a node that reaches the calls' trunks better than the
+    /// owner of their shards. Since protocol 8.
     Substitute {
         /// Whose calls they are or were.
         life: Life,
-        /// Their states.
+        /// Their checkpoints.
         pieces: Vec<Piece>,
     },
     /// From a node that was fenced and still has calls: what has the receiver of each? Answered by [`Located`]. Only to
@@ -109,70 +110,72 @@ pub(crate) enum Holding {
     Taken,
 }
 
-/// What there is to know of one call.
+/// An update for one call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Piece {
-    /// Which.
+    /// The call.
     pub(crate) call: CallId,
-    /// What.
+    /// The update.
     pub(crate) what: What,
 }
 
-/// See [`Piece`].
+/// The content of a [`Piece`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum What {
-    /// Its state.
+    /// A checkpoint.
     State {
-        /// Which one: a later one replaces an earlier one.
+        /// Sequence number. A later checkpoint replaces an earlier one.
         number: u32,
-        /// How old it is, in milliseconds.
+        /// Age of the checkpoint, in milliseconds.
         age_ms: u32,
-        /// How long ago its node was last known to carry it, in milliseconds.
+        /// Milliseconds since the call's node was last known to serve it.
         silent_ms: u32,
-        /// What [`::call::Call::checkpoint`] wrote.
+        /// The output of [`::call::Call::checkpoint`].
         bytes: Bytes,
     },
-    /// It goes on as it was (C5).
+    /// Keepalive: the call is unchanged (C5).
     Alive,
-    /// It is over, or kept elsewhere.
+    /// The call has ended or is replicated elsewhere.
     Forget,
-    /// Its state, kept a second time, in the site of its node: for when its backup is gone too.
+    /// A checkpoint for the secondary replica, in the site of the call's node, in case the standby fails too.
     Second {
-        /// The backup that has it first.
+        /// The standby that holds the primary replica.
         first: NodeId,
-        /// As of [`What::State`].
+        /// See [`What::State`].
         number: u32,
-        /// As of [`What::State`].
+        /// See [`What::State`].
         age_ms: u32,
-        /// As of [`What::State`].
+        /// See [`What::State`].
         bytes: Bytes,
     },
-    /// The caller has acknowledged the answer (C3): beside the state before, which has the number before, only its 2xx waits no more.
-    /// Only to whoever speaks [`ACKNOWLEDGED`].
+    /// The caller's ACK has arrived (C3). The only change from checkpoint `number - 1` is that the 2xx is no longer
+    /// pending. Sent only to nodes that support protocol [`ACKNOWLEDGED`].
     Acknowledged {
-        /// As of [`What::State`].
+        /// See [`What::State`].
         number: u32,
     },
 }
 
-/// The first protocol between nodes that has [`What::Acknowledged`].
+/// The first inter-node protocol version with [`What::Acknowledged`].
 pub(crate) const ACKNOWLEDGED: u32 = 2;
 
-/// Calls of a [`Message::Keep`], [`Message::Inherit`] or [`Message::Hand`] that are not kept, or not taken: unknown, too many, or not this node's.
+/// The reply to [`Message::Keep`], [`Message::Inherit`] or [`Message::Hand`]. Lists calls that were not stored or taken
+/// over because they are unknown, exceed a limit or do not belong to this node.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Kept {
-    /// Those.
+    /// The rejected calls.
     pub(crate) not: Vec<CallId>,
 }
 
-/// What a node knows of calls.
+/// The reply to [`Message::Ask`].
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Known {
-    /// It has taken them over: it closes their records.
+    /// Calls that the node has taken over. It writes their final CDRs.
     pub(crate) taken: Vec<CallId>,
-    /// It keeps them: that is not decided yet.
+    /// Calls that the node stores and may still take over.
     pub(crate) undecided: Vec<CallId>,
-    /// Some calls here have reserved money of which the ledger does not know yet. Nodes of before do not say so, and read no further than the above.
+    /// Some calls on the node hold credit reservations not yet reported to the ledger. Older versions neither send nor
+    /// read this field.
     #[serde(deserialize_with = "or_no")]
     pub(crate) owes: bool,
 }

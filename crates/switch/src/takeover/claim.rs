@@ -1,8 +1,9 @@
-//! Takes over the calls of lives that are over: those of this node's shards itself, the others it hands to whoever owns theirs.
+//! Takes over the calls of lives that are over: those of this node's shards itself, the others it hands to whoever owns
+//! theirs.
 //!
-//! A call is taken by the owner of its shard and by nobody else, and the owner was moved by Raft after the dead node's lease had
-//! run out: so no call has two nodes ([`super::heirs`] has the one exception). Its channels are counted at once, before the leader of a trunk forgets what the dead
-//! node held; its peers are written to when the pacer says so.
+//! A call is taken by the owner of its shard and by nobody else, and the owner was moved by Raft after the dead node's
+//! lease had run out: so no call has two nodes ([`super::heirs`] has the one exception). Its channels are counted at
+//! once, before the leader of a trunk forgets what the dead node held; its peers are written to when the pacer says so.
 
 use super::PATIENCE;
 use super::heirs::{Choices, Chooser, Heir};
@@ -29,36 +30,36 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use trace::Why;
 
-/// Bytes of states that are handed over in one parcel.
+/// Checkpoint bytes per inter-node message.
 const PARCEL: usize = 256 << 10;
-/// Calls in one question.
+/// Calls per query.
 const ASKED: usize = 1_024;
-/// Several nodes take over from one: their first requests spread over this.
+/// Jitter that spreads out the first requests when several nodes take over from one.
 const JITTER_MS: u64 = 40;
-/// How often the pacer is asked.
+/// Polling interval of the pacer.
 const PACE: Duration = Duration::from_millis(10);
 
-/// A call of which its node has said nothing for so long, while it was heard, had ended: that its backup has not heard of it was
-/// a loss. Should it have, its parties say so.
+/// A call without updates for this long, while its node was reachable, is assumed to have ended, with the release lost
+/// on the way to the standby. If in doubt, its parties settle it.
 const STALE: Duration = Duration::from_secs(15);
-/// One that was not answered, and of which nothing was said for so long before now, is left alone: if it has gone on elsewhere or
-/// ended meanwhile, its callee would ring once more.
+/// An unanswered call without updates for this long is not taken over. If it has continued elsewhere or ended
+/// meanwhile, the callee would ring again.
 const STALE_SETUP: Duration = Duration::from_secs(6);
 
-/// What came of a call that is offered.
+/// The result of trying to take over a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Took {
-    /// It is this node's now.
+    /// The call was taken over.
     Now,
-    /// It was this node's before.
+    /// This node already had the call.
     Before,
-    /// This node still has what it was in a former life, or before it left.
+    /// This node still has an old instance of the call, from a previous incarnation or from before a drain.
     NotYet,
-    /// It cannot be taken by anybody.
+    /// No node can take the call over.
     Never,
 }
 
-/// A call that waits for its turn.
+/// A taken-over call queued in the pacer.
 struct Orphan {
     id: CallId,
     call: Box<Call>,
@@ -66,23 +67,23 @@ struct Orphan {
     alive: Instant,
 }
 
-/// A call of which the second copy is kept here, and whom to ask whether that is needed.
+/// A call whose secondary replica is stored here, and the nodes to ask whether that replica is needed.
 struct Doubtful {
     call: CallId,
-    /// That of its shard.
+    /// The epoch of the call's shard.
     epoch: u32,
     nodes: Vec<NodeId>,
 }
 
-/// See the module.
+/// Takeovers in progress on this node.
 pub(super) struct Claims {
     waiting: Mutex<Pacer<Orphan>>,
-    /// The names of those that wait.
+    /// IDs of the queued calls.
     names: Mutex<FxHashSet<CallId>>,
     is_pacing: AtomicBool,
-    /// Lives whose calls are being handed on.
+    /// Incarnations whose calls are being handed to other nodes.
     handing: Mutex<FxHashSet<Life>>,
-    /// Lives of which others are asked for calls.
+    /// Incarnations about whose calls other nodes are being queried.
     asking: Mutex<FxHashSet<Life>>,
     second_copies: Mutex<SecondCopies>,
     choices: Choices,
@@ -103,12 +104,12 @@ impl Default for Claims {
 }
 
 impl Claims {
-    /// Whether a call was taken and waits for its turn.
+    /// Whether a call has been taken over and is still queued.
     pub(super) fn has(&self, call: CallId) -> bool {
         self.names.lock().contains(&call)
     }
 
-    /// Looks for lives that are over.
+    /// Distributes the stored calls of ended incarnations.
     pub(super) fn follow(&self, here: &Arc<Calls>) {
         let replicated = here.cluster.replicated();
         self.second_copies.lock().retain(|life| life.is_over(&replicated));
@@ -121,7 +122,7 @@ impl Claims {
         }
     }
 
-    /// Gives each call of a life that is over to the owner of its shard, as far as it is time for that.
+    /// Passes each call of an ended incarnation to its shard owner, once it is due.
     fn share_out(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life) {
         let now = supervise::now().mono;
         let (mut due, mut doubtful) = (Vec::new(), Vec::new());
@@ -153,7 +154,7 @@ impl Claims {
         }
     }
 
-    /// Takes those calls that are this node's, and hands the others on.
+    /// Takes over the calls in this node's shards, and hands the others to their owners.
     fn give(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life, calls: Vec<CallId>) {
         let me = here.cluster.me();
         let mut others: BTreeMap<Heir, Vec<CallId>> = BTreeMap::new();
@@ -188,7 +189,7 @@ impl Claims {
         }
     }
 
-    /// Takes calls that another node kept, or gives up; answers those that are not this node's to take.
+    /// Takes over calls sent by a standby or a draining node. Returns those that this node cannot accept.
     pub(super) fn inherit(
         &self,
         here: &Arc<Calls>,
@@ -198,7 +199,7 @@ impl Claims {
     ) -> Vec<CallId> {
         let mut not = Vec::new();
         for (call, entry) in entries {
-            // One that cannot be read is nobody's: to offer it again would be in vain.
+            // An unreadable checkpoint is not rejected, since resending it would not help.
             if self.accept(here, life, call, &entry, is_substitute) == Took::NotYet {
                 not.push(call);
             }
@@ -218,20 +219,21 @@ impl Claims {
         took
     }
 
-    /// Takes a call, unless this node has it.
+    /// Takes over a call, unless this node already has it.
     fn take(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry) -> Took {
         let now = supervise::now();
         if let Some(place) = here.directory.find(id) {
-            // Its own checkpoint comes back to it: the call that is still here is newer, and resumes once no copy is left.
+            // Its own checkpoint comes back to it: the call that is still here is newer, and resumes once no copy is
+            // left.
             if life.node == here.cluster.me() && place.slot().is_in_doubt(here.cluster.incarnation()) {
                 return Took::Before;
             }
-            // What this node carried in a life that is over is dropped first.
+            // An instance from this node's previous incarnation must be dropped first.
             if place.slot().is_of_former_life(here.cluster.incarnation()) {
                 place.hand(here, id, CallMessage::Move(Move::GiveUp), Handling::Queued);
                 return Took::NotYet;
             }
-            // It was drained away and comes back while its media still passes here: that is over in a moment.
+            // A drained call is returning while this node still relays its media, which will end shortly.
             return if place.slot().has_left() { Took::NotYet } else { Took::Before };
         }
         if self.has(id) {
@@ -264,7 +266,7 @@ impl Claims {
             call.leave_node(life.node, matches!(why, Why::Drain));
         }
         here.effects.traces.came(&call, &mut slot.turn().memory.trace, now, (life.node, why));
-        // The call has but this node now: its backup is told before its peers are.
+        // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &slot, entry);
         let alive = entry.alive.max(here.takeover.last_heard(life.node)).min(now.mono);
         // A node without an uplink is still heard by the cluster, but has carried no audio since it lost it.
@@ -278,8 +280,8 @@ impl Claims {
         Took::Now
     }
 
-    /// The parties of calls have ended them with their former owner: nothing of them is kept, and those that were taken end.
-    /// Answers those that wait for their turn, and cannot be ended yet.
+    /// Handles calls that the parties have ended on the former owner: drops their replicas and hangs up those already
+    /// taken over. Returns the calls that are still queued and cannot be ended yet.
     pub(super) fn end(&self, here: &Arc<Calls>, calls: &[CallId]) -> Vec<CallId> {
         let mut not = Vec::new();
         for call in calls.iter().copied() {
@@ -293,7 +295,7 @@ impl Claims {
         not
     }
 
-    /// Lets those go whose turn it is, for as long as any wait.
+    /// Resumes queued calls as they become due, until the queue is empty.
     fn pace(&self, here: &Arc<Calls>) {
         if self.is_pacing.swap(true, Ordering::AcqRel) {
             return;
@@ -310,20 +312,20 @@ impl Claims {
                     if let Err(slot) = here.adopt(id, slot, call, alive) {
                         metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
                         if here.directory.find(id).is_some() {
-                            // The call itself is here already, and stays.
+                            // The call is already running here, so leave it in place.
                             here.effects.give_back(&slot);
                         } else {
                             here.forget(id, &slot);
                         }
                     } else if is_ringing {
-                        // No re-INVITE says how it went on: its record does.
+                        // No re-INVITE reveals the outcome; the CDR does.
                         metrics::counter!("tandem_takeover_calls_total", "result" => "ringing").increment(1);
                     }
                     claims.names.lock().remove(&id);
                 }
                 if claims.waiting.lock().is_empty() {
                     claims.is_pacing.store(false, Ordering::Release);
-                    // One that came between the look and the mark would otherwise wait for the next.
+                    // A call queued between the check and clearing the flag would otherwise wait for the next one.
                     if claims.waiting.lock().is_empty() || claims.is_pacing.swap(true, Ordering::AcqRel) {
                         return;
                     }
@@ -333,12 +335,12 @@ impl Claims {
         });
     }
 
-    /// Channels of a trunk that calls hold which wait for their turn.
+    /// Number of a trunk's channels held by queued calls.
     pub(super) fn holds(&self, trunk: &str) -> usize {
         self.waiting.lock().iter().map(|orphan| orphan.slot.holds(trunk)).sum()
     }
 
-    /// What the peer of a leg said.
+    /// Reports the response of a leg's peer to the pacer.
     pub(super) fn said(&self, now: Instant, peer: SocketAddr, outcome: Moved) {
         let said = match outcome {
             Moved::Answered | Moved::Gone => pacing::Said::Well,
@@ -347,14 +349,14 @@ impl Claims {
         self.waiting.lock().said(now, peer, said);
     }
 
-    /// How many wait.
+    /// Number of queued calls.
     pub(super) fn len(&self) -> usize {
         self.waiting.lock().len()
     }
 }
 
-/// Asks for calls of which the second copies are kept here. Forgets those that somebody has taken, and answers those that nobody has; who
-/// does not answer is asked again by the next look.
+/// Queries other nodes about calls whose secondary replicas are stored here. Drops the calls that a node has taken
+/// over, and returns those that none has. A node that does not reply is queried again on the next scan.
 async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> Vec<CallId> {
     let mut questions: BTreeMap<NodeId, Vec<CallId>> = BTreeMap::new();
     for Doubtful { call, nodes, .. } in &doubtful {
@@ -375,7 +377,7 @@ async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> 
             }
         }
     }
-    // Where a shard has moved meanwhile, one more may have taken the call.
+    // If the shard has moved meanwhile, yet another node may have taken the call over.
     let replicated = here.cluster.replicated();
     let is_last = |doubtful: &Doubtful| {
         !stay.contains(&doubtful.call) && replicated.shard(doubtful.call.shard).epoch == doubtful.epoch

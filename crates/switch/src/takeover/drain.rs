@@ -1,8 +1,8 @@
-//! Moves the calls of this node while it drains: each goes to the owner of its shard, which takes it over as if this node had
-//! died, only that this node still carries the media until the parties have followed.
+//! Moves this node's calls away during a drain. The shard owner takes each call over as if this node had failed, except
+//! that this node keeps relaying media until the parties have switched.
 //!
-//! A call moves when nothing is under way in it. From the moment that its state is packed it says nothing here any more; it
-//! speaks again only if it is certain that nobody else has it.
+//! A call moves only while it is idle. Once its state is serialised it sends nothing more from here, and it resumes
+//! only when it is certain that no other node has it.
 
 use super::heirs::{Chooser, Heir};
 use super::{PATIENCE, records};
@@ -19,19 +19,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Calls that are on their way at a time.
+/// Calls moved per batch.
 const AT_ONCE: usize = 20;
-/// Between two of these: two hundred calls a second at the most.
+/// Pause between batches, which limits the rate to 200 calls per second.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// See the module.
+/// Ensures that only one drain pass runs at a time.
 #[derive(Default)]
 pub(super) struct Drain {
     is_moving: AtomicBool,
 }
 
 impl Drain {
-    /// Looks whether this node drains.
+    /// Starts a pass if this node is draining.
     pub(super) fn follow(&self, here: &Arc<Calls>) {
         if !is_draining(here) || here.directory.is_empty() || self.is_moving.swap(true, Ordering::AcqRel) {
             return;
@@ -49,7 +49,7 @@ fn is_draining(here: &Calls) -> bool {
     replicated.member(me).is_some_and(|member| member.liveness == Liveness::Draining)
 }
 
-/// One round over all calls.
+/// One pass over all calls.
 async fn move_all(here: &Arc<Calls>) {
     for part in 0..here.directory.parts() {
         let calls = here.directory.part(part);
@@ -64,7 +64,7 @@ async fn move_all(here: &Arc<Calls>) {
     }
 }
 
-/// Moves those of some calls that can move now; whether any did.
+/// Moves those of the given calls that can move now. Returns whether there were any.
 async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
     let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
     let chooser = Chooser::new(here);
@@ -83,7 +83,7 @@ async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
     moved
 }
 
-/// The state of a call in which nothing is under way; it is silent from then on.
+/// Serialises a call if it is idle. The call then stops sending.
 async fn pack(call: &CallRef) -> Option<Bytes> {
     let (reply, packed) = tokio::sync::oneshot::channel();
     if !call.tell(CallMessage::Move(Move::Pack(reply.into()))) {
@@ -94,7 +94,7 @@ async fn pack(call: &CallRef) -> Option<Bytes> {
 
 async fn hand(here: &Arc<Calls>, heir: Heir, calls: Vec<(CallId, CallRef, Bytes)>) {
     let piece = |(call, _, bytes): &(CallId, CallRef, Bytes)| {
-        // Each state was written a moment ago, and is the last that this node writes.
+        // Each checkpoint was just taken and is the last that this node writes.
         let what = What::State { number: u32::MAX, age_ms: 0, silent_ms: 0, bytes: bytes.clone() };
         Piece { call: *call, what }
     };
@@ -111,7 +111,8 @@ async fn hand(here: &Arc<Calls>, heir: Heir, calls: Vec<(CallId, CallRef, Bytes)
     }
 }
 
-/// Asks everybody until it is certain. This call can wait: nobody speaks for it twice.
+/// Queries all nodes until it is certain whether the call was taken over. The call stays suspended meanwhile, so two
+/// nodes never act for it.
 async fn has_left(here: &Arc<Calls>, id: CallId) -> bool {
     loop {
         if let Some((taken, undecided)) = records::ask_all(here, &[id]).await

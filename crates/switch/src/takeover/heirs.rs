@@ -1,7 +1,7 @@
 //! Chooses another node than the shard's owner for a call whose trunks the owner cannot reach.
 //!
-//! Normally the shard's epoch ensures that a call has one heir. Here the node that holds the call's state ensures it: it
-//! chooses once, and keeps to its choice until the chosen node has the call or is fenced.
+//! Normally the shard's epoch ensures that a call has one heir. Here the node that holds the call's state ensures it:
+//! it chooses once, and keeps to its choice until the chosen node has the call or is fenced.
 
 use crate::calls::Calls;
 use crate::replication::wire::Life;

@@ -1,9 +1,9 @@
 //! Decides what becomes of the calls that this node still has after it was fenced.
 //!
-//! Another node may have taken such a call over, or none has: its checkpoint never arrived, or was too old. So once this
-//! node has a lease again it asks all members. A call that nobody has resumes here. Any other is given up, and only the
-//! BYEs that would end it are kept: they go to each party that the new owner does not connect. Until it is decided, a
-//! call goes on as it does without a lease.
+//! Another node may have taken such a call over, or none has: its checkpoint never arrived, or was too old. So once
+//! this node has a lease again it asks all members. A call that nobody has resumes here. Any other is given up, and
+//! only the BYEs that would end it are kept: they go to each party that the new owner does not connect. Until it is
+//! decided, a call goes on as it does without a lease.
 
 use super::PATIENCE;
 use crate::calls::Calls;
@@ -80,8 +80,8 @@ impl Fate {
         }
     }
 
-    /// Whether it rests on the call being nowhere. Members are asked in turn, and a call may move from one that is asked
-    /// later to one that was asked before; so this counts only if a second round says the same.
+    /// Whether it rests on the call being nowhere. Members are asked in turn, and a call may move from one that is
+    /// asked later to one that was asked before; so this counts only if a second round says the same.
     const fn needs_second_round(self) -> bool {
         matches!(self, Self::Over | Self::Unclaimed)
     }
@@ -143,7 +143,8 @@ impl Reclaim {
         });
     }
 
-    /// Whether a member was fenced before this node and has been ever since, so that it cannot have taken any of its calls.
+    /// Whether a member was fenced before this node and has been ever since, so that it cannot have taken any of its
+    /// calls.
     fn was_down_throughout(&self, member: &Member) -> bool {
         fenced_life(member).is_some_and(|life| self.down.lock().contains(&life))
     }

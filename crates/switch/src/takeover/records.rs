@@ -1,5 +1,5 @@
-//! Finds out who closes the records of calls that this node carried and does not carry any more: after its process died, or
-//! after it was fenced. As long as any node cannot be asked, they wait.
+//! Determines which node finalises the CDRs of calls that this node lost by crashing or being fenced. The CDRs stay
+//! pending while any node is unreachable.
 
 use crate::calls::Calls;
 use crate::cdr::{Answer, Cluster, Peer, Whereabouts};
@@ -16,28 +16,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Calls in one question.
+/// Calls per query.
 const PAGE: usize = 1_024;
-/// How long a node may take to answer.
+/// Query timeout.
 const PATIENCE: Duration = Duration::from_secs(2);
-/// How often it is said that records wait.
+/// Interval between warnings about pending CDRs.
 const COMPLAIN: Duration = Duration::from_secs(60);
-/// How often it is tried.
+/// Retry interval.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// How long before the last lease an end may be unknown to the backup of its call: it takes a second to miss a node, and parts of a second until
-/// a lease is looked at.
+/// The period before the last lease in which a call's end may not have reached its standby. Detecting a missing node
+/// takes a second, and checking a lease takes a fraction of one.
 const LAST_MOMENTS: Duration = Duration::from_secs(3);
 
-/// Which rows were closed so shortly before this node lost the others that these may not have heard of it.
+/// Tracks which CDR rows were closed so shortly before this node lost contact that the other nodes may not know of it.
 #[derive(Debug, Default)]
 struct Moments {
     life: u64,
-    /// When there was a lease, and the number of the next row then.
+    /// Times at which a lease was held, each with the next row number at that time.
     leased: VecDeque<(Instant, u64)>,
 }
 
-/// What this node knows of its place among the others.
+/// This node's view of its cluster membership.
 #[derive(Clone, Copy, Debug)]
 struct Sight {
     life: u64,
@@ -46,7 +46,8 @@ struct Sight {
 }
 
 impl Moments {
-    /// To be told several times a second. Once this node is left alone or has begun another life: the first such row.
+    /// Call several times per second. Returns the first affected row once this node is isolated or has a new
+    /// incarnation.
     fn look(&mut self, now: Instant, sight: Sight, next_row: u64) -> Option<u64> {
         if sight.life != self.life || sight.is_alone {
             self.life = sight.life;
@@ -62,7 +63,7 @@ impl Moments {
     }
 }
 
-/// See the module.
+/// Resolves pending CDRs by querying the other nodes.
 #[derive(Default)]
 pub(super) struct Records {
     moments: Mutex<Moments>,
@@ -72,7 +73,7 @@ pub(super) struct Records {
 }
 
 impl Records {
-    /// Whether it is time to say once more that records wait.
+    /// Whether the warning about pending CDRs is due again.
     fn may_complain(&self) -> bool {
         let (now, mut last) = (supervise::now().mono, self.complained.lock());
         let may = last.is_none_or(|last| now.since(last) >= COMPLAIN);
@@ -82,7 +83,7 @@ impl Records {
         may
     }
 
-    /// Opens what the others may close as well.
+    /// Reopens CDRs that other nodes may also finalise.
     fn look_back(&self, here: &Arc<Calls>, now: Instant) {
         let (life, leased, is_alone) =
             (here.cluster.incarnation(), here.cluster.holds_lease(now), here.cluster.is_alone());
@@ -106,7 +107,7 @@ impl Records {
         });
     }
 
-    /// Asks, if anything waits.
+    /// Queries the other nodes if any CDRs are pending.
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
         if here.cluster.mesh().is_some() {
             self.look_back(here, now);
@@ -141,7 +142,7 @@ async fn decide(here: &Arc<Calls>) -> Result<(), crate::Error> {
         if !here.effects.records.knows_its_past(others(here, &replicated).map(|member| member.id)) {
             return Ok(());
         }
-        // This node may have taken over what it carried itself in another life.
+        // This node may have taken over calls from its own previous incarnation.
         taken.extend(calls.iter().filter(|call| here.takeover.has_again(here, **call)));
         for call in decided(calls, &taken, &undecided) {
             here.effects.records.resolve(call, taken.contains(&call))?;
@@ -150,7 +151,8 @@ async fn decide(here: &Arc<Calls>) -> Result<(), crate::Error> {
     Ok(())
 }
 
-/// The calls of which it is known who closes them. Whoever has taken one does, though another node may still keep a state of it.
+/// The calls for which it is known which node finalises the CDR. A node that has taken a call over does so, even if
+/// another still stores a checkpoint.
 fn decided(calls: &[CallId], taken: &FxHashSet<CallId>, undecided: &FxHashSet<CallId>) -> Vec<CallId> {
     let is_decided = |call: &CallId| taken.contains(call) || !undecided.contains(call);
     calls.iter().copied().filter(is_decided).collect()
@@ -190,13 +192,13 @@ impl Cluster for Calls {
     }
 }
 
-/// Who may have taken calls of this node: nobody where it runs without a cluster.
+/// The nodes that may have taken over this node's calls. Empty on a standalone node.
 fn others<'r>(here: &Calls, replicated: &'r placement::Cluster) -> impl Iterator<Item = &'r Member> + use<'r> {
     let (me, has_others) = (here.cluster.me(), here.cluster.mesh().is_some());
     replicated.members().values().filter(move |member| has_others && member.id != me && !member.witness)
 }
 
-/// What all others know of these calls; nothing if one of them does not say.
+/// Queries all other nodes about these calls. Returns `None` if any fails to reply.
 pub(super) async fn ask_all(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<CallId>, FxHashSet<CallId>)> {
     let (mut taken, mut undecided) = ask_each(here, calls).await?;
     // A call may have moved from a node that was asked later to one that was asked before.

@@ -1,9 +1,9 @@
-//! When a second copy of a call is handed to the owner of its shard: only once the first copy cannot come any more, or has had
-//! its time to come.
+//! Decides when a call's secondary replica is handed to the shard owner: only once the primary replica can no longer
+//! arrive, or has had enough time to.
 //!
-//! The second copy may be a state behind, and knows nothing of what became of the call since. A call that was taken over from its first copy
-//! stays with whoever took it, even if its shard moves on at once, and may have ended there. So where others have owned the shard since the
-//! call's node died, they are asked; only what none of them has taken is handed out.
+//! The secondary replica may be one checkpoint behind and does not reflect later events. A call taken over from its
+//! primary replica stays on that node even if the shard moves again immediately, and may have ended there. So any nodes
+//! that have owned the shard since the failure are queried, and only calls that none of them took over are handed on.
 
 use crate::replication::wire::Life;
 use clock::Instant;
@@ -11,31 +11,31 @@ use placement::{NodeId, Shard};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The first copy, which is handed over within milliseconds, gets so long after the shard has changed its owner.
+/// Time allowed for the primary replica to arrive after the shard changes owner. It normally takes milliseconds.
 const FIRST: Duration = Duration::from_secs(2);
 
-/// What becomes of a second copy now.
+/// What to do with a secondary replica now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// It stays: the first one may still come.
+    /// Keep it: the primary replica may still arrive.
     Wait,
-    /// It goes to the owner of the shard.
+    /// Hand it to the shard owner.
     Give,
-    /// These nodes have owned the shard since the call's node died. If one of them has taken the call, this copy is superfluous; if none has,
-    /// it is the last one.
+    /// Query these nodes, which have owned the shard since the call's node failed. If one of them took the call over,
+    /// this replica is redundant; otherwise it is the last one.
     Ask(Vec<NodeId>),
 }
 
-/// What was seen of a shard since a life is over.
+/// The observed ownership of a shard since an incarnation ended.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     owner: Option<NodeId>,
     epoch: u32,
-    /// Since when it has this owner.
+    /// When the current owner was first seen.
     since: Instant,
-    /// The last epoch in which it was the dead node's, if that is remembered.
+    /// The last epoch in which the failed node owned the shard, if still known.
     lost: Option<u32>,
-    /// Whoever has owned it after this epoch may have taken its calls.
+    /// Any owner after this epoch may have taken over the shard's calls.
     after: u32,
 }
 
@@ -47,12 +47,12 @@ impl Seen {
     }
 }
 
-/// The shards of each life that is over.
+/// Observed shard ownership for each ended incarnation.
 #[derive(Default)]
 pub(super) struct SecondCopies(BTreeMap<(Life, u16), Seen>);
 
 impl SecondCopies {
-    /// What becomes of the second copy of a call of `life`, whose first copy is with the node `first`.
+    /// Decides on the secondary replica of a call of `life` whose primary replica is on node `first`.
     pub(super) fn verdict(
         &mut self,
         now: Instant,
@@ -73,14 +73,14 @@ impl SecondCopies {
         if now.since(seen.since) < FIRST {
             return Verdict::Wait;
         }
-        // What the dead among them had taken is kept under their own names.
+        // Calls taken over by owners that have since failed are stored under those owners' incarnations.
         let mut asked: Vec<NodeId> = between().filter(|node| is_up(*node)).collect();
         asked.sort_unstable();
         asked.dedup();
         if asked.is_empty() { Verdict::Give } else { Verdict::Ask(asked) }
     }
 
-    /// Forgets all lives but these.
+    /// Retains only the incarnations for which `keep` is true.
     pub(super) fn retain(&mut self, keep: impl Fn(&Life) -> bool) {
         self.0.retain(|(life, _), _| keep(life));
     }

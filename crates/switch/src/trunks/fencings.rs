@@ -1,4 +1,4 @@
-//! Which lives of which nodes are over: whoever leads a trunk's limits takes back what they held.
+//! Tracks ended node incarnations, so that a trunk's leader can reclaim their quota.
 
 use crate::cluster::Cluster;
 use clock::Instant;
@@ -7,24 +7,24 @@ use placement::{Liveness, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A leader that is made now hears of what ended within this time: what ended before is settled.
+/// A new trunk leader is notified of incarnations that ended within this time. Older ones are already settled.
 const RECENT: Duration = ::trunk::quota::SETTLE;
 
-/// What was seen of the members so far.
+/// The membership observed so far.
 #[derive(Default)]
 pub(super) struct Fencings(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
-    /// What a look saw, to tell whether anything has changed.
+    /// Fingerprint of the last check, to detect changes.
     stamp: (u64, u64, u64, Vec<NodeId>),
-    /// The life of each member, unless it is over.
+    /// Each member's incarnation, unless it has ended.
     lives: BTreeMap<NodeId, u64>,
     ended: Vec<(NodeId, u64, Instant)>,
 }
 
 impl Fencings {
-    /// Looks at the members; `false` if nothing that matters to trunks has changed since the last look.
+    /// Checks the membership. Returns `false` if nothing relevant to trunks has changed since the last check.
     pub(super) fn follow(&self, cluster: &Cluster) -> bool {
         let (replicated, now) = (cluster.replicated(), supervise::now().mono);
         let up = replicated.members().keys().copied().filter(|node| cluster.is_up(*node)).collect();
@@ -36,7 +36,8 @@ impl Fencings {
         for member in replicated.members().values() {
             let before = seen.lives.get(&member.id).copied();
             if member.liveness == Liveness::Fenced {
-                // One that was dead when this process began is told of as well: nobody knows since when.
+                // Also report a node that was already fenced when this process started, since the time of its failure
+                // is unknown.
                 let is_news = before.is_some() || seen.lives.is_empty();
                 seen.ended.extend(is_news.then_some((member.id, member.incarnation, now)));
                 continue;
@@ -54,7 +55,7 @@ impl Fencings {
         changed
     }
 
-    /// The lives that have ended a short while ago, and since when they are known to have.
+    /// Recently ended incarnations, each with the time its end was observed.
     pub(super) fn recent(&self, now: Instant) -> Vec<(NodeId, u64, Instant)> {
         let seen = self.0.lock();
         seen.ended.iter().copied().filter(|(_, _, at)| now.since(*at) < RECENT).collect()

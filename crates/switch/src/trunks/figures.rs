@@ -1,4 +1,4 @@
-//! What Prometheus sees of one trunk: handles taken once, so that counting on the path of a call is one addition.
+//! Prometheus metrics of one trunk. Handles are cached, so counting on the call path is a single addition.
 
 use ::call::effect::{Direction, Event};
 use metrics::{Counter, Histogram, counter, histogram};
@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// What has gone over a trunk one way since the node started.
+/// A trunk's traffic in one direction since the node started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Traffic {
     /// Answered calls that are up.
@@ -19,15 +19,15 @@ pub struct Traffic {
     pub answered: u64,
     /// Those that rang.
     pub rang: u64,
-    /// Until they rang, all together.
+    /// Total post-dial delay.
     pub until_ring: Duration,
-    /// Legs that were heard.
+    /// Legs with a MOS measurement.
     pub heard: u64,
-    /// Their listening quality in thousandths, all together.
+    /// Sum of their MOS, in thousandths.
     pub mos_milli: u64,
 }
 
-/// The same, to be added to. The recorder's own figures cannot be read back.
+/// Atomic counters behind [`Traffic`], since the metrics recorder cannot be read back.
 #[derive(Default)]
 struct Sums {
     attempts: AtomicU64,
@@ -38,8 +38,8 @@ struct Sums {
     mos_milli: AtomicU64,
 }
 
-/// A histogram that begins with its first value: it is seventeen series, which a trunk without calls is not worth. Counters begin at
-/// once, since nobody sees the first step of one that begins with it.
+/// A histogram registered on its first value, to save 17 series for an idle trunk. Counters are registered immediately,
+/// or their first increment would be invisible.
 struct Late {
     name: &'static str,
     labels: [(&'static str, String); 2],
@@ -61,7 +61,7 @@ struct Way {
     name: &'static str,
     attempts: Counter,
     answered: Counter,
-    /// Answered calls that are up. Read when somebody asks, so that a trunk that was removed is not told of for ever.
+    /// Active answered calls. Read on demand, so that a removed trunk is not reported forever.
     active: AtomicI64,
     sums: Sums,
     duration: Late,
@@ -71,7 +71,7 @@ struct Way {
     failures: Mutex<FxHashMap<u16, Counter>>,
 }
 
-/// See the module.
+/// The metric handles of one trunk.
 pub(crate) struct Figures {
     trunk: String,
     ways: [Way; 2],
@@ -94,7 +94,7 @@ impl Figures {
         PHONES.get_or_init(|| Self::new(""))
     }
 
-    /// What has gone over it, ingress and egress.
+    /// Ingress and egress traffic.
     pub(crate) fn traffic(&self) -> [Traffic; 2] {
         self.ways.each_ref().map(Way::traffic)
     }

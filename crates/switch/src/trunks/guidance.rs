@@ -1,5 +1,5 @@
-//! The way that a carrier wants calls to take (Service-Route, RFC 3608), as networks with an IMS core do: it says so when it registers
-//! us. One node holds the registration for all, so it tells the others.
+//! Service-Route (RFC 3608): the route for calls that a carrier, such as an IMS network, returns on registration. One
+//! node registers for the cluster and distributes the route to the others.
 
 use super::wire;
 use super::{Gate, Trunks};
@@ -11,12 +11,12 @@ use sip::Message;
 use sip::addr::NameAddr;
 use std::sync::Arc;
 
-/// The first protocol between nodes that has [`wire::Message::Way`].
+/// The first inter-node protocol version with [`wire::Message::Way`].
 const SPOKEN: u32 = 4;
-/// Most routers of a way.
+/// Maximum number of Service-Route entries.
 const MOST: usize = 8;
 
-/// The way that a registrar's answer names, as Route has it.
+/// The Service-Route of a REGISTER response, as a Route header value.
 pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
     let is_one = |name: &[u8]| name.eq_ignore_ascii_case(b"Service-Route");
     let lines = response.fields().iter().filter(|field| is_one(response.field_name(field)));
@@ -27,7 +27,7 @@ pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
 }
 
 impl Gate {
-    /// The carrier has registered us, and wants calls to go this way, or has no wish.
+    /// Stores the service route, if any, after a successful registration.
     pub(super) fn guided(&self, cluster: &Cluster, way: Option<Arc<str>>) {
         let has_changed = way.is_some() || self.way.lock().is_some();
         *self.way.lock() = way;
@@ -36,7 +36,7 @@ impl Gate {
         }
     }
 
-    /// Tells the other nodes; those that are new have not heard it.
+    /// Sends the service route to the other nodes, including newly joined ones.
     pub(super) fn tell_way(&self, cluster: &Cluster) {
         let message =
             wire::Message::Way { trunk: Arc::clone(&self.name), way: self.way.lock().as_deref().map(Box::from) };
@@ -47,21 +47,21 @@ impl Gate {
         }
     }
 
-    /// Whether the carrier has a wish.
+    /// Whether the carrier has set a service route.
     pub(super) fn is_guided(&self) -> bool {
         self.way.lock().is_some()
     }
 }
 
 impl Trunks {
-    /// Another node has registered with the carrier.
+    /// Stores a service route received from the node that registered with the carrier.
     pub(super) fn heard_way(&self, trunk: &str, way: Option<Box<str>>) {
         if let Some(gate) = self.known(trunk) {
             *gate.way.lock() = way.map(Arc::from);
         }
     }
 
-    /// The places of an attempt, by the way that their carrier wants.
+    /// Adds the carrier's service route to an attempt's targets.
     pub(crate) fn guide(&self, trunk: &Trunk, mut hops: Hops) -> Hops {
         if trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some())
             && let Some(way) = self.known(&trunk.name).and_then(|gate| gate.way.lock().clone())

@@ -1,4 +1,4 @@
-//! The leader of a trunk's limits, on the node that acts for the trunk's shard: made anew for each term, gone with it.
+//! The leader of a trunk's limits. It runs on the node that owns the trunk's shard and lasts for one term.
 
 use super::fencings::Fencings;
 use crate::cluster::Cluster;
@@ -7,21 +7,22 @@ use clock::Instant;
 use model::Trunk;
 use placement::{Liveness, NodeId, shard_of};
 
-/// The leader, while this node leads. It outlives the trunk's actor: a second one in the same term would lend twice.
+/// The quota leader, while this node leads. It outlives the trunk's actor, because a second leader in the same term
+/// would allocate quota twice.
 ///
-/// A node that has no lease for a moment keeps its leader, silent: one that is made anew in the same term would not know what
-/// the former one has lent and its members have not heard of yet.
+/// A node that briefly loses its lease keeps the leader, inactive. A new one in the same term would not know of grants
+/// that the members have not received yet.
 #[derive(Default)]
 pub(super) struct Leading {
     leader: Option<(Term, Leader)>,
-    /// Whether it may be heard.
+    /// Whether the leader may act.
     acts: bool,
-    /// The ended lives that this leader has heard of.
+    /// Ended incarnations already reported to this leader.
     told: Vec<(NodeId, u64)>,
 }
 
 impl Leading {
-    /// Looks whether this node leads, and tells the leader who takes part.
+    /// Checks whether this node leads, and passes the current membership to the leader.
     pub(super) fn follow(&mut self, now: Instant, trunk: &Trunk, cluster: &Cluster, fencings: &Fencings) {
         let shard = shard_of(&trunk.name);
         let limits = Limits::of(trunk);
@@ -53,7 +54,7 @@ impl Leading {
         }
     }
 
-    /// Channels that members hold as far as this node, as their leader, knows.
+    /// Channels that this node, as leader, knows to be allocated to members.
     pub(super) fn lent(&self) -> Option<u32> {
         self.leader
             .as_ref()
@@ -61,14 +62,14 @@ impl Leading {
             .map(|(_, leader)| leader.granted())
     }
 
-    /// A member asks. Whoever does not lead says nothing: the member asks the right one as soon as it knows it.
+    /// Handles a member's request. A non-leader ignores it; the member retries once it knows the right leader.
     pub(super) fn asked(&mut self, now: Instant, request: Request) {
         if let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) {
             leader.handle_input(now, quota::leader::Input::Request(request));
         }
     }
 
-    /// Does what is due; answers what the leader says, to whom, and when something is due again.
+    /// Runs due work. Returns the leader's replies with their recipients, and the next deadline.
     pub(super) fn settle(&mut self, now: Instant) -> (Vec<(NodeId, Reply)>, Option<Instant>) {
         let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) else { return (Vec::new(), None) };
         leader.handle_timeout(now);
@@ -87,7 +88,7 @@ impl Leading {
     }
 }
 
-/// Everybody who may hold something of a trunk.
+/// All nodes that may hold quota of a trunk.
 fn members(cluster: &Cluster) -> Vec<Peer> {
     let replicated = cluster.replicated();
     let takes_part =

@@ -1,19 +1,19 @@
-//! How many calls each line has placed through this node. There are a million lines and few that call: only those have an entry.
+//! Concurrent calls per SIP user on this node. Of a million users few are in a call, and only those have an entry.
 
 use model::{Name, User};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use std::sync::Arc;
 
-/// What stands before the name of a line where channels are noted beside those of trunks: no name holds a colon.
+/// Prefix that distinguishes a SIP user's channels from a trunk's. Names cannot contain a colon.
 const MARK: &str = "line:";
 
-/// See the module.
+/// Channels in use, by SIP user.
 #[derive(Default)]
 pub(super) struct Lines(Mutex<FxHashMap<Name, u32>>);
 
 impl Lines {
-    /// Takes a channel of a line, if one is free.
+    /// Acquires a channel of a SIP user, if one is free.
     pub(super) fn acquire(&self, user: &User) -> bool {
         let mut lines = self.0.lock();
         let used = lines.entry(Arc::clone(&user.name)).or_default();
@@ -22,7 +22,7 @@ impl Lines {
         is_free
     }
 
-    /// Gives a channel back, if the name is [`noted`] of a line.
+    /// Releases a channel if `name` is a SIP user's key from [`noted`].
     pub(super) fn release(&self, name: &str) {
         let Some(line) = name.strip_prefix(MARK) else { return };
         let mut lines = self.0.lock();
@@ -35,7 +35,7 @@ impl Lines {
     }
 }
 
-/// The name under which a channel of a line is noted.
+/// The key under which a SIP user's channel is recorded.
 pub(crate) fn noted(user: &User) -> Arc<str> {
     [MARK, &user.name].concat().into()
 }

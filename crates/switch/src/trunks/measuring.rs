@@ -1,4 +1,4 @@
-//! How well trunks carry calls: counted here as each attempt is finished, and told to the other nodes.
+//! Trunk quality statistics: counted as each attempt finishes, and shared with the other nodes.
 
 use super::Trunks;
 use super::wire::Message;
@@ -11,19 +11,19 @@ use routing::Origin;
 use routing::quality::{Finished, destination};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The first protocol between nodes that has [`Message::Quality`].
+/// The first inter-node protocol version with [`Message::Quality`].
 const SPOKEN: u32 = 5;
 /// Milliseconds between two messages.
 const EVERY_MS: u64 = 10_000;
 /// Counts in one message.
 const PAGE: usize = 1_000;
 
-/// When the others were last told.
+/// When statistics were last sent to the other nodes.
 #[derive(Default)]
 pub(super) struct Told(AtomicU64);
 
 impl Told {
-    /// Whether they are to be told now.
+    /// Whether it is time to send them again.
     fn is_due(&self, now: Wall) -> bool {
         let last = self.0.load(Ordering::Relaxed);
         now.0.abs_diff(last) >= EVERY_MS
@@ -31,13 +31,13 @@ impl Told {
     }
 }
 
-/// Whether a cause is that of the person or the number that was called, and no fault of the carrier (Q.850).
+/// Whether a Q.850 cause is due to the callee or the called number rather than the carrier.
 const fn is_of_callee(q850: u16) -> bool {
     matches!(q850, 1 | 16..=22 | 28)
 }
 
 impl Trunks {
-    /// Counts a finished attempt, if a plan goes by it.
+    /// Counts a finished attempt if any plan routes by quality.
     pub(crate) fn measure(&self, record: &Record) {
         let Record::Close(row) = record else { return };
         let view = self.tables.load();
@@ -58,7 +58,7 @@ impl Trunks {
         self.quality.note(self.cluster.me(), &row.egress_trunk, destination(prefix, &called), &finished, now);
     }
 
-    /// Tells the others what was counted here, now and then; called again and again, so that they hear of the last call as well.
+    /// Sends this node's statistics to the others when due. Called periodically, so that the last call is included too.
     pub(super) fn share_quality(&self) {
         let now = supervise::now().wall;
         if self.told.is_due(now) {

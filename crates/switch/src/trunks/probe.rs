@@ -17,17 +17,17 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// How long one server of the carrier may take to answer a REGISTER before the next one is asked.
+/// REGISTER timeout per server, after which the carrier's next server is tried.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// What a registration keeps from one REGISTER to the next.
+/// Registration state kept between REGISTER requests.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     call_id: String,
     cseq: u32,
     challenge: Option<Challenge>,
     seed: u64,
-    /// The way that the carrier wants calls to take.
+    /// The carrier's service route.
     pub(super) way: Option<Arc<str>>,
 }
 
@@ -37,14 +37,14 @@ impl Credentials {
     }
 }
 
-/// Where and how a request of ours goes.
+/// The flow and advertised address for an outgoing request.
 struct Way {
     flow: Flow,
     advertised: String,
 }
 
 impl Way {
-    /// What a URI says of a transport that is not the usual one.
+    /// The URI `transport` parameter; empty for UDP.
     fn uri_parameter(&self) -> String {
         match self.flow.transport {
             Transport::Udp => String::new(),
@@ -55,10 +55,10 @@ impl Way {
     }
 }
 
-/// What a gateway has shown, and what is wrong with it.
+/// The outcome of a ping, and the cause of a failure.
 pub(super) type Shown = (Outcome, Option<Trouble>);
 
-/// Sends requests of ours, and finds out where to.
+/// Resolves targets and sends OPTIONS and REGISTER requests.
 #[derive(Clone)]
 pub(super) struct Prober {
     pub(super) clients: Arc<Clients>,
@@ -73,7 +73,8 @@ impl Prober {
         Some(Way { advertised: locals.told(&flow).into_owned(), flow })
     }
 
-    /// Asks a gateway whether it lives (RFC 3261 §11): all its targets at once, since a call goes to any that answers.
+    /// Pings a gateway with OPTIONS (RFC 3261 §11). All targets are pinged at once, since a call can use any that
+    /// answers.
     pub(super) async fn ping(&self, gateway: &Gateway) -> Shown {
         let hops = match hops::find(&self.resolver, std::slice::from_ref(gateway), chance::seed()).await {
             Ok(hops) => hops,
@@ -132,9 +133,9 @@ impl Prober {
         }
     }
 
-    /// Registers with the carrier for `expires` seconds, or takes the binding back with 0. The transport and the address are
-    /// those of NAPTR and SRV, or TLS where calls to the carrier take that; the next target is tried when one is silent or overloaded
-    /// (RFC 3263 §4.3). Says as well how it would have failed, should the answer count as a failure.
+    /// Registers with the carrier for `expires` seconds, or unregisters with 0. Transport and address come from NAPTR
+    /// and SRV; TLS is used if calls to the carrier use it. Fails over to the next target on timeout or overload (RFC
+    /// 3263 §4.3). Also returns the cause to report if the answer counts as a failure.
     pub(super) async fn register(
         &self,
         trunk: &Trunk,
@@ -189,7 +190,7 @@ impl Prober {
             .header(Name::CSeq, format_args!("{} REGISTER", credentials.cseq))
             .header(Name::Contact, format_args!("<{contact}>"))
             .header(Name::Expires, expires);
-        // Once asked for, credentials are sent at once: every refresh would cost a second round otherwise.
+        // Once challenged, send credentials pre-emptively, to save a round trip on every refresh.
         if let Some(challenge) = credentials.challenge.as_mut() {
             let value = challenge.authorize(&row.username, &row.password, "REGISTER", &uri, chance::seed());
             builder.add(challenge.header(), value);
@@ -224,8 +225,8 @@ fn answer(response: &Message, credentials: &mut Credentials, contact: &str) -> A
     }
 }
 
-/// What the registrar granted our own Contact: its answer lists those of others too (RFC 3261 §10.3). One that rewrote
-/// ours leaves the shortest to believe.
+/// The expiry granted to our Contact. The response also lists other bindings (RFC 3261 §10.3). If the registrar rewrote
+/// our Contact, falls back to Expires, then to the shortest expiry.
 fn granted(response: &Message, contact: &str) -> Option<u32> {
     let listed: Vec<(bool, u32)> = response
         .values(Name::Contact)

@@ -1,4 +1,4 @@
-//! This node's part of a trunk's limits: what calls take from, and how it asks the trunk's leader for more.
+//! This node's share of a trunk's limits: the quota that calls use, and requests to the trunk's leader for more.
 
 use super::trunk_actor::Ask;
 use super::wire::Message;
@@ -15,48 +15,48 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Calls that wait for a lease look so often whether it is back.
+/// How often calls that wait for the lease check whether it is back.
 const LEASE_LOOK: Duration = Duration::from_millis(20);
 
-/// Somebody who waits for a channel.
+/// A caller waiting for a channel.
 pub(crate) trait Waiter: Send {
-    /// It is there. `false` if whoever waited is gone, and with it whoever would give the channel back.
+    /// Delivers the channel. Returns `false` if the waiter is gone and so cannot release it.
     fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool;
-    /// There is none.
+    /// Reports that no channel is available.
     fn refused(self: Box<Self>, trunk: &Arc<str>, why: Refused);
 }
 
 type Waiting = Box<dyn Waiter>;
 
-/// What became of a wish for a channel.
+/// The result of a channel request.
 pub(crate) enum Acquired {
-    /// It is there.
+    /// Granted immediately.
     Now,
-    /// There is none.
+    /// Rejected.
     Refused(Refused),
-    /// The trunk's leader is asked; whoever waits is told.
+    /// Requested from the trunk's leader; the waiter will be notified.
     Later,
 }
 
-/// See the module.
+/// This node's quota of one trunk, and the calls waiting for it.
 pub(super) struct Share {
     member: Member,
     incarnation: u64,
     policy: WithoutLeader,
     waiting: FxHashMap<Ticket, Waiting>,
-    /// Calls whose waiting came to nothing with a former life of this node.
+    /// Waiting calls to reject because this node's incarnation has changed.
     refused: Vec<Waiting>,
-    /// What this node may go by, as it was looked at last.
+    /// This node's lease state at the last check.
     lease: Lease,
-    /// Nodes that have a part in the limits.
+    /// Number of nodes that share the limits.
     parts: u32,
-    /// Calls that wait for a lease, and until when they may wait for their turn once it is known that there is none.
+    /// Calls waiting for a lease, each with its deadline for getting a turn once the node is known to be isolated.
     parked: Vec<(Instant, Waiting)>,
-    /// When the trunk's actor will look next.
+    /// The next wake-up of the trunk's actor.
     armed: Option<Instant>,
 }
 
-/// What is to be done once the share's lock is free.
+/// Work to do after the share's lock is released.
 #[derive(Default)]
 pub(super) struct Todo {
     send: Vec<(u64, quota::Request)>,
@@ -89,7 +89,7 @@ impl Share {
         self.member.used()
     }
 
-    /// The life of this node that holds them.
+    /// The incarnation of this node that holds the channels.
     pub(super) const fn incarnation(&self) -> u64 {
         self.incarnation
     }
@@ -99,7 +99,7 @@ impl Share {
         self.member.granted()
     }
 
-    /// Channels that it may use, while it is left alone.
+    /// Channels that this node may use while isolated.
     pub(super) fn alone(&self) -> Option<u32> {
         self.member.alone()
     }
@@ -109,13 +109,13 @@ impl Share {
         self.member.limits()
     }
 
-    /// The row has changed.
+    /// Applies a changed trunk row.
     pub(super) fn resize(&mut self, trunk: &Trunk, now: Instant) {
         self.policy = trunk.without_leader;
         self.member.resize(now, Limits::of(trunk), trunk.without_leader);
     }
 
-    /// Who leads may have changed, and so may this node's life: calls that are up keep their channels in the new one.
+    /// Handles a possible change of leader or of this node's incarnation. Active calls keep their channels.
     pub(super) fn follow(&mut self, trunk: &str, cluster: &Cluster, now: Instant) {
         if self.incarnation != cluster.incarnation() {
             self.begin_anew(cluster, now);
@@ -124,12 +124,12 @@ impl Share {
         let shard = replicated.shard(shard_of(trunk));
         let Some(owner) = shard.owner.and_then(|owner| replicated.member(owner)) else { return };
         let term = Term { epoch: shard.epoch.into(), incarnation: owner.incarnation };
-        // The member notices silence by itself.
+        // The member detects an unresponsive leader itself.
         self.member.handle_input(now, quota::member::Input::Leader { node: owner.id, term });
     }
 
-    /// This node's former life is over and what it held was taken back: calls that are up keep their channels in the new one,
-    /// calls that wait are refused.
+    /// Starts over after this node's previous incarnation ended and its quota was reclaimed. Active calls keep their
+    /// channels, and waiting calls are rejected.
     fn begin_anew(&mut self, cluster: &Cluster, now: Instant) {
         let (used, limits, policy) = (self.member.used(), self.member.limits(), self.policy);
         self.incarnation = cluster.incarnation();
@@ -161,8 +161,8 @@ impl Share {
         }
     }
 
-    /// Nothing while the node has no lease for a moment: what it holds may have been lent anew by now, or it is about to be sure of it
-    /// again, as when the tables get another leader.
+    /// Returns `None` while the lease is briefly lost. The quota may have been reallocated, or may soon be confirmed
+    /// again, as after a Raft leader change.
     fn try_acquire(&mut self, now: Instant) -> Option<Acquire> {
         match self.lease {
             Lease::Held => Some(self.member.try_acquire(now)),
@@ -171,7 +171,7 @@ impl Share {
         }
     }
 
-    /// Looks after the calls that wait for a lease.
+    /// Retries the calls that wait for a lease.
     fn unpark(&mut self, now: Instant) -> Todo {
         let mut todo = Todo::default();
         if self.lease == Lease::Lost {
@@ -180,7 +180,7 @@ impl Share {
         for (until, waiter) in std::mem::take(&mut self.parked) {
             match self.try_acquire(now) {
                 Some(Acquire::Taken) => todo.granted.push(waiter),
-                // They have waited together, and the rate lets them begin one after the other.
+                // These calls queued up together, so the CPS limit admits them one by one.
                 Some(Acquire::Refused(Refusal::Rate)) if now < until => self.parked.push((until, waiter)),
                 Some(Acquire::Refused(refusal)) => todo.denied.push((waiter, refusal)),
                 Some(Acquire::Ask(ticket)) => drop(self.waiting.insert(ticket, waiter)),
@@ -195,13 +195,13 @@ impl Share {
         self.member.poll_timeout().into_iter().chain(parked).min()
     }
 
-    /// When its trunk's actor has to look again; noted as what it will do.
+    /// Returns and records the next wake-up of the trunk's actor.
     pub(super) fn arm(&mut self, now: Instant) -> Option<Instant> {
         self.armed = self.next_look(now);
         self.armed
     }
 
-    /// What the member wants done.
+    /// Collects the quota member's effects.
     fn todo(&mut self, now: Instant) -> Todo {
         let mut todo = Todo::default();
         todo.denied.extend(self.refused.drain(..).map(|waiter| (waiter, Refusal::Leader)));
@@ -211,7 +211,7 @@ impl Share {
                 quota::member::Effect::Granted(ticket) => todo.granted.extend(self.waiting.remove(&ticket)),
                 quota::member::Effect::Denied(ticket, refusal) => {
                     let waited = self.waiting.remove(&ticket);
-                    // Nobody answers, and this node has no lease either: it waits for what becomes of that.
+                    // The leader does not reply and this node has no lease, so wait until the lease is settled.
                     if refusal == Refusal::Leader && self.lease != Lease::Held {
                         self.parked.extend(waited.map(|waiter| (now + MAX_WAIT, waiter)));
                         continue;
@@ -245,18 +245,19 @@ const fn refused(refusal: Refusal) -> Refused {
 }
 
 impl Trunks {
-    /// Takes a channel within the rate, here or from the trunk's leader: then `wait` makes whoever is told.
+    /// Acquires a channel within the CPS limit, locally or from the trunk's leader. In the latter case `wait` creates
+    /// the waiter to notify.
     pub(crate) fn acquire(&self, trunk: &Trunk, now: Instant, wait: impl FnOnce() -> Box<dyn Waiter>) -> Acquired {
         let gate = match self.current(trunk) {
             Some(gate) => gate,
-            // An account that has lost its limits keeps nobody from calling.
+            // An account whose limits were removed blocks no calls.
             None if pool_of(&trunk.name).is_some() => self.gate(trunk),
             None => return Acquired::Refused(Refused::Gone),
         };
         let lease = if Limits::of(trunk).is_none() { Lease::Held } else { self.cluster.lease(now) };
         let (acquired, todo) = gate.share(now, |share| {
             share.go_by(lease, &self.cluster);
-            // A lease is of this life: what a former one held must not be taken under it.
+            // The lease belongs to this incarnation and does not cover a previous one's quota.
             if lease == Lease::Held && share.incarnation != self.cluster.incarnation() {
                 share.follow(&trunk.name, &self.cluster, now);
             }
@@ -266,14 +267,14 @@ impl Trunks {
         acquired
     }
 
-    /// Counts a channel of a call that no limit may hold up or end: one that another node carried, or a call for help.
+    /// Counts a channel for a call that limits must not delay or end: a taken-over or emergency call.
     pub(crate) fn adopt(&self, trunk: &Trunk) {
         let (gate, now) = (self.gate(trunk), supervise::now().mono);
         let ((), todo) = gate.share(now, |share| share.member.adopt(now));
         gate.perform(self, todo);
     }
 
-    /// Gives a channel back.
+    /// Releases a channel.
     pub(crate) fn release(&self, name: &str) {
         let Some(gate) = self.known(name) else { return self.lines.release(name) };
         let now = supervise::now().mono;
@@ -281,7 +282,8 @@ impl Trunks {
         gate.perform(self, todo);
     }
 
-    /// The row of a trunk has changed: its limits hold here from now on, and for whoever asks this node for channels.
+    /// Applies a changed trunk row. Its limits now hold for local calls and for nodes that request channels from this
+    /// one.
     pub(super) fn resize(&self, gate: &Gate, trunk: &Trunk) -> Todo {
         let now = supervise::now().mono;
         let ((), todo) = gate.share(now, |share| share.resize(trunk, now));
@@ -290,11 +292,11 @@ impl Trunks {
         todo
     }
 
-    /// What another node says of a trunk; `false` if it cannot be read.
+    /// Handles a trunk message from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, body: &[u8]) -> bool {
         match Message::decode(body) {
             Some(Message::Request { trunk, request }) => {
-                // A leader that has no row of the trunk yet is asked again.
+                // If the leader does not have the trunk yet, the member retries.
                 if let Some(gate) = self.known(&trunk) {
                     gate.door.tell(Ask::Quota(request));
                 }
@@ -333,18 +335,18 @@ impl Trunks {
 }
 
 impl Gate {
-    /// Works on the share, and says what is to be done when its lock is free again.
+    /// Runs `work` on the share, and returns what to do after the lock is released.
     fn share<R>(&self, now: Instant, work: impl FnOnce(&mut Share) -> R) -> (R, Todo) {
         let mut share = self.share.lock();
         let result = work(&mut share);
         (result, share.todo(now))
     }
 
-    /// The leader has answered, or asks.
+    /// Handles a reply or query from the leader.
     fn answered(&self, trunks: &Trunks, version: u64, reply: Reply) {
         let (now, cluster) = (supervise::now().mono, &trunks.cluster);
-        // What this node holds is not known before the calls of the dead have found their nodes, nor before it knows of all that the
-        // leader knows to be dead: it is asked again.
+        // This node's usage is unknown until failed nodes' calls are redistributed and it knows of every failure that
+        // the leader does. The leader will ask again.
         let is_early = || version > cluster.replicated().version || trunks.kept.is_sharing_out(cluster, now);
         if matches!(reply.notice, quota::Notice::Ask { .. }) && is_early() {
             return;
@@ -353,13 +355,13 @@ impl Gate {
         self.perform(trunks, todo);
     }
 
-    /// Time has passed; answers when it matters again.
+    /// Handles timeouts and returns the next deadline.
     pub(super) fn tick(&self, trunks: &Trunks) -> Option<Instant> {
         let (now, cluster) = (supervise::now().mono, &trunks.cluster);
         let lease = cluster.lease(now);
         let (unparked, todo) = self.share(now, |share| {
             share.go_by(lease, cluster);
-            // As in `acquire`: what a former life held must not be taken under the lease of this one.
+            // As in `acquire`: this incarnation's lease does not cover a previous one's quota.
             if share.incarnation != cluster.incarnation() {
                 share.follow(&self.name, cluster, now);
             }
@@ -371,17 +373,17 @@ impl Gate {
         self.share.lock().arm(now)
     }
 
-    /// Whether this node leads may have changed.
+    /// Re-evaluates whether this node leads.
     pub(super) fn lead(&self, trunk: &Trunk, trunks: &Trunks) {
         self.leading.lock().follow(supervise::now().mono, trunk, &trunks.cluster, &trunks.fencings);
     }
 
-    /// A member asks the leader.
+    /// Passes a member's request to the leader.
     pub(super) fn asked(&self, request: quota::Request) {
         self.leading.lock().asked(supervise::now().mono, request);
     }
 
-    /// Does what the leader wants done, if this node leads; answers when it matters again.
+    /// Executes the leader's effects if this node leads. Returns the next deadline.
     pub(super) fn tick_leader(&self, trunks: &Trunks) -> Option<Instant> {
         let (replies, next) = self.leading.lock().settle(supervise::now().mono);
         for (to, reply) in replies {
@@ -396,7 +398,7 @@ impl Gate {
         next
     }
 
-    /// Does what the member wants done, with its lock free.
+    /// Executes the member's effects, without holding its lock.
     pub(super) fn perform(&self, trunks: &Trunks, todo: Todo) {
         for waiter in todo.granted {
             self.grant(trunks, waiter);
@@ -417,7 +419,8 @@ impl Gate {
         }
     }
 
-    /// Somebody who waited has a channel, unless the trunk has gone meanwhile. An account without a limit any more keeps nobody from calling.
+    /// Gives a waiter its channel, unless the trunk was removed meanwhile. An account whose limit was removed blocks no
+    /// calls.
     fn grant(&self, trunks: &Trunks, waiter: Waiting) {
         let is_there = pool_of(&self.name).is_some() || trunks.tables.load().limited(&self.name).is_some();
         if !is_there {

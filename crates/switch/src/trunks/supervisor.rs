@@ -1,4 +1,4 @@
-//! One actor a trunk: starts and stops them as the tables change, and starts one again that failed.
+//! Runs one actor per trunk: starts and stops them as the tables change, and restarts failed ones.
 
 use super::Trunks;
 use super::trunk_actor::{Ask, TrunkActor};
@@ -9,14 +9,14 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How soon a change of the tables reaches the actors, and the calls of other nodes that ask this one for channels. Calls of this node
-/// see it at once ([`super::Trunks::current`]).
+/// How soon a configuration change reaches the actors, and other nodes' calls that request channels from this one.
+/// Local calls see it immediately ([`super::Trunks::current`]).
 const FOLLOW: Duration = Duration::from_millis(50);
 
 struct Supervisor;
 
 enum Follow {
-    /// Look whether there is a new revision.
+    /// Check for a new revision.
     Look,
 }
 
@@ -64,14 +64,14 @@ impl Actor for Supervisor {
         tracing::error!(trunk = %name, reason = %why, "trunk actor failed, restarting");
         metrics::counter!("tandem_actor_restarts_total", "actor" => "trunk").increment(1);
         state.running.remove(&name);
-        // It starts again with the next look, so that a row that makes it fail does not keep a core busy.
+        // Restart on the next check, so that a row that crashes the actor does not cause a busy loop.
         state.revision = None;
         Ok(())
     }
 }
 
 impl State {
-    /// Makes the actors those of the tables.
+    /// Starts, updates and stops actors to match the tables.
     fn follow(&mut self, myself: &ActorRef<Follow>) -> Result<(), ActorProcessingErr> {
         let view = self.trunks.view();
         if self.revision == Some(view.revision) {
@@ -91,7 +91,7 @@ impl State {
                 Some((known, actor)) => {
                     *known = Arc::clone(trunk);
                     self.trunks.current(trunk);
-                    // One that has just failed is started anew with the new row.
+                    // An actor that has just failed is restarted with the new row.
                     let _ = actor.cast(Ask::Changed(Arc::clone(trunk)));
                 }
                 None => self.start(Arc::clone(trunk), myself)?,

@@ -1,5 +1,5 @@
-//! Why a gateway or a registrar fails, in the words that whoever is on call needs first: a name that does not resolve is somebody
-//! else's fault than a gateway that is silent.
+//! Why a gateway or registrar fails, in the terms an on-call operator needs first: a DNS failure and a silent gateway
+//! are for different people to fix.
 
 use crate::transport::resolver::Unresolved;
 use ::call::effect::Outcome;
@@ -7,14 +7,14 @@ use rustc_hash::FxHashMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// How it has last failed.
+/// The cause of the last failure.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Trouble {
     /// There is no address to send to.
     Unresolved(Unresolved),
     /// It answers with this code.
     Answers(u16),
-    /// It says nothing.
+    /// It does not respond.
     Silent,
     /// Nothing can be sent there.
     Unreachable,
@@ -23,7 +23,7 @@ pub enum Trouble {
 }
 
 impl Trouble {
-    /// What a call learnt of a gateway; nothing if that is well.
+    /// The failure that a call's outcome indicates, if any.
     pub(super) const fn of_call(outcome: Outcome) -> Option<Self> {
         match outcome {
             Outcome::Alive => None,
@@ -34,7 +34,7 @@ impl Trouble {
         }
     }
 
-    /// What it means for our registration.
+    /// Describes the failure as one of our registration.
     #[must_use]
     pub fn of_registration(self) -> String {
         match self {
@@ -58,16 +58,16 @@ impl fmt::Display for Trouble {
     }
 }
 
-/// The troubles of one trunk, as this node has them.
+/// The failures of one trunk, as seen by this node.
 #[derive(Debug, Default)]
 pub(crate) struct Troubles {
     gateways: FxHashMap<Arc<str>, Trouble>,
-    /// Why the carrier does not register us.
+    /// Why registration with the carrier fails.
     pub(super) registration: Option<Trouble>,
 }
 
 impl Troubles {
-    /// Notes how a gateway has last done; nothing if it was well.
+    /// Records a gateway's latest failure, or clears it with `None`.
     pub(super) fn note(&mut self, gateway: &Arc<str>, trouble: Option<Trouble>) {
         match trouble {
             Some(trouble) => drop(self.gateways.insert(Arc::clone(gateway), trouble)),

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
-/// What a trunk is asked.
+/// A message to a trunk's actor.
 pub(crate) enum Ask {
     /// Something may be due.
     Look,
@@ -23,15 +23,15 @@ pub(crate) enum Ask {
     Changed(Arc<Trunk>),
     /// A ping has ended.
     Pinged(Arc<str>, probe::Shown),
-    /// A REGISTER has ended; this is wrong if it has failed.
+    /// A REGISTER has completed. The [`Trouble`] applies only if it failed.
     Registered(registration::Answer, Trouble, Box<Credentials>),
     /// Members, shards or liveness have changed.
     Follow,
-    /// A member asks the leader of the trunk's limits.
+    /// A member's request to the leader of the trunk's limits.
     Quota(quota::Request),
 }
 
-/// How long the carrier may take to let us go.
+/// Timeout for unregistering from the carrier.
 const FAREWELL: Duration = Duration::from_millis(500);
 
 pub(super) struct TrunkActor;
@@ -109,8 +109,8 @@ impl Actor for TrunkActor {
 }
 
 impl State {
-    /// Begins, changes or ends our registration as the row says. One node holds it for all: a carrier that knew several of us
-    /// would ring all of them.
+    /// Starts, changes or ends our registration according to the row. Only one node registers, since the carrier would
+    /// fork calls to all registered nodes.
     fn configure(&mut self) {
         let row = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()).filter(|_| self.leads);
         self.registration = row.map(|row| Registration::new(row.expires, supervise::now().mono, chance::seed()));
@@ -118,7 +118,7 @@ impl State {
         self.gate.troubles.lock().registration = None;
     }
 
-    /// A registrar has answered or kept silent. Why it does not register us is said once for each reason.
+    /// Handles a registrar's response or timeout. Each failure reason is logged once.
     fn answered(&mut self, now: Instant, answer: registration::Answer, trouble: Trouble) {
         let Some(registration) = &mut self.registration else { return };
         let failures = registration.failures();
@@ -126,7 +126,7 @@ impl State {
         let now_wrong = match registration.failures() {
             0 => None,
             more if more > failures => Some(trouble),
-            // It is still being asked.
+            // The registration is still in progress.
             _ => return,
         };
         let before = std::mem::replace(&mut self.gate.troubles.lock().registration, now_wrong);
@@ -135,9 +135,9 @@ impl State {
         }
     }
 
-    /// Looks whether this node leads the trunk: lends its limits, and holds our registration with the carrier.
+    /// Checks whether this node leads the trunk, that is, allocates its quota and registers with the carrier.
     async fn follow(&mut self) {
-        // Its limits are those of the tables, which this actor may not have heard of yet.
+        // Use the limits from the tables, which may be newer than this actor's row.
         let row = self.trunks.view().limited(&self.trunk.name).map(Arc::clone);
         self.gate.lead(row.as_ref().unwrap_or(&self.trunk), &self.trunks);
         let cluster = &self.trunks.cluster;
@@ -146,7 +146,7 @@ impl State {
             return;
         }
         if !leads && cluster.holds_lease(supervise::now().mono) {
-            // The shard has moved. A node that is cut off says nothing: its binding runs out, or another replaces it.
+            // The shard has moved. A partitioned node does not unregister: its binding expires or is replaced.
             self.leave().await;
         }
         self.leads = leads;
@@ -162,7 +162,7 @@ impl State {
         }
     }
 
-    /// Performs what is due and sets the alarm for what comes next.
+    /// Performs due work and sets the timer for the next deadline.
     fn settle(&mut self, myself: &ActorRef<Ask>) {
         let now = supervise::now().mono;
         let next = [
@@ -226,7 +226,7 @@ impl State {
                     tokio::spawn(async move {
                         let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
                         if let registration::Answer::Accepted { .. } = answer {
-                            // Before the actor is asked: the next call may be here already.
+                            // Before notifying the actor, since the next call may already be arriving.
                             gate.guided(&trunks.cluster, credentials.way.clone());
                         }
                         let _ = myself.cast(Ask::Registered(answer, trouble, credentials));
@@ -241,7 +241,7 @@ impl State {
         registration.poll_timeout()
     }
 
-    /// Takes our binding back without insisting: a nonce that ran out is answered once more, and that is all.
+    /// Unregisters on a best-effort basis, retrying only once for an expired nonce.
     async fn leave(&mut self) {
         if self.gate.registered.lock().take().is_none() {
             return;

@@ -1,4 +1,4 @@
-//! What nodes say to each other about a trunk's limits.
+//! Inter-node messages about a trunk's limits.
 
 use crate::cluster::body;
 use ::trunk::quota::{Reply, Request};
@@ -14,30 +14,30 @@ pub(super) enum Message {
     Request {
         /// Which trunk.
         trunk: Name,
-        /// What a member says.
+        /// The member's request.
         request: Request,
     },
     /// From the trunk's leader.
     Reply {
         /// Which trunk.
         trunk: Name,
-        /// The version of the members and shards that it knows.
+        /// The leader's version of the members and shards.
         version: u64,
-        /// What it says.
+        /// The leader's reply.
         reply: Reply,
     },
-    /// From the node that has registered with the carrier; only to those who speak protocol 4.
+    /// The service route, from the node that registered with the carrier. Requires protocol 4.
     Way {
         /// Which trunk.
         trunk: Name,
-        /// The way that the carrier wants calls to take.
+        /// The carrier's service route, if any.
         way: Option<Box<str>>,
     },
-    /// How trunks have carried the calls of a node; only to those who speak protocol 5.
+    /// One node's trunk quality statistics. Requires protocol 5.
     Quality {
         /// Which node.
         node: u64,
-        /// What it has counted in the last minutes.
+        /// Its counts for the last few minutes.
         counts: Vec<Count>,
     },
 }
