@@ -269,7 +269,7 @@ impl Call {
     /// Returns the next effect to execute, in order.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         let mut effect = self.core.out.pop_front().or_else(|| self.core.media.poll_early());
-        if let Some(Effect::Steer(steer)) = &mut effect {
+        if let Some(Effect::UpdateMedia(steer)) = &mut effect {
             steer.host = self.core.host_of(steer.side);
         }
         if effect.is_none() {
@@ -316,7 +316,7 @@ impl Call {
     #[must_use]
     pub const fn is_set_up(&self) -> bool {
         match self.state {
-            State::Arriving | State::Paging(_) | State::Admitting(_) | State::Seizing(_) => false,
+            State::Arriving | State::PagerMessage(_) | State::Admitting(_) | State::Seizing(_) => false,
             State::Anchoring(_) | State::Trying(_) => false,
             State::Answering(_) | State::Connected(_) | State::Transferring(_) => true,
             State::Clearing(_) | State::Over => true,

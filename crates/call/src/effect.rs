@@ -32,7 +32,7 @@ pub enum Effect {
     },
     /// Acquire a channel of the ingress trunk, within its CPS limit, or of the calling SIP user. Answered by
     /// [`crate::Input::Admitted`].
-    Admit {
+    AcquireIngress {
         /// The trunk or SIP user.
         from: Target,
     },
@@ -42,7 +42,7 @@ pub enum Effect {
     /// [`crate::Input::DeliveryChecked`].
     CheckDelivery(Delivery),
     /// Acquire an egress channel for an attempt and resolve its next hops. Answered by [`crate::Input::Seized`].
-    Seize {
+    AcquireEgress {
         /// The attempt number.
         attempt: u32,
         /// Trunk, registered trunk or user.
@@ -50,7 +50,7 @@ pub enum Effect {
         /// Seed for the weighted shuffle.
         seed: u64,
         /// How the attempt relates to the call's other attempts.
-        urge: Urge,
+        urge: AttemptFlags,
         /// The credit that the paying account must have. Otherwise the result is [`crate::input::Refused::Credit`].
         wants: Option<Reservation>,
     },
@@ -64,14 +64,14 @@ pub enum Effect {
     },
     /// Watch the registrations of a party that does not respond, at any node. [`crate::Input::Returned`] reports a flow
     /// that was not tried yet. Nothing is reported if there is none within [`Absent::patience`].
-    Seek(Box<Absent>),
+    AwaitReconnect(Box<Absent>),
     /// Release the ingress channel.
-    Leave {
+    ReleaseIngress {
         /// The trunk or SIP user.
         from: Target,
     },
     /// Release an attempt's egress channel.
-    Surrender {
+    ReleaseEgress {
         /// The target on which it was acquired.
         target: Target,
     },
@@ -91,7 +91,7 @@ pub enum Effect {
         ports: Wanted,
     },
     /// Configure the relay for one side of one stream.
-    Steer(Box<Steer>),
+    UpdateMedia(Box<Steer>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
     /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
@@ -136,7 +136,7 @@ pub struct Reservation {
 
 /// Flags that describe how an attempt relates to the other attempts of its call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Urge {
+pub struct AttemptFlags {
     /// Other attempts remain, so a trunk known to be unavailable is skipped with [`crate::input::Refused::Down`].
     pub has_others: bool,
     /// An emergency call: trunk limits do not apply, and gateways marked as down are tried too.

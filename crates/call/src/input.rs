@@ -21,11 +21,11 @@ pub enum Input {
         /// The flow on which it arrived.
         flow: Flow,
     },
-    /// Answers [`crate::Effect::Admit`].
+    /// Answers [`crate::Effect::AcquireIngress`].
     Admitted(Result<(), Refused>),
     /// Answers [`crate::Effect::CheckDelivery`] with the caller, if the delivery is confirmed.
     DeliveryChecked(Option<model::E164>),
-    /// Answers [`crate::Effect::Seize`].
+    /// Answers [`crate::Effect::AcquireEgress`].
     Seized {
         /// The attempt number.
         attempt: u32,
@@ -100,7 +100,7 @@ pub enum Input {
         /// The cause, if TLS failed.
         tls: Option<sip::TlsFault>,
     },
-    /// Answers [`crate::Effect::Seek`].
+    /// Answers [`crate::Effect::AwaitReconnect`].
     Returned {
         /// The mark of the waiting request.
         mark: u32,

@@ -29,7 +29,7 @@ impl Call {
     #[must_use]
     pub fn lines(&self) -> Lines {
         match &self.state {
-            State::Arriving | State::Paging(_) | State::Clearing(_) | State::Over => Lines::new(),
+            State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => Lines::new(),
             State::Admitting(_) => self.calling(None),
             State::Seizing(state) => self.calling(Some(&state.attempt)),
             State::Anchoring(state) => self.calling(Some(&state.attempt)),

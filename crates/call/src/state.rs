@@ -16,7 +16,7 @@ pub(crate) use admitting::Admitting;
 pub(crate) use anchoring::Anchoring;
 pub(crate) use answering::Answering;
 pub(crate) use clearing::Clearing;
-pub(crate) use paging::Paging;
+pub(crate) use paging::PagerMessage;
 pub(crate) use seizing::Seizing;
 pub(crate) use transferring::Transferring;
 pub(crate) use trying::Trying;
@@ -34,7 +34,7 @@ pub(crate) enum State {
     /// No request has been received yet.
     Arriving,
     /// An out-of-dialog MESSAGE is being forwarded. It does not create a call.
-    Paging(Box<Paging>),
+    PagerMessage(Box<PagerMessage>),
     /// Waiting for the ingress channel.
     Admitting(Admitting),
     /// Waiting for an attempt's egress channel.
@@ -60,7 +60,7 @@ impl State {
     pub(crate) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> Self {
         match self {
             Self::Arriving => arriving::on_event(core, env, event),
-            Self::Paging(state) => state.on_event(core, env, event),
+            Self::PagerMessage(state) => state.on_event(core, env, event),
             Self::Admitting(state) => state.on_event(core, env, event),
             Self::Seizing(state) => state.on_event(core, env, event),
             Self::Anchoring(state) => state.on_event(core, env, event),
@@ -85,7 +85,7 @@ impl State {
             Self::Connected(call) => Some(call),
             Self::Transferring(state) => Some(state.call()),
             Self::Arriving
-            | Self::Paging(_)
+            | Self::PagerMessage(_)
             | Self::Admitting(_)
             | Self::Seizing(_)
             | Self::Anchoring(_)
@@ -108,7 +108,7 @@ impl State {
             Self::Connected(call) => Some(call),
             Self::Transferring(state) => Some(state.call_mut()),
             Self::Arriving
-            | Self::Paging(_)
+            | Self::PagerMessage(_)
             | Self::Admitting(_)
             | Self::Seizing(_)
             | Self::Anchoring(_)
@@ -122,7 +122,7 @@ impl State {
     pub(crate) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         match self {
             Self::Arriving | Self::Over => None,
-            Self::Paging(state) => Some(state.until),
+            Self::PagerMessage(state) => Some(state.until),
             Self::Admitting(state) => Some(state.until),
             Self::Seizing(state) => Some(state.until),
             Self::Anchoring(state) => Some(state.until),

@@ -1,6 +1,6 @@
 //! Streams uploaded files to the importer and tracks each import's progress.
 //!
-//! The console only moves bytes and keeps counters; the [`Switchboard`](crate::Switchboard) interprets the rows. A file
+//! The console only moves bytes and keeps counters; the [`ControlPlane`](crate::ControlPlane) interprets the rows. A file
 //! is never buffered whole: chunks wait in a short queue, which applies backpressure to the sender.
 
 use crate::api;

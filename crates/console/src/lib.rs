@@ -1,7 +1,7 @@
 //! The HTTP server: the REST API under `/api/v1`, `/metrics`, `/healthz` and `/readyz`.
 //!
 //! It contains no switch logic. It accesses the tables through [`tables::Handle`], and live state through a
-//! [`Switchboard`] that the composition root implements. It never accesses a call directly, and no call ever waits for
+//! [`ControlPlane`] that the composition root implements. It never accesses a call directly, and no call ever waits for
 //! it.
 
 mod accounts;
@@ -36,7 +36,7 @@ pub use memory::{address_space, upload_memory};
 pub use problem::Problem;
 pub use recorder::Recorder;
 pub use sample::Sample;
-pub use server::{Access, Console, Listener, Opening, Options};
+pub use server::{Access, Console, Listener, Options, PendingServer};
 pub use simulate::{Past, span_ms};
-pub use switchboard::{Answer, Switchboard};
+pub use switchboard::{Answer, ControlPlane};
 pub use time::{parse_time, show_time};

@@ -11,7 +11,7 @@ use crate::auth::{Guard, Scope};
 use crate::imports::Imports;
 use crate::problem::Problem;
 use crate::recorder::Recorder;
-use crate::switchboard::Switchboard;
+use crate::switchboard::ControlPlane;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Request, State};
@@ -40,8 +40,8 @@ pub(crate) const PATIENCE_IMPORT: Duration = Duration::from_secs(900);
 
 /// The state shared by all handlers.
 #[derive(Clone)]
-pub(crate) struct Desk {
-    pub(crate) board: Arc<dyn Switchboard>,
+pub(crate) struct AppState {
+    pub(crate) board: Arc<dyn ControlPlane>,
     pub(crate) tables: ::tables::Handle,
     pub(crate) recorder: Recorder,
     pub(crate) guard: Arc<Guard>,
@@ -63,11 +63,11 @@ pub(crate) struct Route {
     pub(crate) answer: Option<&'static str>,
     patience: Duration,
     body_max: usize,
-    handler: fn() -> MethodRouter<Desk>,
+    handler: fn() -> MethodRouter<AppState>,
 }
 
 impl Route {
-    const fn get(path: &'static str, summary: &'static str, handler: fn() -> MethodRouter<Desk>) -> Self {
+    const fn get(path: &'static str, summary: &'static str, handler: fn() -> MethodRouter<AppState>) -> Self {
         Self {
             method: "get",
             path,
@@ -106,7 +106,7 @@ async fn openapi() -> impl IntoResponse {
 }
 
 /// Builds the router for all routes.
-pub(crate) fn router(desk: Desk) -> Router {
+pub(crate) fn router(desk: AppState) -> Router {
     let mut router = Router::new();
     for route in routes() {
         let Route { scope, patience, body_max, .. } = route;

@@ -7,8 +7,8 @@ use crate::https::{Https, Tls};
 use crate::imports::Imports;
 use crate::problem::Problem;
 use crate::recorder::Recorder;
-use crate::routes::{ALIVE, Desk, PATIENCE_IMPORT, router};
-use crate::switchboard::Switchboard;
+use crate::routes::{ALIVE, AppState, PATIENCE_IMPORT, router};
+use crate::switchboard::ControlPlane;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::Request;
@@ -122,7 +122,7 @@ impl Listener {
 
     /// Creates a console that serves all routes on this port.
     #[must_use]
-    pub fn console(self, board: Arc<dyn Switchboard>, tables: tables::Handle, recorder: Recorder) -> Console {
+    pub fn console(self, board: Arc<dyn ControlPlane>, tables: tables::Handle, recorder: Recorder) -> Console {
         let (console, opening) = self.early(recorder);
         opening.open(board, tables);
         console
@@ -131,31 +131,31 @@ impl Listener {
     /// Creates a console that answers liveness checks at once, while API requests wait until the node is up. The node
     /// may have to wait for its cluster, and must not be killed meanwhile.
     #[must_use]
-    pub fn early(self, recorder: Recorder) -> (Console, Opening) {
+    pub fn early(self, recorder: Recorder) -> (Console, PendingServer) {
         let Self { listener, listen, access: Access { guard, https } } = self;
         if guard.is_open() {
             tracing::warn!(%listen, "http: no token is set, so every local user has full access to the API");
         }
         let (opened, open) = watch::channel(None);
-        let opening = Opening { opened, recorder: recorder.clone(), guard };
+        let opening = PendingServer { opened, recorder: recorder.clone(), guard };
         let front = Front { open, https, requests: Arc::new(Semaphore::new(REQUESTS)) };
         (Console { listener, listen, front, recorder }, opening)
     }
 }
 
 /// The handle that enables the full API on an early console.
-pub struct Opening {
+pub struct PendingServer {
     opened: watch::Sender<Option<Router>>,
     recorder: Recorder,
     guard: Arc<Guard>,
 }
 
-impl Opening {
+impl PendingServer {
     /// Starts serving all routes.
-    pub fn open(self, board: Arc<dyn Switchboard>, tables: tables::Handle) {
+    pub fn open(self, board: Arc<dyn ControlPlane>, tables: tables::Handle) {
         let Self { opened, recorder, guard } = self;
         // Sending fails only if the console has already stopped.
-        let _ = opened.send(Some(router(Desk { board, tables, recorder, guard, imports: Imports::default() })));
+        let _ = opened.send(Some(router(AppState { board, tables, recorder, guard, imports: Imports::default() })));
     }
 }
 

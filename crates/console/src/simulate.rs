@@ -2,7 +2,7 @@
 
 use crate::api::{Cdr, CdrFilter};
 use crate::problem::Problem;
-use crate::switchboard::Switchboard;
+use crate::switchboard::ControlPlane;
 use crate::time::{now, show_time};
 use clock::Wall;
 use routing::plan::{Made, Tried};
@@ -47,7 +47,7 @@ impl Past {
     /// # Errors
     /// Fails if the span is invalid, the request is not a dry run, or the CDRs cannot be read.
     pub(crate) async fn asked(
-        board: &dyn Switchboard,
+        board: &dyn ControlPlane,
         span: Option<&str>,
         dry_run: bool,
     ) -> Result<Option<Self>, Problem> {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
 
 /// The cluster's live state, as queried from one node. Results list the nodes that did not respond.
-pub trait Switchboard: Send + Sync + 'static {
+pub trait ControlPlane: Send + Sync + 'static {
     /// Checks whether the node accepts calls.
     ///
     /// # Errors
@@ -30,7 +30,7 @@ pub trait Switchboard: Send + Sync + 'static {
     /// Fails if a node that could have it does not respond.
     fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>>;
 
-    /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`Switchboard::call`].
+    /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`ControlPlane::call`].
     fn hangup(&self, id: String) -> Answer<'_, bool>;
 
     /// The state of every trunk, sorted by name.
@@ -41,7 +41,7 @@ pub trait Switchboard: Send + Sync + 'static {
         Arc::default()
     }
 
-    /// Like [`Switchboard::trunks`], from this node's state only.
+    /// Like [`ControlPlane::trunks`], from this node's state only.
     fn own_trunks(&self) -> Answer<'_, api::Trunks> {
         self.trunks()
     }

@@ -44,7 +44,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::Duration;
-use supervise::Door;
+use supervise::ActorHandle;
 
 /// The group sync interval: how far the disk may lag behind the log.
 const GROUP: Duration = Duration::from_millis(50);
@@ -79,7 +79,7 @@ pub struct Options {
 pub struct Handle {
     outbox: Arc<Outbox>,
     file_every: Duration,
-    door: Door<Tick>,
+    door: ActorHandle<Tick>,
     /// Whether a removed node's CDRs are being taken over.
     is_inheriting: Arc<AtomicBool>,
     /// Progress of posting to the ledger.
@@ -114,7 +114,13 @@ impl Handle {
                 "cdr: calls were active when the process died; closing their CDRs unless another node took them over"
             );
         }
-        Ok(Self { outbox, file_every, door: Door::default(), is_inheriting: Arc::default(), booking: Arc::default() })
+        Ok(Self {
+            outbox,
+            file_every,
+            door: ActorHandle::default(),
+            is_inheriting: Arc::default(),
+            booking: Arc::default(),
+        })
     }
 
     /// Stores a CDR, which survives a process crash once this returns. If the disk write fails, the CDR is buffered

@@ -6,21 +6,21 @@ use std::sync::Arc;
 
 /// A shared handle that always refers to an actor's current instance. The actor registers itself with `open` when it
 /// starts.
-pub struct Door<M: Message>(Arc<ArcSwapOption<ActorRef<M>>>);
+pub struct ActorHandle<M: Message>(Arc<ArcSwapOption<ActorRef<M>>>);
 
-impl<M: Message> Clone for Door<M> {
+impl<M: Message> Clone for ActorHandle<M> {
     fn clone(&self) -> Self {
         Self(Arc::clone(&self.0))
     }
 }
 
-impl<M: Message> Default for Door<M> {
+impl<M: Message> Default for ActorHandle<M> {
     fn default() -> Self {
         Self(Arc::new(ArcSwapOption::empty()))
     }
 }
 
-impl<M: Message> Door<M> {
+impl<M: Message> ActorHandle<M> {
     /// From now on messages go to `actor`.
     pub fn open(&self, actor: ActorRef<M>) {
         self.0.store(Some(Arc::new(actor)));

@@ -4,14 +4,14 @@
 //! [`Strategy`]. After more than [`INTENSITY`] restarts within [`WINDOW`], the supervisor itself fails and escalates to
 //! its own supervisor. The root supervisor ends the process, which systemd restarts.
 //!
-//! A [`Task`] is a background loop owned by an actor, and [`tasked`] creates an actor that only runs one. A [`Door`] is
+//! A [`Task`] is a background loop owned by an actor, and [`tasked`] creates an actor that only runs one. An [`ActorHandle`] is
 //! a handle to an actor that may be restarted.
 
 mod door;
 mod now;
 mod task;
 
-pub use door::Door;
+pub use door::ActorHandle;
 pub use now::{now, see_clocks_through};
 pub use task::{Task, Work, tasked};
 

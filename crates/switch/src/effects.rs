@@ -17,7 +17,7 @@ use crate::registrations::{self, Registrar, trunk_aor, user_aor};
 use crate::transport::{Sender, Sent};
 use crate::trunks::{self, Acquired, Trunks, Waiter};
 use ::call::effect::Delivery;
-use ::call::effect::{Absent, Direction, Event, Reservation, Urge};
+use ::call::effect::{Absent, AttemptFlags, Direction, Event, Reservation};
 use ::call::input::Refused;
 use ::call::record::Record;
 use ::call::{CallId, Effect, Input};
@@ -63,7 +63,7 @@ pub(crate) enum Purpose {
         /// The seed for shuffling gateways.
         seed: u64,
         /// The attempt's flags: emergency, and whether other attempts remain.
-        urge: Urge,
+        urge: AttemptFlags,
         /// The credit to reserve from the payer.
         wants: Option<Reservation>,
     },
@@ -140,24 +140,24 @@ impl CallEffects {
     ) -> Performed {
         match effect {
             Effect::Send { bytes, to, mark, outline } => self.send(id, trace, now, (bytes, outline), &to, mark),
-            Effect::Admit { from } => match me(slot, actor) {
+            Effect::AcquireIngress { from } => match me(slot, actor) {
                 Some(me) => self.admit(&me, &from, now),
                 None => Performed::Answer(Input::Admitted(Err(Refused::Gone))),
             },
-            Effect::Seize { attempt, target, seed, urge, wants } => match me(slot, actor) {
+            Effect::AcquireEgress { attempt, target, seed, urge, wants } => match me(slot, actor) {
                 Some(me) => self.seize(&me, now, Purpose::Seize { attempt, target, seed, urge, wants }),
                 None => Performed::Answer(Input::Seized { attempt, result: Err(Refused::Gone) }),
             },
             Effect::Delivered(delivery) => self.done(|| self.deliveries.remember(now.mono, delivery)),
             Effect::CheckDelivery(delivery) => self.check_delivery(me(slot, actor), now, delivery),
             Effect::Reserve { attempt, wants } => self.reserve(slot, me(slot, actor), attempt, &wants),
-            Effect::Seek(absent) => self.done(|| {
+            Effect::AwaitReconnect(absent) => self.done(|| {
                 if let Some(me) = me(slot, actor) {
                     self.seek(me, *absent);
                 }
             }),
-            Effect::Leave { from } => self.done(|| self.leave(slot, &from, true)),
-            Effect::Surrender { target } => self.done(|| self.leave(slot, &target, false)),
+            Effect::ReleaseIngress { from } => self.done(|| self.leave(slot, &from, true)),
+            Effect::ReleaseEgress { target } => self.done(|| self.leave(slot, &target, false)),
             Effect::Outcome { trunk, gateway, outcome } => {
                 self.traces.learnt(trace, now, (&trunk, &gateway), outcome);
                 self.done(|| self.trunks.outcome(&trunk, &gateway, outcome, now.mono))
@@ -167,7 +167,7 @@ impl CallEffects {
                 let given = me(slot, actor).and_then(|me| self.media.anchor(&me, &ports, tap));
                 Performed::Answer(Input::Anchored(given))
             }
-            Effect::Steer(steer) => self.done(|| self.media.steer(slot, &steer)),
+            Effect::UpdateMedia(steer) => self.done(|| self.media.steer(slot, &steer)),
             Effect::FreeMedia => match self.media.free(slot) {
                 // The result follows when the worker has closed the session.
                 true => Performed::Done,

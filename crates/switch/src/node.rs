@@ -92,9 +92,9 @@ pub struct Surroundings {
 #[derive(Clone, Debug, Default)]
 pub struct Shelves {
     /// The tables.
-    pub tables: tables::Shelf,
+    pub tables: tables::MemoryStore,
     /// The CDRs.
-    pub records: cdr::Shelf,
+    pub records: cdr::MemoryStore,
 }
 
 impl Default for Surroundings {
@@ -270,7 +270,7 @@ impl Others {
     async fn open(options: &Options, locals: &Locals, receiver: &Arc<ParcelReceiver>) -> Result<Self, Error> {
         let Surroundings { net, shelves, seed } = &options.surroundings;
         let storage = match shelves {
-            Some(shelves) => tables::Storage::Shelf(shelves.tables.clone()),
+            Some(shelves) => tables::Storage::MemoryStore(shelves.tables.clone()),
             None => tables::Storage::Disk(options.data_dir.join("tables")),
         };
         let mesh = options.mesh.clone().map(|options| Mesh::new(surrounded(options, locals, net))).transpose()?;

@@ -26,7 +26,7 @@ use crate::contexts::Contexts;
 use crate::error::Error;
 use crate::guesses::{Guess, Guesses};
 use crate::outlet::Outlet;
-use crate::supervise::{Child, Door, Plan, Strategy};
+use crate::supervise::{ActorHandle, Child, Plan, Strategy};
 use crate::{chance, counters};
 use bytes::Bytes;
 pub use contacts::{Address, Contacts, Listed};
@@ -82,7 +82,7 @@ impl Registrar {
 #[derive(Clone)]
 pub struct Registrations {
     registrar: Arc<Registrar>,
-    doors: Arc<Vec<(Door<Ask>, Arc<AtomicUsize>)>>,
+    doors: Arc<Vec<(ActorHandle<Ask>, Arc<AtomicUsize>)>>,
     keeper: Arc<Keeper>,
     waiting: Arc<Waiting>,
     connections: Arc<connections::Connections>,

@@ -19,7 +19,7 @@ use crate::clients::Clients;
 use crate::cluster::Cluster;
 use crate::hops::{self, Hops};
 use crate::replication::store::Store;
-use crate::supervise::Door;
+use crate::supervise::ActorHandle;
 use crate::transport::resolver::{Resolver, Unresolved};
 use ::call::effect::{Event, Outcome};
 use ::call::input::Refused;
@@ -61,7 +61,7 @@ pub(crate) struct Gate {
     pub(crate) gateways: Mutex<GatewaySet>,
     pub(crate) troubles: Mutex<Troubles>,
     pub(crate) figures: Figures,
-    pub(crate) door: Door<Ask>,
+    pub(crate) door: ActorHandle<Ask>,
     /// Since when we have been registered with the carrier, if we are.
     pub(crate) registered: Mutex<Option<Instant>>,
     /// The carrier's service route for calls, as a Route header value.
@@ -177,7 +177,7 @@ impl Trunks {
             troubles: Mutex::default(),
             // An account has no call metrics; its trunks do.
             figures: Figures::new(if pool_of(&trunk.name).is_some() { "" } else { &trunk.name }),
-            door: Door::default(),
+            door: ActorHandle::default(),
             registered: Mutex::new(None),
             way: Mutex::new(None),
             followed: Followed::default(),

@@ -51,7 +51,7 @@ pub use priority::{LowPriority, give_way};
 pub use proposal::{Applied, Apply, Proposal, Signature};
 pub use raft::NO_VOTE;
 pub use shared::Message;
-pub use store::Shelf;
+pub use store::MemoryStore;
 pub use transport::{Alone, Answering, RaftCall, Transport, Unreachable};
 
 use placement::{Liveness, Member, PROTOCOL};
@@ -65,7 +65,7 @@ pub enum Storage {
     /// In memory, without a thread of its own, and gone with the node: for tests.
     Memory,
     /// The same, and there again when the node comes back: for simulations of crashes.
-    Shelf(Shelf),
+    MemoryStore(MemoryStore),
 }
 
 impl Storage {

@@ -15,7 +15,7 @@ pub(crate) use batch::{Batch, Family};
 pub(crate) use engine::Engine;
 pub(crate) use load::{count, load};
 pub(crate) use revision::put_revision;
-pub use shelf::Shelf;
+pub use shelf::MemoryStore;
 
 use crate::content::Sum;
 use crate::error::Error;

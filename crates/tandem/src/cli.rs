@@ -24,7 +24,7 @@ pub(crate) struct Cli {
 
 /// How a client finds a node.
 #[derive(Args, Clone)]
-pub(crate) struct Reach {
+pub(crate) struct ClientArgs {
     /// URL of a node's HTTP API.
     #[arg(long, env = "TANDEM_NODE", default_value = "http://127.0.0.1:8060", global = true, value_name = "URL")]
     node: String,
@@ -39,7 +39,7 @@ pub(crate) struct Reach {
     json: bool,
 }
 
-impl Reach {
+impl ClientArgs {
     pub(crate) fn client(&self) -> Client {
         Client::new(&self.node, self.ca.as_ref(), self.token.as_deref(), self.json)
     }
@@ -54,13 +54,13 @@ enum Command {
     /// Apply TOML files to the configuration tables as one atomic revision.
     Apply(ApplyArguments),
     /// Print the tables as TOML.
-    Export(Reach),
+    Export(ClientArgs),
     /// List table revisions, or show the changes of one.
     History {
         /// The revision to show.
         revision: Option<u64>,
         #[command(flatten)]
-        reach: Reach,
+        reach: ClientArgs,
     },
     /// Roll the tables back to a revision, or undo a single revision.
     Rollback(client::tables::Rollback),
@@ -73,33 +73,33 @@ enum Command {
         #[command(flatten)]
         list: client::lists::Which,
         #[command(flatten)]
-        reach: Reach,
+        reach: ClientArgs,
     },
     /// List trunks with their channels and gateway status.
-    Trunks(Reach),
+    Trunks(ClientArgs),
     /// List account balances and today's spend, or manage payments.
     Accounts {
         #[command(subcommand)]
         what: Option<client::accounts::What>,
         #[command(flatten)]
-        reach: Reach,
+        reach: ClientArgs,
     },
     /// List DIDs and their destinations.
     Numbers {
         #[command(flatten)]
         most: client::lists::Most,
         #[command(flatten)]
-        reach: Reach,
+        reach: ClientArgs,
     },
     /// List registered phones and PBXs.
     Registrations {
         #[command(flatten)]
         most: client::lists::Most,
         #[command(flatten)]
-        reach: Reach,
+        reach: ClientArgs,
     },
     /// List the cluster's nodes.
-    Nodes(Reach),
+    Nodes(ClientArgs),
     /// Show a live view of nodes, trunks and calls.
     Top(top::Arguments),
     /// Show cluster status and manage nodes.
@@ -107,14 +107,14 @@ enum Command {
         #[command(subcommand)]
         what: Cluster,
         #[command(flatten)]
-        reach: Reach,
+        reach: ClientArgs,
     },
     /// Write a backup of all tables, including secrets.
     Backup {
         /// The output file. It must not exist yet.
         file: PathBuf,
         #[command(flatten)]
-        reach: Reach,
+        reach: ClientArgs,
     },
     /// Validate a backup and restore it as one atomic revision.
     Restore(client::backup::Restore),
@@ -214,7 +214,7 @@ pub(crate) struct ApplyArguments {
     pub comment: String,
     /// How to reach the node.
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ClientArgs,
 }
 
 /// The command line definition, with an example in each command's help.

@@ -18,7 +18,7 @@ mod spending;
 use crate::accounts;
 use crate::machine::Machine;
 use console::api;
-use console::{Answer, Import, Problem, Sample, Switchboard};
+use console::{Answer, ControlPlane, Import, Problem, Sample};
 use local::{Local, parse};
 use model::Destination;
 use peers::{Heard, Peers, pages};
@@ -134,7 +134,7 @@ fn certain(id: &str, holders: &[NodeId], silent: Vec<(NodeId, api::Missing)>) ->
     }
 }
 
-impl Switchboard for Board {
+impl ControlPlane for Board {
     fn quality(&self) -> Arc<routing::Quality> {
         Arc::clone(&self.parts.trunks.quality)
     }

@@ -11,7 +11,7 @@ mod rates;
 mod screen;
 mod view;
 
-use crate::cli::Reach;
+use crate::cli::ClientArgs;
 use crate::logging::say;
 use anyhow::bail;
 use ask::Asker;
@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(40..=400), value_name = "N")]
     columns: u16,
     #[command(flatten)]
-    reach: Reach,
+    reach: ClientArgs,
 }
 
 /// How soon a key is heard and an answer shown.

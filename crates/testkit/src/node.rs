@@ -5,7 +5,7 @@ mod failover;
 use crate::net::Net;
 use crate::wire::Wire;
 use bytes::Bytes;
-use call::effect::{Event, Moved, Outcome, Point, Port, Reservation, Stage, Steer, Urge, Wanted};
+use call::effect::{AttemptFlags, Event, Moved, Outcome, Point, Port, Reservation, Stage, Steer, Wanted};
 use call::input::{Hop, Refused};
 use call::record::{Record, Row};
 use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, Locals, Settings};
@@ -390,14 +390,14 @@ impl Node {
     fn perform_one(&mut self, now: Now, net: &mut Net, effect: Effect, ended: &mut bool) -> Option<Input> {
         match effect {
             Effect::Send { bytes, to, mark, outline } => self.transmit(now, net, (bytes, outline), to, mark),
-            Effect::Admit { .. } => Some(Input::Admitted(match self.policy.admit {
+            Effect::AcquireIngress { .. } => Some(Input::Admitted(match self.policy.admit {
                 Some(refused) => Err(refused),
                 None => {
                     self.books.admitted += 1;
                     Ok(())
                 }
             })),
-            Effect::Seize { attempt, target, urge, wants, .. } => {
+            Effect::AcquireEgress { attempt, target, urge, wants, .. } => {
                 let has_credit = |wants: &Reservation| self.policy.credit.is_none_or(|credit| wants.least <= credit);
                 let is_paid = wants.as_ref().is_none_or(has_credit);
                 let result = if is_paid { self.seize(&target, urge) } else { Err(Refused::Credit) };
@@ -405,12 +405,12 @@ impl Node {
                 Some(Input::Seized { attempt, result })
             }
             Effect::Reserve { attempt, wants } => Some(Input::Reserved { attempt, total: self.reserve(&wants) }),
-            Effect::Seek(absent) => self.returned(absent.mark),
-            Effect::Leave { .. } => {
+            Effect::AwaitReconnect(absent) => self.returned(absent.mark),
+            Effect::ReleaseIngress { .. } => {
                 self.books.admitted -= 1;
                 None
             }
-            Effect::Surrender { target } => {
+            Effect::ReleaseEgress { target } => {
                 self.books.seized -= i64::from(is_counted(&target));
                 None
             }
@@ -423,7 +423,7 @@ impl Node {
                 self.books.anchored += i64::from(ports.iter().flatten().all(|port| port.held.is_none()));
                 Some(Input::Anchored(Some(self.anchor(&ports))))
             }
-            Effect::Steer(steer) => {
+            Effect::UpdateMedia(steer) => {
                 self.steer(*steer);
                 None
             }
@@ -573,7 +573,7 @@ impl Node {
         if hops.is_empty() { Err(Refused::NotRegistered) } else { Ok(hops) }
     }
 
-    fn seize(&self, target: &Target, urge: Urge) -> Result<SmallVec<[Hop; 1]>, Refused> {
+    fn seize(&self, target: &Target, urge: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
         let trunk = match target {
             Target::Trunk(trunk) => trunk,
             Target::Registered(_) | Target::User(_) => return self.registered(),

@@ -33,7 +33,7 @@ pub use socket::may_be_cut;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
-use supervise::{Child, Door, Plan, Strategy};
+use supervise::{ActorHandle, Child, Plan, Strategy};
 pub use system::System;
 use tls::{Certificates, Names};
 use tokio::sync::{Semaphore, broadcast};
@@ -118,7 +118,7 @@ pub struct Transports {
     /// Of all but UDP.
     listeners: Vec<stream::Listener>,
     connections: Connections,
-    streams: Door<stream::Spawn>,
+    streams: ActorHandle<stream::Spawn>,
     tls: Option<Certificates>,
     /// Each handshake of TLS costs what a hundred messages do.
     handshakes: Gate,
@@ -155,7 +155,7 @@ impl Transports {
             udp,
             listeners,
             connections: Connections::default(),
-            streams: Door::default(),
+            streams: ActorHandle::default(),
             tls: options.certificates.clone(),
             handshakes: Gate::default(),
             signing: Semaphore::new((options.workers / 2).max(1)),

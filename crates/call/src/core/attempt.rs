@@ -3,7 +3,7 @@
 use crate::context::Env;
 use crate::core::credentials::{Credentials, Headers};
 use crate::core::encryption::{Unfit, is_read};
-use crate::effect::Urge;
+use crate::effect::AttemptFlags;
 use crate::identity::source::Source;
 use crate::input::{Hop, Refused};
 use crate::media::Way;
@@ -102,7 +102,7 @@ pub(crate) struct Try {
     /// The caller has received ringing or an announcement.
     pub(crate) rang: bool,
     /// Flags that relate this attempt to the remaining ones.
-    pub(crate) urge: Urge,
+    pub(crate) urge: AttemptFlags,
     /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
     pub(crate) caller_out: Arc<str>,
@@ -165,7 +165,7 @@ impl Try {
             since,
             ringing: None,
             rang: false,
-            urge: Urge::default(),
+            urge: AttemptFlags::default(),
             is_counted: false,
             caller_out: Arc::default(),
             called_out: Arc::default(),

@@ -24,7 +24,7 @@ const ABSENCE: Duration = Duration::from_secs(90);
 const BYE_ABSENCE: Duration = Duration::from_secs(140);
 /// The shortest and longest interval between two rounds of copies.
 const INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
-/// How long one [`Effect::Seek`] watches the registrar. It is repeated while the request is unanswered.
+/// How long one [`Effect::AwaitReconnect`] watches the registrar. It is repeated while the request is unanswered.
 const SEARCH: Duration = Duration::from_secs(8);
 /// Flows that one request is sent over.
 const MAX_FLOWS: usize = 8;
@@ -130,7 +130,14 @@ impl Core {
         let Ok(request) = Message::parse(request) else { return false };
         recovery.searches_until = now + SEARCH;
         let (contact, tried, waited) = (request.uri().into(), recovery.tried.to_vec(), now.since(recovery.began));
-        self.out.push_back(Effect::Seek(Box::new(Absent { mark, party, contact, tried, waited, patience: SEARCH })));
+        self.out.push_back(Effect::AwaitReconnect(Box::new(Absent {
+            mark,
+            party,
+            contact,
+            tried,
+            waited,
+            patience: SEARCH,
+        })));
         true
     }
 

@@ -1,6 +1,6 @@
 //! Resources that a call holds and must release on every code path: channels, ports and its open CDR.
 
-use crate::effect::{Effect, Reservation, Urge, Wanted};
+use crate::effect::{AttemptFlags, Effect, Reservation, Wanted};
 use model::Trunk;
 use routing::Target;
 use smallvec::SmallVec;
@@ -26,7 +26,7 @@ impl Resources {
     /// Requests a channel of the ingress trunk or the calling SIP user.
     pub(crate) fn admit(&mut self, out: &mut VecDeque<Effect>, from: Target) {
         self.admitting = Some(from.clone());
-        out.push_back(Effect::Admit { from });
+        out.push_back(Effect::AcquireIngress { from });
     }
 
     /// Records the result of the ingress channel request.
@@ -40,10 +40,10 @@ impl Resources {
         out: &mut VecDeque<Effect>,
         attempt: u32,
         target: Target,
-        (seed, urge, wants): (u64, Urge, Option<Reservation>),
+        (seed, urge, wants): (u64, AttemptFlags, Option<Reservation>),
     ) {
         self.seizing.push((attempt, target.clone(), false));
-        out.push_back(Effect::Seize { attempt, target, seed, urge, wants });
+        out.push_back(Effect::AcquireEgress { attempt, target, seed, urge, wants });
     }
 
     /// Abandons an egress channel request. If it is granted, the channel is released at once.
@@ -58,7 +58,7 @@ impl Resources {
         if let Some(at) = self.seizing.iter().position(|(number, _, _)| *number == attempt) {
             let (_, target, stale) = self.seizing.remove(at);
             if granted && stale {
-                out.push_back(Effect::Surrender { target });
+                out.push_back(Effect::ReleaseEgress { target });
             } else if granted {
                 self.seized.push((attempt, target));
             }
@@ -96,21 +96,21 @@ impl Resources {
     pub(crate) fn surrender(&mut self, out: &mut VecDeque<Effect>, attempt: u32) {
         if let Some(at) = self.seized.iter().position(|(number, _)| *number == attempt) {
             let (_, target) = self.seized.remove(at);
-            out.push_back(Effect::Surrender { target });
+            out.push_back(Effect::ReleaseEgress { target });
         }
     }
 
     /// Releases the ingress channel when the caller leaves a call that continues.
     pub(crate) fn leave(&mut self, out: &mut VecDeque<Effect>) {
         if let Some(from) = self.admitted.take() {
-            out.push_back(Effect::Leave { from });
+            out.push_back(Effect::ReleaseIngress { from });
         }
     }
 
     /// Releases all channels.
     pub(crate) fn release_channels(&mut self, out: &mut VecDeque<Effect>) {
         for (_, target) in self.seized.drain(..) {
-            out.push_back(Effect::Surrender { target });
+            out.push_back(Effect::ReleaseEgress { target });
         }
         self.leave(out);
     }
@@ -188,12 +188,12 @@ mod tests {
     #[test]
     fn a_channel_that_comes_too_late_goes_back_at_once() {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
-        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, Urge::default(), None));
+        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, AttemptFlags::default(), None));
         resources.forget_seizing(1);
         assert!(resources.is_waiting());
         out.clear();
         resources.seized(&mut out, 1, true);
-        assert!(matches!(out.pop_front(), Some(Effect::Surrender { .. })));
+        assert!(matches!(out.pop_front(), Some(Effect::ReleaseEgress { .. })));
         assert!(resources.is_balanced() && !resources.is_waiting());
     }
 
@@ -202,7 +202,7 @@ mod tests {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
         resources.admit(&mut out, Target::Trunk(trunk()));
         resources.admitted(true);
-        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, Urge::default(), None));
+        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, AttemptFlags::default(), None));
         resources.seized(&mut out, 1, true);
         resources.anchor(&mut out, Wanted::new());
         resources.anchored(true);

@@ -55,6 +55,6 @@ impl Media {
             // A long-lived call must not retain the buffer.
             self.early = Vec::new();
         }
-        steer.map(|steer| Effect::Steer(Box::new(steer)))
+        steer.map(|steer| Effect::UpdateMedia(Box::new(steer)))
     }
 }

@@ -47,7 +47,7 @@ impl Media {
                     None => None,
                 };
                 let steer = Steer { stream, side, protocol, protection, handshake, resumes, progress, ..steer };
-                out.push_back(Effect::Steer(Box::new(steer)));
+                out.push_back(Effect::UpdateMedia(Box::new(steer)));
             }
         }
     }

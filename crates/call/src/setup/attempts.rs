@@ -4,7 +4,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Try;
 use crate::core::caller::Caller;
-use crate::effect::Urge;
+use crate::effect::AttemptFlags;
 use crate::note::Note;
 use crate::records::paying;
 use routing::Attempt;
@@ -21,7 +21,7 @@ impl Core {
             return None;
         }
         let (plan, has_others) = route.next()?;
-        let urge = Urge { has_others, is_emergency };
+        let urge = AttemptFlags { has_others, is_emergency };
         route.made += 1;
         let since = route.since;
         self.unfit = None;
@@ -37,8 +37,8 @@ impl Core {
     }
 
     /// The flags for the current attempt, given the remaining ones.
-    pub(crate) fn urge(&self) -> Urge {
-        Urge {
+    pub(crate) fn urge(&self) -> AttemptFlags {
+        AttemptFlags {
             has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
             is_emergency: self.caller.as_ref().is_some_and(|caller| caller.emergency),
         }

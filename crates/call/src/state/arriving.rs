@@ -12,7 +12,7 @@ use crate::identity::authentication::{self, Verdicted};
 use crate::media::is_keyed;
 use crate::note::Note;
 use crate::settings::UnknownSource;
-use crate::state::{Admitting, Clearing, Paging, State};
+use crate::state::{Admitting, Clearing, PagerMessage, State};
 use model::Srtp;
 use sip::session_timer::Policy;
 use sip::{Flow, Message, Method, Name};
@@ -63,7 +63,7 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
         }
     };
     if invite.method() == Method::Message {
-        return Paging::begin(core, env, source, invite, flow);
+        return PagerMessage::begin(core, env, source, invite, flow);
     }
     let server = core.serve(env, MediaSide::A, flow, invite);
     if let Some(reply) = core.reply(server, 100, "") {

@@ -24,7 +24,7 @@ use std::sync::Arc;
 
 /// A MESSAGE being forwarded.
 #[derive(Clone, Debug)]
-pub(crate) struct Paging {
+pub(crate) struct PagerMessage {
     message: Arc<Message>,
     sender: Box<Caller>,
     attempt: Try,
@@ -36,7 +36,7 @@ pub(crate) struct Paging {
     pub(super) until: Instant,
 }
 
-impl Paging {
+impl PagerMessage {
     /// Handles a MESSAGE from an authenticated sender.
     pub(super) fn begin(core: &mut Core, env: &Env<'_>, source: Source, message: &Arc<Message>, flow: &Flow) -> State {
         let server = core.serve(env, MediaSide::A, flow, message);
@@ -58,7 +58,14 @@ impl Paging {
         write_numbers(env, &sender, &mut attempt);
         attempt.tag = core.tag(MediaSide::B);
         let until = env.now.mono + env.settings.max_wait;
-        State::Paging(Box::new(Self { message: message.clone(), sender, attempt, awaited: 0, refused: None, until }))
+        State::PagerMessage(Box::new(Self {
+            message: message.clone(),
+            sender,
+            attempt,
+            awaited: 0,
+            refused: None,
+            until,
+        }))
     }
 
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
@@ -72,7 +79,7 @@ impl Paging {
             }
             Event::Response { about, message } if about.purpose == Purpose::Page => {
                 match message.code().unwrap_or(0) {
-                    0..200 => return State::Paging(Box::new(self)),
+                    0..200 => return State::PagerMessage(Box::new(self)),
                     code @ 200..300 => return answer(core, env, &self.sender, code),
                     code => self.refused = self.refused.or(Some(code)),
                 }
@@ -99,7 +106,7 @@ impl Paging {
             | Event::Admitted(_)
             | Event::Anchored(_)
             | Event::MediaSilent { .. }
-            | Event::MediaFreed(_) => State::Paging(Box::new(self)),
+            | Event::MediaFreed(_) => State::PagerMessage(Box::new(self)),
         }
     }
 
@@ -107,7 +114,7 @@ impl Paging {
     fn settle(self, core: &mut Core, env: &Env<'_>) -> State {
         match self.awaited {
             0 => answer(core, env, &self.sender, self.refused.unwrap_or(480)),
-            _ => State::Paging(Box::new(self)),
+            _ => State::PagerMessage(Box::new(self)),
         }
     }
 

@@ -14,7 +14,7 @@ use crate::records::meter::Meter;
 use crate::state::State;
 use crate::takeover::extension::Extension;
 use crate::takeover::format::{
-    AnswerPart, AttemptPart, CallerPart, Held, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
+    AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
     TransferPart, TryPart, VERSION,
 };
 use crate::takeover::moving::Moving;
@@ -48,7 +48,7 @@ impl Checkpoint {
     /// [`Point::C3`]: crate::effect::Point::C3
     pub fn acknowledged(bytes: &[u8]) -> Result<Vec<u8>, Error> {
         let mut snapshot = Snapshot::read(bytes)?;
-        if let Progress::Held(held) = &mut snapshot.progress {
+        if let Progress::Established(held) = &mut snapshot.progress {
             held.answer = None;
         }
         Ok(Self(snapshot).encode())
@@ -99,21 +99,21 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
 fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Option<Snapshot> {
     let caller = core.caller.as_deref()?;
     let progress = match state {
-        State::Arriving | State::Paging(_) | State::Clearing(_) | State::Over => return None,
+        State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
         State::Admitting(_) | State::Seizing(_) | State::Anchoring(_) | State::Trying(_) => {
             Progress::Setup(Box::new(setup(core, state, now)?))
         }
         State::Answering(state) => {
             let held = held(core, &state.call, None, now)?;
-            Progress::Held(Box::new(Held { answer: answer_out(core), ..held }))
+            Progress::Established(Box::new(Established { answer: answer_out(core), ..held }))
         }
         State::Connected(call) => {
             let answer = moving.and_then(|moving| answer_of(core, moving));
-            Progress::Held(Box::new(Held { answer, ..held(core, call, None, now)? }))
+            Progress::Established(Box::new(Established { answer, ..held(core, call, None, now)? }))
         }
         State::Transferring(state) => {
             let transfer = TransferPart { subscription: state.transfer().subscription };
-            Progress::Held(Box::new(held(core, state.call(), Some(transfer), now)?))
+            Progress::Established(Box::new(held(core, state.call(), Some(transfer), now)?))
         }
     };
     let (is_user, name) = match &caller.source {
@@ -135,7 +135,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         hidden: caller.hidden,
         emergency: caller.emergency,
     };
-    let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Held(_)));
+    let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Established(_)));
     let (deals, reserved) = (deals(&progress), reserved(&progress));
     let attempt_payers = if let Progress::Setup(setup) = &progress { setup.payers() } else { Vec::new() };
     Some(Snapshot {
@@ -160,14 +160,14 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
 fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
     match progress {
         Progress::Setup(_) => Vec::new(),
-        Progress::Held(held) => {
+        Progress::Established(held) => {
             std::iter::once(&held.callee).chain(held.other.as_deref()).map(|callee| callee.deal.clone()).collect()
         }
     }
 }
 
 fn reserved(progress: &Progress) -> Vec<Money> {
-    let Progress::Held(held) = progress else { return Vec::new() };
+    let Progress::Established(held) = progress else { return Vec::new() };
     let callees = std::iter::once(&held.callee).chain(held.other.as_deref());
     let is_held = callees.clone().any(|callee| callee.meter.is_some());
     let reserved = |callee: &Callee| callee.meter.as_deref().map(Meter::reserved).unwrap_or_default();
@@ -233,11 +233,11 @@ fn leg_part(leg: &Leg, now: Now) -> LegPart {
     }
 }
 
-fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now) -> Option<Held> {
+fn held(core: &Core, call: &Connected, transfer: Option<TransferPart>, now: Now) -> Option<Established> {
     let path = core.paths.first()?;
     let talked = |callee: Option<&Callee>| callee.and_then(|callee| callee.duration(now.mono)).unwrap_or_default();
     let timeless = |callee: &Callee| Callee { answered_mono: None, ..callee.clone() };
-    Some(Held {
+    Some(Established {
         legs: [leg_part(path.leg(MediaSide::A), now), leg_part(path.leg(MediaSide::B), now)],
         attempt: path.attempt,
         media: core.media.clone(),
@@ -261,7 +261,7 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
         State::Anchoring(state) => Some(&state.attempt),
         State::Trying(state) => Some(state.attempt()),
         State::Arriving
-        | State::Paging(_)
+        | State::PagerMessage(_)
         | State::Admitting(_)
         | State::Answering(_)
         | State::Connected(_)

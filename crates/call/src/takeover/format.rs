@@ -46,7 +46,7 @@ pub(crate) struct Snapshot {
     /// Identity signatures of the route.
     #[serde(skip_deserializing)]
     pub(crate) signatures: Vec<Signature>,
-    /// The call can continue without the re-INVITE of [`Held::reinvite`].
+    /// The call can continue without the re-INVITE of [`Established::reinvite`].
     #[serde(skip_deserializing)]
     pub(crate) is_reinvite_news: bool,
     /// Prices of an answered call, one entry per open CDR. Empty in a checkpoint of an older release.
@@ -105,7 +105,7 @@ pub(crate) enum Progress {
     /// Not answered: enough to reject the caller, cancel the callee's INVITE and route the call again.
     Setup(Box<Setup>),
     /// Answered.
-    Held(Box<Held>),
+    Established(Box<Established>),
 }
 
 /// An outstanding INVITE.
@@ -122,7 +122,7 @@ pub(crate) struct Out {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Held {
+pub(crate) struct Established {
     pub(crate) legs: [LegPart; 2],
     pub(crate) attempt: u32,
     pub(crate) media: Media,

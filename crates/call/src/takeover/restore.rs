@@ -14,7 +14,7 @@ use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::setup::write_invite;
 use crate::state::{Admitting, State};
-use crate::takeover::format::{CallerPart, Held, LegPart, Progress, Snapshot, TargetPart};
+use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
 use crate::takeover::past;
 use crate::takeover::undo::Undone;
 use clock::Instant;
@@ -65,7 +65,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             let waited = Duration::from_millis(env.now.wall.0.saturating_sub(caller.started.0));
             State::Admitting(Admitting::new(env, past(env.now.mono, waited)))
         }
-        Progress::Held(mut held) => {
+        Progress::Established(mut held) => {
             undone.transfer = held.transfer.take();
             undone.answer = held.answer.take();
             restore_deals(&mut held, snapshot.deals, &caller, env);
@@ -86,7 +86,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
 }
 
 /// Restores the rates that applied when the call began.
-fn restore_deals(held: &mut Held, deals: Vec<Option<Arc<Deal>>>, caller: &Caller, env: &Env<'_>) {
+fn restore_deals(held: &mut Established, deals: Vec<Option<Arc<Deal>>>, caller: &Caller, env: &Env<'_>) {
     if deals.is_empty() {
         let called = numbers::called(env, &caller.source, &caller.called_in).unwrap_or_default();
         held.callee.deal = held.callee.deal_again(env, caller, &called);
@@ -96,7 +96,13 @@ fn restore_deals(held: &mut Held, deals: Vec<Option<Arc<Deal>>>, caller: &Caller
     callees.zip(deals).for_each(|(callee, deal)| callee.deal = deal);
 }
 
-fn restore_held(core: &mut Core, env: &Env<'_>, held: Held, age: Duration, admitted: Option<Arc<Trunk>>) -> Connected {
+fn restore_held(
+    core: &mut Core,
+    env: &Env<'_>,
+    held: Established,
+    age: Duration,
+    admitted: Option<Arc<Trunk>>,
+) -> Connected {
     let now = env.now.mono;
     let targets = held.targets.into_iter().map(|(attempt, target)| (attempt, restore_target(&target, env)));
     core.resources = Resources::restored(admitted, targets, held.anchored);

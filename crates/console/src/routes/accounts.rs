@@ -1,6 +1,6 @@
 //! Account balances and payments. Reading needs the same scope as CDRs; posting payments has its own.
 
-use super::{Desk, Route};
+use super::{AppState, Route};
 use crate::accounts::{self, payment, unknown};
 use crate::api::{Accounts, LIMIT_DEFAULT, LIMIT_MAX, Paid, Pay, Payments};
 use crate::auth::Scope;
@@ -41,14 +41,14 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn all(State(desk): State<Desk>) -> Json<Accounts> {
+async fn all(State(desk): State<AppState>) -> Json<Accounts> {
     let (view, waits) = (desk.tables.view(), desk.tables.keeps_ledger().err());
     let accounts = accounts::all(view.tables(), &desk.tables.ledger(), now());
     Json(Accounts { accounts, waits: waits.map(|why| why.to_string()) })
 }
 
 /// An account's currency; `None` if it was removed from the tables but is still in the ledger.
-fn currency(desk: &Desk, name: &str) -> Result<Option<Currency>, Problem> {
+fn currency(desk: &AppState, name: &str) -> Result<Option<Currency>, Problem> {
     let view = desk.tables.view();
     match view.account(name) {
         Some(account) => Ok(Some(account.currency)),
@@ -63,7 +63,7 @@ struct Limit {
 }
 
 async fn paid(
-    State(desk): State<Desk>,
+    State(desk): State<AppState>,
     Path(name): Path<String>,
     Parameters(Limit { limit }): Parameters<Limit>,
 ) -> Result<Json<Payments>, Problem> {
@@ -74,7 +74,7 @@ async fn paid(
 }
 
 async fn pay(
-    State(desk): State<Desk>,
+    State(desk): State<AppState>,
     Path(name): Path<String>,
     Body(asked): Body<Pay>,
 ) -> Result<Json<Paid>, Problem> {

@@ -1,6 +1,6 @@
 //! Cluster routes: status, drain, node removal and rescue.
 
-use super::{Desk, Route};
+use super::{AppState, Route};
 use crate::api::{Cluster, Drain, Rescue};
 use crate::auth::Scope;
 use crate::problem::Problem;
@@ -50,18 +50,18 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn cluster(State(desk): State<Desk>) -> Result<Json<Cluster>, Problem> {
+async fn cluster(State(desk): State<AppState>) -> Result<Json<Cluster>, Problem> {
     Ok(Json(desk.board.cluster().await?))
 }
 
-async fn drain(State(desk): State<Desk>, Body(asked): Body<Drain>) -> Result<Json<Drain>, Problem> {
+async fn drain(State(desk): State<AppState>, Body(asked): Body<Drain>) -> Result<Json<Drain>, Problem> {
     desk.board.drain(asked.clone()).await.map(|()| Json(asked))
 }
 
-async fn remove(State(desk): State<Desk>, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+async fn remove(State(desk): State<AppState>, Path(name): Path<String>) -> Result<StatusCode, Problem> {
     desk.board.remove(name).await.map(|()| StatusCode::NO_CONTENT)
 }
 
-async fn rescue(State(desk): State<Desk>, Body(asked): Body<Rescue>) -> Result<Json<Rescue>, Problem> {
+async fn rescue(State(desk): State<AppState>, Body(asked): Body<Rescue>) -> Result<Json<Rescue>, Problem> {
     desk.board.rescue(asked.clone()).await.map(|()| Json(asked))
 }

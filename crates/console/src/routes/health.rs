@@ -1,6 +1,6 @@
 //! Liveness, readiness and metrics routes.
 
-use super::{Desk, Route};
+use super::{AppState, Route};
 use crate::auth::Scope;
 use crate::problem::Problem;
 use axum::extract::State;
@@ -36,11 +36,11 @@ async fn healthz() -> &'static str {
     ALIVE
 }
 
-async fn readyz(State(desk): State<Desk>) -> Result<&'static str, Problem> {
+async fn readyz(State(desk): State<AppState>) -> Result<&'static str, Problem> {
     desk.board.ready().map(|()| "ready\n").map_err(|why| Problem::new(503, why))
 }
 
-async fn metrics(State(desk): State<Desk>) -> Result<impl IntoResponse, Problem> {
+async fn metrics(State(desk): State<AppState>) -> Result<impl IntoResponse, Problem> {
     let text = super::blocking(move || Ok(desk.recorder.render(desk.board.samples()))).await?;
     Ok(([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))
 }

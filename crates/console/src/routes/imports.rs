@@ -1,6 +1,6 @@
 //! Routes for importing rates, DIDs, ported numbers and SIP users, and for backup and restore.
 
-use super::{Desk, IMPORT_MAX, PATIENCE_IMPORT, Route};
+use super::{AppState, IMPORT_MAX, PATIENCE_IMPORT, Route};
 use crate::api::{Imported, Imports};
 use crate::auth::Scope;
 use crate::imports::{Import, ImportOf, upload};
@@ -97,7 +97,7 @@ const OF_USERS: &[Meaning] =
     &[ACCOUNT, COUNTRY, SHEET, COLUMN, IGNORE_COLUMN, REPLACE, DRY_RUN, EXPECT, FILE, WHO, COMMENT, ID];
 
 pub(super) fn routes() -> Vec<Route> {
-    let import = |path, summary, parameters, handler: fn() -> MethodRouter<Desk>| Route {
+    let import = |path, summary, parameters, handler: fn() -> MethodRouter<AppState>| Route {
         method: "post",
         scope: Some(Scope::Tables),
         parameters,
@@ -225,7 +225,7 @@ fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Res
     Ok((profile, asked))
 }
 
-async fn rates(desk: State<Desk>, request: Request) -> Answered {
+async fn rates(desk: State<AppState>, request: Request) -> Answered {
     let (profile, asked) = with_profile(&request, Profile::RATE_OPTIONS)?;
     let OfRates { deck, from, dates, decimal, deleted, simulate, .. } = asked;
     let OfRates { sheet, replace, dry_run, expect, file, who, comment, id, .. } = asked;
@@ -246,7 +246,7 @@ fn word<T>(name: &str, text: Option<String>, read: fn(&str) -> Option<T>, mend: 
     text.map(known).transpose()
 }
 
-async fn numbers(desk: State<Desk>, request: Request) -> Answered {
+async fn numbers(desk: State<AppState>, request: Request) -> Answered {
     let (profile, mut asked): (_, OfNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     // Allow a space after the colon.
@@ -256,13 +256,13 @@ async fn numbers(desk: State<Desk>, request: Request) -> Answered {
     import(desk, ImportOf::Numbers(options), how, request).await
 }
 
-async fn ported(desk: State<Desk>, request: Request) -> Answered {
+async fn ported(desk: State<AppState>, request: Request) -> Answered {
     let (profile, mut asked): (_, OfPorted) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     import(desk, ImportOf::Ported(given("country", asked.country)?), how, request).await
 }
 
-async fn users(desk: State<Desk>, request: Request) -> Answered {
+async fn users(desk: State<AppState>, request: Request) -> Answered {
     let (profile, mut asked): (_, OfUsers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     let country = given("country", asked.country)?;
@@ -284,7 +284,7 @@ where
     text.map(read).transpose()
 }
 
-async fn restore(desk: State<Desk>, Parameters(asked): Parameters<OfBackup>, request: Request) -> Answered {
+async fn restore(desk: State<AppState>, Parameters(asked): Parameters<OfBackup>, request: Request) -> Answered {
     let OfBackup { dry_run, expect, file, who, comment, id } = asked;
     let how = How { profile: Profile::default(), sheet: None, replace: true, dry_run, expect, file, who, comment, id };
     import(desk, ImportOf::Backup, how, request).await
@@ -292,7 +292,7 @@ async fn restore(desk: State<Desk>, Parameters(asked): Parameters<OfBackup>, req
 
 /// Streams a backup. Rows are serialised on a blocking thread as the client reads, so a slow client buffers only a few
 /// chunks.
-async fn backup(State(desk): State<Desk>) -> Result<impl IntoResponse, Problem> {
+async fn backup(State(desk): State<AppState>) -> Result<impl IntoResponse, Problem> {
     let place = BACKUPS.try_acquire();
     let place =
         place.map_err(|_| Problem::new(503, "other backups are in progress").mend("try again when they are done"))?;
@@ -312,11 +312,11 @@ async fn backup(State(desk): State<Desk>) -> Result<impl IntoResponse, Problem> 
     Ok(([(CONTENT_TYPE, OF_A_BACKUP)], Body::from_stream(futures_util::stream::unfold(pieces, next))))
 }
 
-async fn list(State(desk): State<Desk>) -> Json<Imports> {
+async fn list(State(desk): State<AppState>) -> Json<Imports> {
     Json(Imports { imports: desk.imports.list() })
 }
 
-async fn import(State(desk): State<Desk>, what: ImportOf, how: How, request: Request) -> Answered {
+async fn import(State(desk): State<AppState>, what: ImportOf, how: How, request: Request) -> Answered {
     let kind = if matches!(what, ImportOf::Backup) { OF_A_BACKUP } else { "text/csv" };
     let body = sent_as(request, kind)?;
     let How { profile, sheet, replace, dry_run, expect, file, who, comment, id } = how;

@@ -1,6 +1,6 @@
 //! Routes for calls, trunks, registrations, nodes, DIDs and CDRs.
 
-use super::{Desk, Route, blocking};
+use super::{AppState, Route, blocking};
 use crate::api::{
     Call, CallFilter, CallQuery, Calls, CdrFilter, Cdrs, LIMIT_DEFAULT, LIMIT_MAX, Nodes, Number, Numbers,
     Registrations, Trunks,
@@ -80,14 +80,14 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn calls(State(desk): State<Desk>, Parameters(mut filter): Parameters<CallFilter>) -> Answered<Calls> {
+async fn calls(State(desk): State<AppState>, Parameters(mut filter): Parameters<CallFilter>) -> Answered<Calls> {
     filter.limit = Some(limit(filter.limit)?);
     Ok(Json(desk.board.calls(filter).await?))
 }
 
 /// Returns one call. Message texts reveal more about the parties than the `read` scope allows.
 async fn call(
-    State(desk): State<Desk>,
+    State(desk): State<AppState>,
     headers: HeaderMap,
     Path(id): Path<String>,
     Parameters(asked): Parameters<CallQuery>,
@@ -101,7 +101,7 @@ async fn call(
     found.map(Json).ok_or_else(|| none().mend("`tandem calls` lists active calls and `tandem cdr` ended ones"))
 }
 
-async fn hangup(State(desk): State<Desk>, Path(id): Path<String>) -> Result<StatusCode, Problem> {
+async fn hangup(State(desk): State<AppState>, Path(id): Path<String>) -> Result<StatusCode, Problem> {
     if desk.board.hangup(id.clone()).await? { Ok(StatusCode::NO_CONTENT) } else { Err(no_call(&id)) }
 }
 
@@ -109,7 +109,7 @@ fn no_call(id: &str) -> Problem {
     Problem::new(404, format!("there is no live call `{id}`")).mend("`tandem calls` lists the live calls")
 }
 
-async fn trunks(State(desk): State<Desk>) -> Answered<Trunks> {
+async fn trunks(State(desk): State<AppState>) -> Answered<Trunks> {
     Ok(Json(desk.board.trunks().await?))
 }
 
@@ -118,15 +118,15 @@ struct Limit {
     limit: Option<usize>,
 }
 
-async fn registrations(State(desk): State<Desk>, Parameters(asked): Parameters<Limit>) -> Answered<Registrations> {
+async fn registrations(State(desk): State<AppState>, Parameters(asked): Parameters<Limit>) -> Answered<Registrations> {
     Ok(Json(desk.board.registrations(limit(asked.limit)?).await?))
 }
 
-async fn nodes(State(desk): State<Desk>) -> Answered<Nodes> {
+async fn nodes(State(desk): State<AppState>) -> Answered<Nodes> {
     Ok(Json(desk.board.nodes().await?))
 }
 
-async fn numbers(State(desk): State<Desk>, Parameters(asked): Parameters<Limit>) -> Answered<Numbers> {
+async fn numbers(State(desk): State<AppState>, Parameters(asked): Parameters<Limit>) -> Answered<Numbers> {
     let limit = limit(asked.limit)?;
     let Trunks { trunks, missing } = desk.board.trunks().await?;
     let states = trunks.into_iter().map(|trunk| (trunk.name.clone(), state_of_trunk(&trunk))).collect();
@@ -196,7 +196,7 @@ fn numbers_of(view: &View, limit: usize, trunks: &States, registered: &HashMap<D
     .collect()
 }
 
-async fn cdrs(State(desk): State<Desk>, Parameters(mut filter): Parameters<CdrFilter>) -> Answered<Cdrs> {
+async fn cdrs(State(desk): State<AppState>, Parameters(mut filter): Parameters<CdrFilter>) -> Answered<Cdrs> {
     filter.limit = Some(limit(filter.limit)?);
     for (name, time) in [("since", &mut filter.since), ("until", &mut filter.until)] {
         if let Some(text) = time {

@@ -1,6 +1,6 @@
 //! Routes for exporting and changing the tables, and for their history.
 
-use super::{BODY_MAX, Desk, PATIENCE_IMPORT, PATIENCE_TABLES, Route, TABLES_MAX, blocking};
+use super::{AppState, BODY_MAX, PATIENCE_IMPORT, PATIENCE_TABLES, Route, TABLES_MAX, blocking};
 use crate::api::{Applied, Apply, History, Revision, RevisionDetail, Rollback, RouteQuery};
 use crate::auth::Scope;
 use crate::memory::upload_memory;
@@ -96,7 +96,7 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn export(State(desk): State<Desk>) -> Result<impl IntoResponse, Problem> {
+async fn export(State(desk): State<AppState>) -> Result<impl IntoResponse, Problem> {
     let view = desk.tables.view();
     let revision = view.revision.to_string();
     let digest = desk.tables.digest(view.revision).map(written).unwrap_or_default();
@@ -135,7 +135,7 @@ struct How {
     simulate: Option<String>,
 }
 
-async fn apply(State(desk): State<Desk>, Parameters(how): Parameters<How>, request: Request) -> Answered<Applied> {
+async fn apply(State(desk): State<AppState>, Parameters(how): Parameters<How>, request: Request) -> Answered<Applied> {
     let place =
         || READING.try_acquire().map_err(|_| Problem::new(503, "other large documents are being read; try again"));
     // Take the permit before reading the body, if its length is declared.
@@ -222,16 +222,16 @@ impl Advice {
     }
 }
 
-fn answered(desk: &Desk, applied: tables::Applied, dry_run: bool, notes: Vec<String>) -> Applied {
+fn answered(desk: &AppState, applied: tables::Applied, dry_run: bool, notes: Vec<String>) -> Applied {
     let digest = desk.tables.digest(applied.revision).map(written);
     Applied { revision: applied.revision, dry_run, changes: applied.lines, notes, digest, ..Applied::default() }
 }
 
-async fn history(State(desk): State<Desk>) -> Json<History> {
+async fn history(State(desk): State<AppState>) -> Json<History> {
     Json(History { revisions: desk.tables.history().into_iter().map(shown).collect() })
 }
 
-async fn revision(State(desk): State<Desk>, Path(number): Path<String>) -> Answered<RevisionDetail> {
+async fn revision(State(desk): State<AppState>, Path(number): Path<String>) -> Answered<RevisionDetail> {
     let none = || Problem::new(404, format!("there is no revision {number}")).mend("`tandem history` lists them");
     let asked: u64 = number.parse().map_err(|_| none())?;
     let info = desk.tables.history().into_iter().find(|info| info.revision == asked).ok_or_else(none)?;
@@ -249,7 +249,7 @@ struct Seen {
 }
 
 async fn rollback(
-    State(desk): State<Desk>,
+    State(desk): State<AppState>,
     Parameters(Seen { expect, only }): Parameters<Seen>,
     Body(asked): Body<Rollback>,
 ) -> Answered<Applied> {
@@ -284,7 +284,7 @@ fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
     vec![format!("undoes {} revisions: {}; use `--only` to undo a single one", since.len(), all.join(", "))]
 }
 
-async fn route(State(desk): State<Desk>, Parameters(query): Parameters<RouteQuery>) -> Answered<api::Route> {
+async fn route(State(desk): State<AppState>, Parameters(query): Parameters<RouteQuery>) -> Answered<api::Route> {
     let view = desk.tables.view();
     let route = explain::route(&view, &desk.board.quality(), &query)?;
     let route = explain::with_credit(route, &view, &desk.tables.ledger());

@@ -1,6 +1,6 @@
 //! A console that runs, and the shortest way to ask it for things.
 
-use console::{Access, Answer, Import, Listener, Options, Problem, Recorder, Sample, Switchboard, Tls, Token, api};
+use console::{Access, Answer, ControlPlane, Import, Listener, Options, Problem, Recorder, Sample, Tls, Token, api};
 use model::Destination;
 use ractor::{Actor, ActorCell};
 use serde_json::Value;
@@ -28,7 +28,7 @@ fn call() -> api::Call {
     api::Call { id: CALL.into(), state: "connected".into(), ingress_trunk: "beta".into(), ..api::Call::default() }
 }
 
-impl Switchboard for Board {
+impl ControlPlane for Board {
     fn ready(&self) -> Result<(), String> {
         if self.ready.load(Ordering::Relaxed) { Ok(()) } else { Err("the relay is starting".into()) }
     }

@@ -5,7 +5,7 @@ use crate::tls::{subjects, with_tls};
 use mesh::Options;
 use mesh::certs::make;
 use std::net::SocketAddr;
-use tables::{Shelf, Storage};
+use tables::{MemoryStore, Storage};
 
 #[tokio::test(start_paused = true)]
 async fn a_member_that_has_lost_its_disk_founds_no_second_cluster() {
@@ -47,7 +47,7 @@ async fn a_member_that_has_lost_its_disk_is_called_before_it_has_founded_anythin
 #[tokio::test(start_paused = true)]
 async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_join() {
     let lab = Lab::default();
-    let shelves: Vec<Shelf> = (0..3).map(|_| Shelf::default()).collect();
+    let shelves: Vec<MemoryStore> = (0..3).map(|_| MemoryStore::default()).collect();
     let sites = ["fra", "lon", "ams"];
     let options = |number: u16, address: u16, join: &[u16]| {
         let site = sites[usize::from(number) - 1];
@@ -59,7 +59,7 @@ async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_jo
     let mut nodes: Vec<Node> = Vec::new();
     for (number, shelf) in (1..).zip(&shelves) {
         let join: &[u16] = if number == 1 { &[] } else { &[1] };
-        let node = lab.start(options(number, number, join), Storage::Shelf(shelf.clone())).await;
+        let node = lab.start(options(number, number, join), Storage::MemoryStore(shelf.clone())).await;
         node.entered().await.expect("it enters");
         nodes.push(node);
     }
@@ -72,7 +72,7 @@ async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_jo
     // The second is named by both others, and names nobody.
     for (number, join) in [(1, &[12][..]), (2, &[]), (3, &[12])] {
         let shelf = shelves[usize::from(number) - 1].clone();
-        nodes.push(lab.start(options(number, number + 10, join), Storage::Shelf(shelf)).await);
+        nodes.push(lab.start(options(number, number + 10, join), Storage::MemoryStore(shelf)).await);
     }
     for node in &nodes {
         node.entered().await.expect("it is back");

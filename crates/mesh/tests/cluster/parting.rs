@@ -3,7 +3,7 @@
 use crate::lab::{Lab, Node};
 use mesh::NoRescue;
 use placement::{ClusterChange, SHARDS};
-use tables::{Shelf, Storage};
+use tables::{MemoryStore, Storage};
 
 /// It decides alone and acts for everything.
 async fn goes_on(node: &Node) {
@@ -27,8 +27,8 @@ async fn the_only_voter_is_removed_and_the_other_goes_on() {
 
 #[tokio::test(start_paused = true)]
 async fn the_only_voter_stops_in_order_and_the_other_goes_on() {
-    let (lab, shelf) = (Lab::default(), Shelf::default());
-    let first = lab.start(lab.options("fra", 1), Storage::Shelf(shelf.clone())).await;
+    let (lab, shelf) = (Lab::default(), MemoryStore::default());
+    let first = lab.start(lab.options("fra", 1), Storage::MemoryStore(shelf.clone())).await;
     first.entered().await.expect("it founds");
     let mut options = lab.options("lon", 2);
     options.join = vec![first.address.clone()];
@@ -39,7 +39,7 @@ async fn the_only_voter_stops_in_order_and_the_other_goes_on() {
     first.handle.retire().await;
     first.stop().await;
     goes_on(&second).await;
-    let first = lab.start(lab.options("fra", 1), Storage::Shelf(shelf)).await;
+    let first = lab.start(lab.options("fra", 1), Storage::MemoryStore(shelf)).await;
     first.entered().await.expect("it starts again");
     first.sees("its lease", Node::leased).await;
     assert!(first.tables.voters().iter().eq([&2]), "one of two votes");

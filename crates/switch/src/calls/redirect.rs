@@ -10,7 +10,7 @@ use routing::Target;
 
 /// Looks at the next effect of a call. `true` means that another node has the call now, and this one must drop it.
 pub(super) fn passes_on(here: &Calls, id: CallId, slot: &CallSlot, call: &Call, effect: &Effect) -> bool {
-    let Effect::Seize { target: Target::Trunk(egress), .. } = effect else { return false };
+    let Effect::AcquireEgress { target: Target::Trunk(egress), .. } = effect else { return false };
     let (cluster, reports) = (&here.cluster, here.cluster.reach.reports());
     if !reports.misses(cluster.me(), &egress.name) {
         return false;

@@ -465,17 +465,17 @@ impl Turn<'_> {
                     self.here.takeover.moved(self.slot, now.mono, remote, outcome);
                 }
                 other @ (Effect::Send { .. }
-                | Effect::Admit { .. }
+                | Effect::AcquireIngress { .. }
                 | Effect::Delivered(_)
                 | Effect::CheckDelivery(_)
-                | Effect::Seize { .. }
+                | Effect::AcquireEgress { .. }
                 | Effect::Reserve { .. }
-                | Effect::Seek(_)
-                | Effect::Leave { .. }
-                | Effect::Surrender { .. }
+                | Effect::AwaitReconnect(_)
+                | Effect::ReleaseIngress { .. }
+                | Effect::ReleaseEgress { .. }
                 | Effect::Outcome { .. }
                 | Effect::Anchor { .. }
-                | Effect::Steer(_)
+                | Effect::UpdateMedia(_)
                 | Effect::FreeMedia
                 | Effect::Record(_)
                 | Effect::Event(_)

@@ -3,7 +3,7 @@
 use super::aor_actor::{Act, AorActor, Arguments};
 use super::{Registrar, SHARDS, grant, keepalive, placed};
 use crate::error::Error;
-use crate::supervise::Door;
+use crate::supervise::ActorHandle;
 use placement::shard_of;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
 use rustc_hash::FxHashMap;
@@ -57,7 +57,7 @@ struct State {
 
 pub(super) async fn spawn(
     registrar: Arc<Registrar>,
-    door: Door<Ask>,
+    door: ActorHandle<Ask>,
     index: usize,
     up: ActorCell,
 ) -> Result<ActorCell, Error> {

@@ -4,7 +4,7 @@
 
 use super::batch::{Batch, Family, LARGE, Op, handle, rocks_batch};
 use super::folder::Folder;
-use super::shelf::Shelf;
+use super::shelf::MemoryStore;
 use super::wal::Mark;
 use crate::priority::give_way;
 use crate::{Error, Storage};
@@ -34,7 +34,7 @@ pub(crate) struct Engine {
 
 enum Kind {
     Disk(RwLock<Disk>),
-    Memory(Shelf),
+    Memory(MemoryStore),
 }
 
 /// Both absent after it was closed; the database absent after a reopening that failed.
@@ -57,8 +57,8 @@ impl Engine {
     pub(crate) fn open(storage: &Storage) -> Result<Self, Error> {
         let (dir, kind) = match storage {
             Storage::Disk(dir) => (dir.clone(), Kind::Disk(RwLock::default())),
-            Storage::Memory => (PathBuf::from("memory"), Kind::Memory(Shelf::default())),
-            Storage::Shelf(shelf) => (PathBuf::from("memory"), Kind::Memory(shelf.clone())),
+            Storage::Memory => (PathBuf::from("memory"), Kind::Memory(MemoryStore::default())),
+            Storage::MemoryStore(shelf) => (PathBuf::from("memory"), Kind::Memory(shelf.clone())),
         };
         let engine = Self { dir, kind, failed: AtomicBool::new(false) };
         engine.reopen()?;

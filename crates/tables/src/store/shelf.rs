@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 /// What stays of a node in memory while it is down. A clone is the same shelf; one node at a time may run on it.
 #[derive(Clone, Default)]
-pub struct Shelf(Arc<Mutex<Content>>);
+pub struct MemoryStore(Arc<Mutex<Content>>);
 
 #[derive(Default)]
 pub(super) struct Content {
@@ -25,7 +25,7 @@ pub(super) struct Content {
 #[derive(Clone, Default)]
 struct Maps([BTreeMap<Vec<u8>, Vec<u8>>; Family::ALL.len()]);
 
-impl Shelf {
+impl MemoryStore {
     /// The shelf of a machine that starts: what was never synced is gone, and an empty one gets its first content.
     pub(super) fn start(&self) -> Result<(), Error> {
         let mut content = self.lock();
@@ -89,17 +89,17 @@ impl Maps {
     }
 }
 
-impl PartialEq for Shelf {
+impl PartialEq for MemoryStore {
     fn eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 }
 
-impl Eq for Shelf {}
+impl Eq for MemoryStore {}
 
-impl std::fmt::Debug for Shelf {
+impl std::fmt::Debug for MemoryStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Shelf").finish_non_exhaustive()
+        f.debug_struct("MemoryStore").finish_non_exhaustive()
     }
 }
 
@@ -117,13 +117,13 @@ mod tests {
 
     #[test]
     fn what_was_not_synced_is_gone_with_the_machine_and_all_before_a_sync_is_there() {
-        let shelf = Shelf::default();
-        let engine = Engine::open(&Storage::Shelf(shelf.clone())).expect("opens");
+        let shelf = MemoryStore::default();
+        let engine = Engine::open(&Storage::MemoryStore(shelf.clone())).expect("opens");
         put(&engine, "early", false);
         put(&engine, "synced", true);
         put(&engine, "late", false);
         drop(engine);
-        let engine = Engine::open(&Storage::Shelf(shelf)).expect("opens again");
+        let engine = Engine::open(&Storage::MemoryStore(shelf)).expect("opens again");
         let there = |key: &str| engine.get(Family::Rows, key.as_bytes()).expect("memory").is_some();
         assert_eq!(["early", "synced", "late"].map(there), [true, true, false]);
         assert!(engine.get(Family::Meta, b"format").expect("memory").is_some());
@@ -131,8 +131,8 @@ mod tests {
 
     #[test]
     fn what_was_written_apart_outlives_the_machine_and_what_was_written_before_it_does_not() {
-        let shelf = Shelf::default();
-        let open = || Engine::open(&Storage::Shelf(shelf.clone())).expect("opens");
+        let shelf = MemoryStore::default();
+        let open = || Engine::open(&Storage::MemoryStore(shelf.clone())).expect("opens");
         let engine = open();
         put(&engine, "early", false);
         let mut apart = Batch::default();

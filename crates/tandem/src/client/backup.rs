@@ -3,7 +3,7 @@
 use super::bar::grouped;
 use super::imports::{new_id, said, send};
 use super::{Client, escape, who, word};
-use crate::cli::Reach;
+use crate::cli::ClientArgs;
 use crate::logging::say;
 use anyhow::{Context as _, bail};
 use clap::Args;
@@ -39,7 +39,7 @@ pub(crate) struct Restore {
     comment: String,
     /// How to reach the node.
     #[command(flatten)]
-    reach: Reach,
+    reach: ClientArgs,
 }
 
 /// Writes the file under another name, reads all of it once more as it came, and only then gives it its name.

@@ -3,7 +3,7 @@
 use super::lists::below;
 use super::moment::moment;
 use super::{Client, collected, escape, rows, text_table};
-use crate::cli::Reach;
+use crate::cli::ClientArgs;
 use crate::logging::{remark, say};
 use anyhow::Context as _;
 use clap::Args;
@@ -60,7 +60,7 @@ pub(crate) struct Arguments {
     csv: bool,
     /// How to reach the node.
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ClientArgs,
 }
 
 const SHOWN: [text_table::Column; 11] = [

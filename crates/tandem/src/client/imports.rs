@@ -2,7 +2,7 @@
 
 use super::bar::{Bar, Step, grouped};
 use super::{Client, escape, text_table, who, word};
-use crate::cli::Reach;
+use crate::cli::ClientArgs;
 use crate::logging::say;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
@@ -142,7 +142,7 @@ pub(crate) struct Source {
     comment: String,
     /// How to reach the node.
     #[command(flatten)]
-    reach: Reach,
+    reach: ClientArgs,
 }
 
 /// Sends the file and says what came of it.

@@ -1,7 +1,7 @@
 //! `tandem route`: why a call goes where it goes.
 
 use super::{Client, escape, rows, text_table};
-use crate::cli::Reach;
+use crate::cli::ClientArgs;
 use crate::logging::say;
 use clap::Args;
 use serde_json::Value;
@@ -22,7 +22,7 @@ pub(crate) struct Arguments {
     at: Option<String>,
     /// How to reach the node.
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ClientArgs,
 }
 
 /// Asks and explains. Exit code 1 if the call would be refused.

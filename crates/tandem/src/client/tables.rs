@@ -3,7 +3,7 @@
 use super::bar::grouped;
 use super::mark::{self, Mark};
 use super::{Client, escape, rows, text_table, who, word};
-use crate::cli::{ApplyArguments, Reach};
+use crate::cli::{ApplyArguments, ClientArgs};
 use crate::logging::{remark, say};
 use crate::saved;
 use anyhow::{Context as _, anyhow, bail};
@@ -202,7 +202,7 @@ pub(crate) struct Rollback {
     comment: String,
     /// How to reach the node.
     #[command(flatten)]
-    pub reach: Reach,
+    pub reach: ClientArgs,
 }
 
 /// Prints the revisions, the newest last.

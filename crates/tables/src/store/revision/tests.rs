@@ -143,8 +143,8 @@ fn a_revision_whose_writing_ended_early_is_taken_back_and_can_be_made_again() {
 #[test]
 fn a_revision_that_ended_with_its_machine_is_taken_back_too() {
     let (before, after) = (before(), after());
-    let shelf = crate::Shelf::default();
-    let open = || Engine::open(&Storage::Shelf(shelf.clone())).expect("memory");
+    let shelf = crate::MemoryStore::default();
+    let open = || Engine::open(&Storage::MemoryStore(shelf.clone())).expect("memory");
     let engine = open();
     write(&engine, 1, &Tables::default(), &before, true);
     engine.write(Batch::default(), true).expect("memory");
