@@ -23,7 +23,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
         &["change", "document", "export", "import", "tables"],
         "a change is told from two tables, and made in one",
     ),
-    ("relay", &["faces", "options"], "the options hold the networks, which are made of them"),
+    ("relay", &["interfaces", "options"], "the options hold the networks, which are made of them"),
     ("routing", &["plan", "view"], "a plan is made on a view, which keeps what planning has found"),
     (
         "switch",
@@ -36,7 +36,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
             "dialog_events",
             "dispatch",
             "effects",
-            "elsewhere",
+            "forward_invite",
             "media",
             "outlet",
             "pools",
@@ -59,7 +59,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
     ),
     (
         "tandem",
-        &["accounts", "cli", "client", "demo", "node_command", "renewal", "switchboard", "top"],
+        &["accounts", "cli", "client", "demo", "node_command", "reload", "switchboard", "top"],
         "commands are done by what reads their arguments",
     ),
     ("tandem/switchboard", &["imports", "restore"], "what is imported may be a backup, which is fed in as all else is"),

@@ -2,20 +2,20 @@
 //!
 //! Reading checks each row by itself and keeps its line; whether the rows fit each other is for `validate`.
 
+mod accounts;
 mod fields;
 mod heading;
 mod hours;
-mod meant;
 mod numbering;
-mod people;
 mod pieces;
 mod portable;
 mod preview;
 mod routes;
 mod secrets;
 mod shapes;
-mod slips;
 mod source;
+mod suggestions;
+mod syntax_hints;
 mod trunk;
 mod value;
 mod written;
@@ -34,9 +34,9 @@ use toml::de::{DeTable, DeValue};
 use value::kind_of;
 use written::{Marks, Rows};
 
-pub use meant::{meant, nearest};
 pub use preview::{Preview, Wrong};
-pub use slips::{Slip, slips};
+pub use suggestions::{meant, nearest};
+pub use syntax_hints::{Slip, slips};
 
 /// How a document affects rows that it does not list.
 ///
@@ -229,11 +229,11 @@ impl Document {
 
     fn read_row(&mut self, source: &Source, kind: Kind, mut fields: Fields<'_, '_>) {
         match kind {
-            Kind::Account => self.add(source, people::account(&mut fields), fields),
-            Kind::User => self.add(source, people::user(&mut fields), fields),
-            Kind::Number => self.add(source, people::number(&mut fields), fields),
-            Kind::Ported => self.add(source, people::ported(&mut fields), fields),
-            Kind::Screen => self.add(source, people::screen(&mut fields), fields),
+            Kind::Account => self.add(source, accounts::account(&mut fields), fields),
+            Kind::User => self.add(source, accounts::user(&mut fields), fields),
+            Kind::Number => self.add(source, accounts::number(&mut fields), fields),
+            Kind::Ported => self.add(source, accounts::ported(&mut fields), fields),
+            Kind::Screen => self.add(source, accounts::screen(&mut fields), fields),
             Kind::Exchange => self.add(source, routes::exchange(&mut fields), fields),
             Kind::Trunk => self.add(source, trunk::trunk(&mut fields), fields),
             Kind::Plan => {

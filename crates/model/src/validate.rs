@@ -1,12 +1,12 @@
 //! Cross-row validation: references must resolve, and nothing may be ambiguous.
 
 mod ahead;
-mod doubts;
-mod losses;
+mod destructive;
 mod numbering;
 mod numbers;
 mod routes;
 mod trunks;
+mod warnings;
 
 use crate::document::{Document, nearest};
 use crate::error::Error;

@@ -3,11 +3,11 @@
 use crate::command::{Change, Changes, Command, Endpoint, Endpoints, Found, Opening, Queue};
 use crate::counters::{Counters, Gauges};
 use crate::event::{Event, Events, Tap};
-use crate::faces::Faces;
+use crate::interfaces::Faces;
+use crate::null_relay::{Pairs, Still, StillSession};
 use crate::port_pool::{Pair, PortPool};
 use crate::session::MAX_STREAMS;
 use crate::socket::open_pair;
-use crate::still::{Pairs, Still, StillSession};
 use crate::sys::reserve_descriptors;
 use crate::{Error, Options, Port, Remote, SessionId, Side, Update, strays};
 use dtls::Identity;

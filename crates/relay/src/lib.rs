@@ -8,16 +8,17 @@
 //! The packet path has no actors, locks or allocations; tapped RTCP adds only the cost of the tap. This crate never
 //! parses SDP, transcodes or depends on calls.
 
-pub mod anywhere;
 mod command;
 mod counters;
-mod dues;
+mod dtls_timers;
 mod error;
 mod event;
-mod faces;
 mod handle;
+mod interfaces;
 mod media;
+mod null_relay;
 mod options;
+pub mod pktinfo;
 mod port_pool;
 mod reason;
 pub mod session;
@@ -25,7 +26,6 @@ mod shard;
 mod slots;
 mod socket;
 mod start;
-mod still;
 mod strays;
 mod sys;
 mod worker;
@@ -33,11 +33,11 @@ mod worker;
 pub use counters::Gauges;
 pub use error::Error;
 pub use event::{Event, Events, Rtcp, SideStats, Stats, Tap};
-pub use faces::Network;
 pub use handle::{Allocation, Handle, Ports};
+pub use interfaces::Network;
 pub use media::{Component, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side, Stage, Update};
+pub use null_relay::StillSession;
 pub use options::{Options, monotonic};
 pub use reason::{Drops, Reason};
 pub use shard::{ShardMessage, spawn_shard};
 pub use start::Relay;
-pub use still::StillSession;

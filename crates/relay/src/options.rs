@@ -1,6 +1,6 @@
 //! Relay settings, set by the operator or at node assembly.
 
-use crate::faces::Faces;
+use crate::interfaces::Faces;
 use crate::{Error, Network};
 use clock::Instant;
 use dtls::Identity;

@@ -4,7 +4,7 @@
 //! a new one.
 
 use crate::Options;
-use crate::faces::Faces;
+use crate::interfaces::Faces;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 

@@ -1,6 +1,6 @@
 //! The media sockets: non-blocking, marked with the DiffServ code point, bound to one pair of ports.
 
-use crate::{Error, anywhere};
+use crate::{Error, pktinfo};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::cell::Cell;
 use std::io;
@@ -26,7 +26,7 @@ struct Asked {
 impl MediaSocket {
     pub(crate) fn recv_from(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
         let Some(asked) = &self.asked else { return self.socket.recv_from(buffer) };
-        let (length, source, at) = anywhere::receive(&self.socket, buffer)?;
+        let (length, source, at) = pktinfo::receive(&self.socket, buffer)?;
         asked.last.set(at);
         Ok((length, source))
     }
@@ -40,7 +40,7 @@ impl MediaSocket {
 
     pub(crate) fn send_to(&self, packet: &[u8], to: SocketAddr) -> io::Result<usize> {
         match self.asked.as_ref().and_then(|asked| asked.party.get()) {
-            Some(from) => match anywhere::send(&self.socket, packet, to, from) {
+            Some(from) => match pktinfo::send(&self.socket, packet, to, from) {
                 // The machine no longer has that address.
                 Err(error) if error.kind() != io::ErrorKind::WouldBlock => self.socket.send_to(packet, to),
                 sent => sent,
@@ -93,7 +93,7 @@ fn bind(local: SocketAddr, dscp: u8) -> io::Result<MediaSocket> {
     if !local.ip().is_unspecified() {
         return Ok(MediaSocket { socket, asked: None });
     }
-    anywhere::prepare(&socket, local.is_ipv4())?;
+    pktinfo::prepare(&socket, local.is_ipv4())?;
     Ok(MediaSocket { socket, asked: Some(Box::default()) })
 }
 

@@ -11,7 +11,7 @@
 
 use crate::command::{Change, Command, Endpoint, Endpoints, Found, Opening};
 use crate::counters::Tally;
-use crate::dues::Dues;
+use crate::dtls_timers::Dues;
 use crate::handle::{Handle, ShardState};
 use crate::session::{Session, Transmit, Verdict};
 use crate::slots::{Slot, Slots, Token};

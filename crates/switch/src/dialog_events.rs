@@ -8,9 +8,9 @@ mod doing;
 mod one_thread;
 mod subscription;
 
+use crate::auth_throttle::Guess;
 use crate::calls::Calls;
 use crate::clients::Clients;
-use crate::guesses::Guess;
 use crate::{chance, counters};
 use ::call::Engaged;
 use bytes::Bytes;

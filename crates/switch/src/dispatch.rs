@@ -12,7 +12,7 @@ use crate::clients::Clients;
 use crate::cluster::{Carried, reach};
 use crate::counters::{self, Way};
 use crate::dialog_events::DialogEvents;
-use crate::elsewhere::Elsewhere;
+use crate::forward_invite::Elsewhere;
 use crate::hops;
 use crate::registrations::{self, Registrations};
 use crate::transport::gate::Gate;

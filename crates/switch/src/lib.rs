@@ -4,6 +4,7 @@
 //! tables. [`node::Node`] is the entry point.
 
 pub mod alarm;
+mod auth_throttle;
 mod booking;
 pub mod calls;
 mod chance;
@@ -16,10 +17,8 @@ mod data_dir;
 mod dialog_events;
 mod dispatch;
 mod effects;
-mod elsewhere;
-mod ending;
 pub mod error;
-mod guesses;
+mod forward_invite;
 mod hops;
 mod media;
 pub mod node;
@@ -28,6 +27,7 @@ mod parts;
 mod pools;
 pub mod registrations;
 mod replication;
+mod shutdown;
 mod takeover;
 pub mod trunks;
 mod uplink;

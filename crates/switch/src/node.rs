@@ -1,5 +1,6 @@
 //! One node: the supervision tree of ARCHITECTURE.md, built bottom up and stopped top down.
 
+use crate::auth_throttle::Guesses;
 use crate::calls::{self, Calls};
 use crate::cdr;
 use crate::chance;
@@ -11,14 +12,13 @@ use crate::data_dir::Claim;
 use crate::dialog_events::DialogEvents;
 use crate::dispatch::Dispatcher;
 use crate::effects::CallEffects;
-use crate::ending;
 use crate::error::Error;
-use crate::guesses::Guesses;
 use crate::media::Media;
 use crate::outlet::Outlet;
 use crate::parts::Parts;
 use crate::registrations::{self, Contacts, Registrar, Registrations};
 use crate::replication::store::Store;
+use crate::shutdown;
 use crate::supervise::{Child, Plan, Strategy, Supervisor};
 use crate::transport::resolver::Resolver;
 use crate::transport::stall::Stall;
@@ -159,8 +159,8 @@ impl Node {
         let is_witness = options.mesh.as_ref().is_some_and(|mesh| mesh.witness);
         let beside = [
             tokio::spawn(uplink::watch(Arc::clone(&parts.calls), options.data_dir.clone(), is_witness)),
-            tokio::spawn(ending::take_part(Arc::clone(&parts.calls), options.data_dir.clone())),
-            tokio::spawn(ending::yield_unrecorded(Arc::clone(&parts.calls), options.data_dir.clone())),
+            tokio::spawn(shutdown::take_part(Arc::clone(&parts.calls), options.data_dir.clone())),
+            tokio::spawn(shutdown::yield_unrecorded(Arc::clone(&parts.calls), options.data_dir.clone())),
         ];
         Ok(Self { parts, root, ended, beside, options, registrations, events, receiver, claim })
     }
@@ -219,7 +219,7 @@ impl Node {
     /// Stops accepting calls and drains the node for at most `patience`. Calls move to other nodes or, if there are
     /// none, are left to end. Returns the number remaining, which [`Node::stop`] then ends.
     pub fn drain(&self, patience: Duration) -> impl Future<Output = usize> + Send + use<> {
-        ending::empty(Arc::clone(&self.parts.calls), self.options.data_dir.clone(), patience)
+        shutdown::empty(Arc::clone(&self.parts.calls), self.options.data_dir.clone(), patience)
     }
 
     /// Ends every call with a BYE and a CDR, waits at most `patience` for them, and stops the supervision tree.

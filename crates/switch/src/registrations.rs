@@ -21,10 +21,10 @@ mod tests;
 mod wire;
 mod work;
 
+use crate::auth_throttle::{Guess, Guesses};
 use crate::cluster::{Carried, Cluster, Whose};
 use crate::contexts::Contexts;
 use crate::error::Error;
-use crate::guesses::{Guess, Guesses};
 use crate::outlet::Outlet;
 use crate::supervise::{ActorHandle, Child, Plan, Strategy};
 use crate::{chance, counters};

@@ -2,17 +2,17 @@
 //! registers with the carrier and tracks configuration changes.
 
 mod fencings;
-mod figures;
-mod guidance;
 mod leading;
 mod lines;
 mod measuring;
 mod probe;
 pub(crate) mod reach;
+mod service_route;
 mod share;
 mod supervisor;
 mod trouble;
 mod trunk_actor;
+mod trunk_metrics;
 mod wire;
 
 use crate::clients::Clients;
@@ -28,8 +28,6 @@ use ::trunk::quota::Limits;
 use arc_swap::ArcSwap;
 use clock::Instant;
 use fencings::Fencings;
-use figures::Figures;
-pub use figures::Traffic;
 use leading::Leading;
 use lines::Lines;
 pub(crate) use lines::noted;
@@ -49,6 +47,8 @@ use tokio::task::JoinSet;
 pub use trouble::Trouble;
 use trouble::Troubles;
 use trunk_actor::Ask;
+use trunk_metrics::Figures;
+pub use trunk_metrics::Traffic;
 
 /// How long a trunk may take to stop.
 const LEAVE: Duration = Duration::from_secs(1);

@@ -3,7 +3,7 @@
 //! The verdict is made by [`::trunk::uplink`]. This module feeds it, runs its checks and acts on the result.
 
 use crate::calls::Calls;
-use crate::ending;
+use crate::shutdown;
 use crate::trunks::reach::{MAX_TARGETS, Target};
 use ::trunk::reach::Report;
 use ::trunk::uplink::{CHECK_TIMEOUT, Check, Finding, Stake, Uplink};
@@ -210,13 +210,13 @@ async fn drain_while_lost(here: &Calls, data_dir: &Path) {
         let has_relief = replicated.members().values().any(|member| member.id != me && member.carries());
         let is_wanted = here.cluster.has_lost_uplink() && has_relief;
         if is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(&mut is_own_drain) {
-            ending::keep_drained(data_dir);
-        } else if is_wanted && !ending::is_draining(here) && here.cluster.holds_lease(supervise::now().mono) {
+            shutdown::keep_drained(data_dir);
+        } else if is_wanted && !shutdown::is_draining(here) && here.cluster.holds_lease(supervise::now().mono) {
             // Set first: a request that times out may still be committed.
             is_own_drain = true;
-            ending::begin(here, data_dir).await;
+            shutdown::begin(here, data_dir).await;
         } else if !is_wanted && is_own_drain && here.effects.records.stores() {
-            ending::end_drain(here, data_dir).await;
+            shutdown::end_drain(here, data_dir).await;
             is_own_drain = false;
         }
     }

@@ -9,7 +9,7 @@ mod mistyped;
 pub(crate) use mistyped::tell;
 
 use crate::client::{self, Client};
-use crate::{demo, generate, node_command, top};
+use crate::{demo, load_command, node_command, top};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -124,7 +124,7 @@ enum Command {
     /// Search and export call detail records (CDRs).
     Cdr(client::cdr::Arguments),
     /// Generate SIP calls and RTP for load tests.
-    Load(generate::Arguments),
+    Load(load_command::Arguments),
     /// Print a completion script for a shell.
     Completions {
         /// bash, elvish, fish, powershell or zsh.
@@ -240,7 +240,7 @@ pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
         Command::Demo(arguments) => demo::run(&arguments),
         Command::Completions { shell } => manual::completions(shell, command()),
         Command::Man { directory } => manual::pages(&directory, command()),
-        Command::Load(arguments) => generate::run(&arguments),
+        Command::Load(arguments) => load_command::run(&arguments),
         Command::Apply(arguments) => client::tables::apply(&arguments.reach.client(), &arguments),
         Command::Export(reach) => client::tables::export(&reach.client()),
         Command::History { revision: None, reach } => client::tables::history(&reach.client()),

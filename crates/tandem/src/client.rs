@@ -6,20 +6,20 @@ mod bar;
 pub(crate) mod cdr;
 pub(crate) mod cluster;
 mod collected;
+mod confirm;
+mod connect_error;
 pub(crate) mod drain;
+mod export_header;
 pub(crate) mod imports;
 pub(crate) mod ladder;
 pub(crate) mod lists;
-mod mark;
 #[cfg(test)]
 pub(crate) mod mock;
 mod moment;
 pub(crate) mod route;
-mod silence;
 pub(crate) mod tables;
 mod text_table;
 mod trust;
-mod word;
 
 use anyhow::{Context as _, anyhow, bail};
 use serde_json::Value;
@@ -174,7 +174,7 @@ impl Client {
     }
 
     fn silent(&self, error: &ureq::Error) -> anyhow::Error {
-        anyhow!(silence::why(&self.base, error))
+        anyhow!(connect_error::why(&self.base, error))
     }
 
     fn read(&self, sent: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> anyhow::Result<Value> {

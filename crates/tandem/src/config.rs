@@ -30,7 +30,7 @@ pub(crate) use otlp::Otlp;
 pub(crate) use records::Records;
 pub(crate) use sip_section::{Sip, Tls as SipTls};
 
-use crate::saved;
+use crate::toml_input;
 use model::document::slips;
 use reader::Reader;
 use std::collections::BTreeSet;
@@ -219,7 +219,7 @@ impl Config {
 /// # Errors
 /// It cannot be read.
 pub(crate) fn read(path: &Path) -> Result<String, Problem> {
-    saved::text(path, MOST).map_err(|what| Problem { path: path.to_owned(), line: None, what, more: Vec::new() })
+    toml_input::text(path, MOST).map_err(|what| Problem { path: path.to_owned(), line: None, what, more: Vec::new() })
 }
 
 fn line_of(text: &str, offset: usize) -> usize {

@@ -6,7 +6,7 @@ use crate::config::{Config, Problem};
 use crate::limits;
 use crate::logging::{self, say};
 use crate::machine::Machine;
-use crate::renewal::{Hangup, Renewal};
+use crate::reload::{Hangup, Renewal};
 use crate::switchboard::{self, Board};
 use crate::watchdog;
 use anyhow::Context as _;

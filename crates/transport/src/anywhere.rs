@@ -2,7 +2,7 @@
 //! the one that was asked (RFC 3581 §4), or the peer's firewall drops it.
 
 use super::net::Datagrams;
-use relay::anywhere;
+use relay::pktinfo;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
@@ -14,7 +14,7 @@ pub(super) struct Anywhere(UdpSocket);
 
 impl Anywhere {
     pub(super) fn new(socket: UdpSocket) -> io::Result<Self> {
-        anywhere::prepare(&socket, socket.local_addr()?.is_ipv4())?;
+        pktinfo::prepare(&socket, socket.local_addr()?.is_ipv4())?;
         Ok(Self(socket))
     }
 }
@@ -33,7 +33,7 @@ impl Datagrams for Anywhere {
     }
 
     fn try_receive_at(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr, Option<IpAddr>)> {
-        self.0.try_io(Interest::READABLE, || anywhere::receive(&self.0, buffer))
+        self.0.try_io(Interest::READABLE, || pktinfo::receive(&self.0, buffer))
     }
 
     fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
@@ -41,7 +41,7 @@ impl Datagrams for Anywhere {
     }
 
     fn try_send_from(&self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> io::Result<usize> {
-        let sent = self.0.try_io(Interest::WRITABLE, || anywhere::send(&self.0, bytes, to, from));
+        let sent = self.0.try_io(Interest::WRITABLE, || pktinfo::send(&self.0, bytes, to, from));
         match sent {
             Ok(length) => Ok(length),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),

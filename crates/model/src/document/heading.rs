@@ -1,8 +1,8 @@
 //! Classifies the TOML headers at which a large file is split: those that start a row, and those that continue one.
 
 use super::DOCUMENT_KEYS;
-use super::meant::nearest;
-use super::slips::of_line;
+use super::suggestions::nearest;
+use super::syntax_hints::of_line;
 
 /// An error message and its suggested fix.
 pub(super) type Fault = (String, String);

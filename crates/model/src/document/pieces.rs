@@ -7,7 +7,7 @@
 use super::DOCUMENT_KEYS;
 use super::heading::{Fault, Heading, Kinds, bare};
 use super::secrets::masked;
-use super::slips::{of_line, shown};
+use super::syntax_hints::{of_line, shown};
 
 /// Files of up to this many bytes are parsed whole.
 pub(super) const WHOLE: usize = 1 << 20;

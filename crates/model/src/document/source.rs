@@ -1,7 +1,7 @@
 //! A file being parsed: its line index and its errors.
 
-use super::meant::instead;
-use super::slips::{Slip, slips};
+use super::suggestions::instead;
+use super::syntax_hints::{Slip, slips};
 use crate::error::{Error, Place};
 use std::cell::RefCell;
 use std::ops::Range;

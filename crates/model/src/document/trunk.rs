@@ -1,8 +1,8 @@
 //! Reads trunks.
 
+use super::accounts::{digest, secret};
 use super::fields::Fields;
 use super::numbering::numbering;
-use super::people::{digest, secret};
 use super::value::{
     Problem, Read, Value, e164, flag, host, list, name, parsed, prefix, set, short, tech_prefix, text, username, whole,
     word, words,

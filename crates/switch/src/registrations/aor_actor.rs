@@ -3,7 +3,7 @@
 use super::reader::{self, Asked};
 use super::shard::Registering;
 use super::{Registrar, placed};
-use crate::guesses::Guess;
+use crate::auth_throttle::Guess;
 use crate::{chance, counters};
 use ::registrar::{Accepted, Aor, Limits, Reject};
 use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! The two requests that a trunk's actor sends: OPTIONS to a gateway and REGISTER to a carrier.
 
-use super::guidance;
+use super::service_route;
 use super::trouble::Trouble;
 use crate::clients::Clients;
 use crate::transport::resolver::Resolver;
@@ -210,7 +210,7 @@ fn answer(response: &Message, credentials: &mut Credentials, contact: &str) -> A
     let refused = || Answer::Refused { retry_after: pause(response) };
     match response.code().unwrap_or(0) {
         200..300 => {
-            credentials.way = guidance::in_answer(response);
+            credentials.way = service_route::in_answer(response);
             Answer::Accepted { expires: granted(response, contact) }
         }
         401 | 407 => Challenge::choose(response).map_or_else(refused, |challenge| {

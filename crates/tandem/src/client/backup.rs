@@ -2,7 +2,7 @@
 
 use super::bar::grouped;
 use super::imports::{new_id, said, send};
-use super::{Client, escape, who, word};
+use super::{Client, confirm, escape, who};
 use crate::cli::ClientArgs;
 use crate::logging::say;
 use anyhow::{Context as _, bail};
@@ -102,10 +102,10 @@ pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
         send(&client, &path, KIND, file, &id)
     };
     let mut expect = *expect;
-    if !dry_run && word::is_asked(&client, *yes) {
+    if !dry_run && confirm::is_asked(&client, *yes) {
         let would = restore(true, expect)?;
         if would.removed > 0 {
-            word::ask(&[format!("{} rows that the backup does not have", grouped(would.removed))])?;
+            confirm::ask(&[format!("{} rows that the backup does not have", grouped(would.removed))])?;
             expect = expect.or(Some(would.revision));
         }
     }

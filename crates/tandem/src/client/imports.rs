@@ -1,7 +1,7 @@
 //! `tandem import`: files of rates, numbers, ported numbers and lines, with a bar that shows how far it is. All or nothing.
 
 use super::bar::{Bar, Step, grouped};
-use super::{Client, escape, text_table, who, word};
+use super::{Client, confirm, escape, text_table, who};
 use crate::cli::ClientArgs;
 use crate::logging::say;
 use anyhow::{Context as _, bail};
@@ -194,11 +194,11 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
     };
     let (client, mut expect) = (source.reach.client(), source.expect);
     let path = |id: &str, dry_run: bool, expect: Option<u64>| format!("{path}{}", query(source, id, dry_run, expect));
-    if source.replace && !source.dry_run && word::is_asked(&client, source.yes) {
+    if source.replace && !source.dry_run && confirm::is_asked(&client, source.yes) {
         let first = new_id();
         let would = send(&client, &path(&first, true, expect), "text/csv", &source.file, &first)?;
         if would.removed > 0 {
-            word::ask(&[format!("{} rows that are not in the file", grouped(would.removed))])?;
+            confirm::ask(&[format!("{} rows that are not in the file", grouped(would.removed))])?;
             // What was answered is what is done.
             expect = expect.or(Some(would.revision));
         }

@@ -1,11 +1,11 @@
 //! `apply`, `export`, `history`, `rollback`.
 
 use super::bar::grouped;
-use super::mark::{self, Mark};
-use super::{Client, escape, rows, text_table, who, word};
+use super::export_header::{self, Mark};
+use super::{Client, confirm, escape, rows, text_table, who};
 use crate::cli::{ApplyArguments, ClientArgs};
 use crate::logging::{remark, say};
-use crate::saved;
+use crate::toml_input;
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
 use model::document::{Preview, Wrong};
@@ -39,12 +39,12 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
         format!("tables?dry_run={dry_run}&prune={}{expect}{since}{simulate}", arguments.prune)
     };
     let mut expect = arguments.expect;
-    if !arguments.dry_run && word::is_asked(client, arguments.yes) {
+    if !arguments.dry_run && confirm::is_asked(client, arguments.yes) {
         let would = client.send("PUT", &path(true, expect), &body)?;
         let losses = texts(&would, "losses");
         if !losses.is_empty() {
             texts(&would, "changes").iter().for_each(|line| say(line));
-            word::ask(&losses)?;
+            confirm::ask(&losses)?;
             // What was answered is what is done.
             expect = expect.or_else(|| would.get("revision").and_then(Value::as_u64));
         }
@@ -77,7 +77,7 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
         let is_wrong = rows.is_none_or(|rows| refuses(&rows).is_some_and(|by_node| by_node.starts_with(&here)));
         if is_wrong { Err(said) } else { Ok(false) }
     };
-    let looked = saved::each(file, MOST, |piece| {
+    let looked = toml_input::each(file, MOST, |piece| {
         if comes_once {
             text.push_str(piece);
         }
@@ -89,7 +89,7 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
         Ok(())
     });
     looked.and_then(|()| preview.map_or(Ok(true), |preview| unless_wrong(preview.finish()))).map_err(told)?;
-    if comes_once { Ok(text) } else { saved::text(file, MOST).map_err(told) }
+    if comes_once { Ok(text) } else { toml_input::text(file, MOST).map_err(told) }
 }
 
 /// What a node says against these rows of a file, if it does not take them.
@@ -176,7 +176,7 @@ fn count(lines: &[Value]) -> u64 {
 /// The node cannot be reached or refuses.
 pub(crate) fn export(client: &Client) -> anyhow::Result<ExitCode> {
     let (text, digest) = client.get_text("tables", "x-tandem-digest")?;
-    if let Some(line) = mark::line(&digest) {
+    if let Some(line) = export_header::line(&digest) {
         say(&line);
     }
     say(text.trim_end());
@@ -265,14 +265,14 @@ pub(crate) fn rollback(client: &Client, arguments: &Rollback) -> anyhow::Result<
     let body = |dry_run: bool| json!({ "revision": revision, "who": who(), "comment": comment, "dry_run": dry_run });
     // A node of an earlier release refuses what it cannot do.
     let mut path = String::from(if *only { "rollback?only=true" } else { "rollback" });
-    if !dry_run && word::is_asked(client, *yes) {
+    if !dry_run && confirm::is_asked(client, *yes) {
         let would = client.send("POST", &path, &body(true))?;
         let gone = texts(&would, "changes").into_iter().filter(|line| line.starts_with("- "));
         // What others have changed since, if it goes too.
         let along = texts(&would, "notes").into_iter().map(|note| note.replacen("takes back ", "", 1));
         let losses: Vec<String> = along.chain(gone).collect();
         if !losses.is_empty() {
-            word::ask(&losses)?;
+            confirm::ask(&losses)?;
             path = unless_moved(&path, &would);
         }
     }
