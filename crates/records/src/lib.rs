@@ -150,6 +150,12 @@ impl Handle {
         self.outbox.abandon(call);
     }
 
+    /// Keeps finished rows from number `first` on out of the files and the ledger, so that they can still be reopened.
+    /// `None` releases them.
+    pub fn withhold(&self, first: Option<u64>) {
+        self.outbox.withheld.store(first.unwrap_or(u64::MAX), std::sync::atomic::Ordering::Release);
+    }
+
     /// The number that the next finished row will have, for [`Handle::reopen`].
     #[must_use]
     pub fn next_row(&self) -> u64 {

@@ -60,6 +60,8 @@ pub(crate) struct Outbox {
     opened: Now,
     /// When the heartbeat was last written, in seconds.
     pub(super) beaten: AtomicU64,
+    /// See [`crate::Handle::withhold`]; `u64::MAX` if no row is withheld.
+    pub(super) withheld: AtomicU64,
 }
 
 /// The outbox's mutable state.
@@ -139,6 +141,7 @@ impl Outbox {
             refuses,
             opened: supervise::now(),
             beaten: AtomicU64::new(0),
+            withheld: AtomicU64::new(u64::MAX),
         };
         outbox.begin_first()?;
         if outbox.disk.blocks() {

@@ -75,7 +75,8 @@ impl Outbox {
             if state.is_held_up(self.age()) {
                 return Ok(0);
             }
-            let copied = if waits { state.lag.bound(supervise::now().mono) } else { u64::MAX };
+            let withheld = self.withheld.load(std::sync::atomic::Ordering::Acquire);
+            let copied = if waits { state.lag.bound(supervise::now().mono).min(withheld) } else { u64::MAX };
             copied.min(state.log.next_row())
         };
         self.force()?;

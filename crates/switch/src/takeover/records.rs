@@ -67,6 +67,7 @@ impl Moments {
 #[derive(Default)]
 pub(super) struct Records {
     moments: Mutex<Moments>,
+    is_reopening: AtomicBool,
     is_asking: AtomicBool,
     next: Mutex<Option<Instant>>,
     complained: Mutex<Option<Instant>>,
@@ -89,10 +90,21 @@ impl Records {
             (here.cluster.incarnation(), here.cluster.holds_lease(now), here.cluster.is_alone());
         let next_row = here.effects.records.next_row();
         let first = self.moments.lock().look(now, Sight { life, leased, is_alone }, next_row);
-        let Some(first) = first.filter(|first| *first < next_row) else { return };
-        let records = here.effects.records.clone();
+        let Some(first) = first.filter(|first| *first < next_row) else {
+            // In a one-way partition this node still hears its peers, so nothing else delays the files until it knows.
+            if !self.is_reopening.load(Ordering::Acquire) {
+                let at_risk = self.moments.lock().leased.front().map(|(_, row)| *row);
+                here.effects.records.withhold(at_risk.filter(|_| !leased));
+            }
+            return;
+        };
+        self.is_reopening.store(true, Ordering::Release);
+        here.effects.records.withhold(Some(first));
+        let here = Arc::clone(here);
         tokio::spawn(async move {
-            match records.reopen(first).await {
+            let reopened = here.effects.records.reopen(first).await;
+            here.takeover.records.is_reopening.store(false, Ordering::Release);
+            match reopened {
                 Ok(0) => {}
                 Ok(rows) => {
                     tracing::info!(
