@@ -176,6 +176,10 @@ impl Call {
         let env = Env::new(cx, now);
         self.core.takeovers += 1;
         self.core.diverge(&env);
+        let former = self.core.caller.as_ref().map(|caller| caller.flow);
+        self.core.has_same_address = former.is_some_and(|flow| {
+            env.locals.pick(flow.transport, flow.remote).is_some_and(|local| local.bound == flow.local)
+        });
         let undone = self.undone.take();
         if let Some(call) = self.state.answered_mut() {
             call.pay_here(now.mono);

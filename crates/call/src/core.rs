@@ -109,6 +109,8 @@ pub(crate) struct Core {
     pub(crate) is_ended_by_party: bool,
     /// The caller may have had its answer from a former node, and is to be moved here.
     pub(crate) must_move_caller: bool,
+    /// It was taken over at the address that it had before, so an ACK may not show which 2xx the caller has read.
+    pub(crate) has_same_address: bool,
 }
 
 impl Core {
@@ -145,6 +147,7 @@ impl Core {
             has_run_dry: false,
             is_ended_by_party: false,
             must_move_caller: false,
+            has_same_address: false,
         }
     }
 

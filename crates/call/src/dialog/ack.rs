@@ -62,5 +62,5 @@ pub(crate) fn await_ack(
 pub(crate) fn is_for_this_node(core: &Core, env: &Env<'_>, ack: &sip::Message) -> bool {
     let flow = core.paths.first().map(|path| path.leg(MediaSide::A).flow);
     let ours = flow.map(|flow| core.contact(env, &flow, MediaSide::A));
-    ours.is_some_and(|ours| ours.trim_matches(['<', '>']) == ack.uri())
+    !core.has_same_address && ours.is_some_and(|ours| ours.trim_matches(['<', '>']) == ack.uri())
 }
