@@ -41,6 +41,9 @@ pub(crate) struct Farewell {
     pub(crate) to: Flow,
 }
 
+/// Says which members need not be waited for if they do not answer.
+type Excuse<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
+
 struct GivenUp {
     takeovers: u32,
     farewells: Vec<Farewell>,
@@ -160,7 +163,9 @@ impl Reclaim {
         in_doubt.retain(|(_, call)| call.slot.is_in_doubt(life.incarnation));
         for page in in_doubt.chunks(PAGE) {
             let calls: Vec<_> = page.iter().map(|(id, call)| (*id, version(&call.slot).0)).collect();
-            for ((_, call), fate) in page.iter().zip(fates(here, life, &calls).await) {
+            for ((_, call), fate) in
+                page.iter().zip(fates(here, life, &calls, &|member| self.was_down_throughout(member)).await)
+            {
                 let step = match fate {
                     Fate::Undecided => continue,
                     Fate::Unclaimed => Move::Resume { life: life.incarnation },
@@ -175,7 +180,8 @@ impl Reclaim {
             given_up.iter().map(|(id, call)| (*id, call.takeovers)).collect()
         };
         for page in given_up.chunks(PAGE) {
-            let fates = fates(here, life, page).await;
+            // If a fenced member had the call, its checkpoint is elsewhere; parties must not wait for its return.
+            let fates = fates(here, life, page, &|member| fenced_life(member).is_some()).await;
             let due = page.iter().zip(fates).flat_map(|((id, _), fate)| self.take_due(*id, fate));
             send(here, due.collect());
         }
@@ -264,23 +270,23 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
 }
 
 /// What became of these calls, each given with how often it had been taken over when this node had it.
-async fn fates(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)]) -> Vec<Fate> {
-    let first = ask_all(here, life, calls).await;
+async fn fates(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excused: Excuse<'_>) -> Vec<Fate> {
+    let first = ask_all(here, life, calls, is_excused).await;
     if !first.iter().any(|fate| fate.needs_second_round()) {
         return first;
     }
-    let both = first.into_iter().zip(ask_all(here, life, calls).await);
+    let both = first.into_iter().zip(ask_all(here, life, calls, is_excused).await);
     both.map(|(first, second)| if second.needs_second_round() && first != second { Fate::Undecided } else { second })
         .collect()
 }
 
-async fn ask_all(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)]) -> Vec<Fate> {
+async fn ask_all(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excused: Excuse<'_>) -> Vec<Fate> {
     let mut answers: Vec<_> = calls.iter().map(|call| vec![Some(holding(here, life, *call))]).collect();
     let replicated = here.cluster.replicated();
     for member in replicated.members().values().filter(|member| member.id != life.node && !member.witness) {
         match ask(here, member.id, life, calls).await {
             Some(said) => answers.iter_mut().zip(said).for_each(|(answers, holding)| answers.push(Some(holding))),
-            None if here.takeover.reclaim.was_down_throughout(member) => {}
+            None if is_excused(member) => {}
             None => answers.iter_mut().for_each(|answers| answers.push(None)),
         }
     }
