@@ -13,8 +13,9 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-/// How long a party may be without audio and BYE on a healthy network: a re-INVITE times out after 32 s.
-const STRANDED: Duration = Duration::from_secs(45);
+/// How long a party may be without audio and BYE on a healthy network: after a takeover a phone behind NAT is
+/// given 90 s to register again.
+pub(crate) const STRANDED: Duration = Duration::from_secs(100);
 /// Shorter than on a real node, so that partitions outlast it.
 const MEDIA_TIMEOUT: Duration = Duration::from_secs(15);
 /// When a party hangs up by itself whose call died with its node.

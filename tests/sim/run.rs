@@ -12,7 +12,7 @@ use crate::fleet::{Fleet, Seat, Setup};
 use crate::ledger::Ledger;
 use crate::network::Network;
 use crate::owners::Owners;
-use crate::parties::Parties;
+use crate::parties::{Parties, STRANDED};
 use crate::partners::{self, ACCOUNT, CARRIER, CHANNELS, Load, OFFICE, PBX};
 use crate::phones::{self, PHONES, Phones};
 use crate::records;
@@ -268,7 +268,8 @@ impl Run<'_> {
         if self.load.long_calls.get() {
             // Before a node is killed, which would excuse a silence.
             let since = self.sim.elapsed();
-            well &= self.until("every party has audio or a BYE", |run| run.parties.have_audio(since));
+            well &=
+                self.within(STRANDED + SILENCE, "every party has audio or a BYE", |run| run.parties.have_audio(since));
             self.load.long_calls.set(false);
         }
         self.load.press();
@@ -316,7 +317,7 @@ impl Run<'_> {
 
     /// Whether every call comes to its end, at the nodes and at its parties, and leaves nothing behind.
     fn rests(&mut self) -> bool {
-        self.until("no call has left anything behind", |run| {
+        self.within(STRANDED + SILENCE, "no call has left anything behind", |run| {
             run.parties.talking.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest())
         })
     }
@@ -326,8 +327,12 @@ impl Run<'_> {
     }
 
     /// Steps until it is so; a fault if that takes too long.
-    fn until(&mut self, what: &str, mut is_so: impl FnMut(&mut Self) -> bool) -> bool {
-        let patience = self.sim.elapsed() + PATIENCE;
+    fn until(&mut self, what: &str, is_so: impl FnMut(&mut Self) -> bool) -> bool {
+        self.within(PATIENCE, what, is_so)
+    }
+
+    fn within(&mut self, limit: Duration, what: &str, mut is_so: impl FnMut(&mut Self) -> bool) -> bool {
+        let patience = self.sim.elapsed() + limit;
         let mut next = self.sim.elapsed();
         while self.faults.is_empty() {
             if self.sim.elapsed() >= next {
@@ -339,7 +344,7 @@ impl Run<'_> {
             }
             if self.sim.elapsed() > patience {
                 let state = self.describe();
-                self.faults.push(format!("in vain for {PATIENCE:?}: {what}\n{state}"));
+                self.faults.push(format!("in vain for {limit:?}: {what}\n{state}"));
             }
             self.step();
         }

@@ -14,6 +14,8 @@ pub(crate) const SEEDS: std::ops::Range<u64> = 6..11;
 const DISKS: [u64; 4] = [2, 10, 8601, 6129];
 /// The seed of each scenario in the suite.
 const SCENARIO: u64 = 3;
+/// Seeds that have found faults: a double charge in a one-way partition, and a callee left alone after a restart.
+const REGRESSIONS: [u64; 2] = [131, 175];
 /// How malloc works in a run: its one busy thread takes memory as a program's first thread does, in large pages, and keeps it. That is a
 /// third of its time.
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\
@@ -51,6 +53,7 @@ pub(crate) fn run() -> ExitCode {
             .map(|(plan, _)| Trial::test(format!("plan_{}", plan.replace('-', "_")), move || good(1, Some(plan)))),
     );
     trials.extend(DISKS.map(|seed| Trial::test(format!("disks_{seed}"), move || good(seed, Some(disks::PLAN)))));
+    trials.extend(REGRESSIONS.map(|seed| Trial::test(format!("regression_{seed}"), move || good(seed, None))));
     for (plan, _) in Scenario::ALL {
         trials.push(Trial::test(format!("scenario_{plan}"), move || good(SCENARIO, Some(plan))));
     }
