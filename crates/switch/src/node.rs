@@ -94,7 +94,7 @@ pub struct Shelves {
     /// The tables.
     pub tables: tables::MemoryStore,
     /// The CDRs.
-    pub records: cdr::MemoryStore,
+    pub records: cdr::Shelf,
 }
 
 impl Default for Surroundings {
