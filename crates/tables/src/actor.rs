@@ -1,5 +1,5 @@
-//! The actor that stands before Raft: it starts and stops it, mends it after a failed write, and hands it the proposals one
-//! batch after the other. What blocks runs on a blocking thread: no call waits for it.
+//! The actor in front of Raft: starts and stops it, recovers it after a failed write, and submits proposals batch by
+//! batch. Blocking work runs on a blocking thread, so it never delays a call.
 
 use crate::command::RequestId;
 use crate::renewal::Renewal;
@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often Raft is looked after, and old views are looked at until nobody reads them.
+/// Interval of Raft maintenance and of freeing unused old views.
 const TICK: Duration = Duration::from_secs(1);
 /// Proposals that are planned together at most.
 const BATCH: usize = 512;
@@ -24,7 +24,7 @@ pub struct Tables {
     shared: Arc<Shared>,
 }
 
-/// What the actor keeps.
+/// The actor's state.
 #[derive(Debug, Default)]
 pub struct State {
     queue: VecDeque<Queued>,
@@ -47,7 +47,7 @@ impl Actor for Tables {
 
     async fn pre_start(&self, myself: ActorRef<Message>, (): ()) -> Result<State, ActorProcessingErr> {
         let shared = &self.shared;
-        // After a panic what was there still runs.
+        // After a panic, the previous Raft instance is still running.
         shared.halt().await;
         shared.waiting.lock().clear();
         if shared.core.replica.engine.is_failed() {
@@ -91,14 +91,14 @@ impl Actor for Tables {
             Request::Submit(queued) => state.queue.push_back(queued),
             Request::Ended => state.busy = false,
             Request::Run(to) => {
-                // Whoever asked may have gone.
+                // The requester may be gone.
                 let _ = to.send(self.shared.start().await);
             }
             Request::Rescue(to) => {
                 self.shared.halt().await;
                 let rescued = identity::rescue(&self.shared).await;
                 let started = self.shared.start().await;
-                // Whoever asked may have gone.
+                // The requester may be gone.
                 let _ = to.send(rescued.and_then(|identity| started.map(|()| identity)));
             }
             Request::Renew(why) => state.renewal.begin(&self.shared, &why).await,
@@ -122,7 +122,7 @@ impl Tables {
             let worker = Arc::clone(&shared);
             let ended = tokio::spawn(async move { leader::run(&worker, batch).await }).await;
             if let Err(error) = ended {
-                // Who waits sees that the channel is closed.
+                // Waiters see their channel close.
                 tracing::error!(%error, "tables: an internal error aborted a batch of changes");
                 let mut waiting = shared.waiting.lock();
                 ids.iter().for_each(|id| drop(waiting.remove(id)));
@@ -151,7 +151,7 @@ impl Tables {
         state.sweep.sweep(shared);
         if raft.me && identity::is_outdated(shared) {
             let shared = Arc::clone(shared);
-            // Whoever works here cannot be asked meanwhile.
+            // Spawned, because the actor cannot serve requests while it is in this handler.
             tokio::spawn(async move {
                 if let Err(error) = identity::renew(&shared).await {
                     tracing::debug!(%error, "tables: failed to record this node's upgrade; it is still listed with its older release");
@@ -161,7 +161,7 @@ impl Tables {
     }
 }
 
-/// Frees old views, away from the calls.
+/// Frees old views, off the call path.
 async fn free(replica: Arc<Replica>) {
     let freed = Arc::clone(&replica);
     let freeing = blocking(&replica, move || {

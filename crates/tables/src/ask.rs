@@ -1,4 +1,4 @@
-//! What only the leader can do, as it travels to it.
+//! Requests that only the leader can execute, in their wire format.
 
 use crate::command::RequestId;
 use crate::error::Error;
@@ -11,7 +11,7 @@ use placement::{ClusterChange, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
-/// What is asked.
+/// A request to the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Ask {
     Propose {
@@ -28,14 +28,14 @@ pub(crate) enum Ask {
     Rollback {
         to: Revision,
         by: Signature,
-        /// A leader of an older release does not look at it.
+        /// Ignored by a leader of an older release.
         #[serde(default)]
         expect: Option<Revision>,
     },
     Cluster(ClusterChange),
     /// Since protocol 6.
     Money(Box<ledger::Change>),
-    /// A piece of an import. Its body travels behind.
+    /// A chunk of an import. Its body follows the header.
     Stage {
         import: RequestId,
         piece: u32,
@@ -62,17 +62,17 @@ pub(crate) enum Ask {
 }
 
 impl Ask {
-    /// Whether it changes the rows, so that it is decided one after the other.
+    /// Whether the request changes rows and must therefore be queued.
     pub(crate) const fn is_revision(&self) -> bool {
         matches!(self, Self::Propose { .. } | Self::Apply { .. } | Self::Rollback { .. } | Self::Commit { .. })
     }
 
-    /// Whether it is decided on what is stored, so that nothing may be decided before it in the same batch.
+    /// Whether the request depends on stored state and must therefore be first in its batch.
     pub(crate) const fn stands_alone(&self) -> bool {
         matches!(self, Self::Rollback { .. } | Self::Commit { .. })
     }
 
-    /// Refuses what no leader should take, be it of an older release.
+    /// Rejects requests that no leader should accept, even one of an older release.
     pub(crate) fn check(&self) -> Result<(), Error> {
         match self {
             Self::Propose { by, .. } | Self::Apply { by, .. } | Self::Rollback { by, .. } | Self::Commit { by, .. } => {
@@ -84,7 +84,7 @@ impl Ask {
         }
     }
 
-    /// What travels behind the header.
+    /// The bytes that follow the header.
     pub(crate) fn body(&self) -> &[u8] {
         if let Self::Stage { body, .. } = self { body } else { &[] }
     }

@@ -1,9 +1,9 @@
-//! The tables of one revision as one file: a head, a line a row in the words of the store, and an end that says how many rows there
-//! are and what their SHA-256 is. Nothing of a file that is not whole is taken.
+//! The backup file of one revision: a header, one line per row in the store's format, and a trailer with the row count
+//! and SHA-256. An incomplete file is rejected entirely.
 //!
-//! The ledger stands in the head, where versions without one pass over it. What is too long for that follows in lines of its own.
+//! The ledger is in the header, where versions without a ledger ignore it. Any overflow follows in separate lines.
 //!
-//! A later version reads what an earlier one wrote; the format's number rises when it could not.
+//! Later versions read earlier files. The format number increases when compatibility breaks.
 
 use crate::store::count;
 use crate::{Revision, limits};
@@ -16,17 +16,17 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The newest format that is read: with more of the ledger behind the head. It is written only where there is more.
+/// The newest supported format, with ledger lines after the header. Written only when such lines are needed.
 const FORMAT: u32 = 2;
 /// The format with all of the ledger in the head.
 const SHORT: u32 = 1;
-/// The longest line: a row, and what says which it is.
+/// Maximum line length: a row plus its tag.
 const LINE_MAX: usize = limits::ROW + (1 << 20);
-/// Bytes that are handed over at a time.
+/// Output chunk size in bytes.
 const PIECE: usize = 256 << 10;
-/// Bytes of accounts in a line, and of payments.
+/// Maximum bytes of accounts per line, and likewise of payments.
 const PART: usize = LINE_MAX / 4;
-/// Bytes of payments that are entered together.
+/// Bytes of payments restored per ledger change.
 const ENTERED: usize = 1 << 20;
 
 /// The first line of a backup.
@@ -34,13 +34,13 @@ const ENTERED: usize = 1 << 20;
 pub struct Head {
     /// The format of the lines.
     pub tandem_backup: u32,
-    /// The cluster that it is of.
+    /// The cluster that was backed up.
     pub cluster: String,
-    /// The revision that it shows.
+    /// The revision that was backed up.
     pub revision: Revision,
     /// When it was made, RFC 3339.
     pub made: String,
-    /// The ledger then: in the file its first part.
+    /// The ledger at that time. In the file, only its first part.
     #[serde(default, skip_serializing_if = "Statement::is_empty")]
     pub ledger: Statement,
 }
@@ -55,14 +55,14 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// Payments in a backup: older ones are only there to be known again.
+    /// Maximum payments in a backup. Older ones serve only to detect duplicates.
     pub(crate) const PAYMENTS: usize = 50_000;
 
     fn is_empty(&self) -> bool {
         self.accounts.is_empty() && self.payments.is_empty()
     }
 
-    /// In parts of which each fits into a line.
+    /// Splits the statement into parts that each fit in a line.
     fn parts(self) -> Vec<Self> {
         let mut accounts = limits::portions(self.accounts, PART).into_iter();
         let mut payments = limits::portions(self.payments, PART).into_iter();
@@ -75,16 +75,16 @@ impl Statement {
         std::iter::from_fn(next).collect()
     }
 
-    /// What leads from a ledger that has nothing but `opening` balances to this one, in as many steps as it takes; each may be made again.
+    /// The idempotent changes that turn a ledger with only `opening` balances into this one.
     #[must_use]
     pub fn changes_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Change> {
         let payments = limits::portions(self.payments_from(cluster, at, opening), ENTERED);
         payments.into_iter().map(Change::Restore).collect()
     }
 
-    /// The payments with their references, and a correction for all that calls had cost. Its reference is that of the cluster, so that a second
-    /// backup of it corrects nothing again. Where nothing is to be corrected nothing is entered: a payment, of whatever amount, holds a prepaid
-    /// account to its balance, and some have none.
+    /// The payments with their references, plus a correction for total call charges. The correction's reference names
+    /// the cluster, so a second backup of it is not corrected again. Zero corrections are omitted, because any payment
+    /// makes a prepaid account's balance enforced, and some accounts have none.
     fn payments_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Payment> {
         let mut paid = BTreeMap::<&str, Money>::new();
         self.payments.iter().for_each(|payment| *paid.entry(&payment.account).or_default() += payment.amount);
@@ -101,7 +101,7 @@ impl Statement {
     }
 }
 
-/// What did not fit into the head.
+/// Ledger data that did not fit in the header.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct More {
@@ -116,8 +116,8 @@ struct End {
     sha256: String,
 }
 
-/// Writes a backup piece by piece. `take` answers whether it wants more; if not, the file is not whole, and says so by its lack of
-/// an end.
+/// Writes a backup in chunks. If `take` returns `false`, writing stops, and the missing trailer marks the file as
+/// incomplete.
 pub fn write(view: &View, cluster: &str, made: &str, ledger: Statement, mut take: impl FnMut(Vec<u8>) -> bool) {
     let (cluster, made, mut parts) = (cluster.to_owned(), made.to_owned(), ledger.parts().into_iter());
     let ledger = parts.next().unwrap_or_default();
@@ -152,21 +152,21 @@ fn hex(bytes: &[u8]) -> String {
     })
 }
 
-/// What a whole backup holds.
+/// The contents of a complete backup.
 #[derive(Debug)]
 pub struct Backup {
     /// Its first line.
     pub head: Head,
-    /// Its rows. Whether they fit each other is not looked at.
+    /// Its rows, not checked for consistency.
     pub tables: Tables,
     /// How many there are.
     pub rows: u64,
 }
 
-/// Reads a backup as it comes.
+/// A streaming backup parser.
 #[derive(Default)]
 pub struct Reader {
-    /// The begin of a line.
+    /// The start of an incomplete line.
     rest: Vec<u8>,
     line: u64,
     sum: Sha256,
@@ -178,7 +178,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Takes the next piece of the file.
+    /// Feeds the next chunk of the file.
     pub fn feed(&mut self, mut bytes: &[u8]) {
         while let Some(at) = bytes.iter().position(|byte| *byte == b'\n') {
             let (mut whole, rest) = (std::mem::take(&mut self.rest), &bytes[at + 1..]);
@@ -195,16 +195,16 @@ impl Reader {
         }
     }
 
-    /// Whether nothing that could still come makes it a backup.
+    /// Whether the input is invalid regardless of what follows.
     #[must_use]
     pub const fn is_hopeless(&self) -> bool {
         self.fault.is_some()
     }
 
-    /// The backup, after its last piece.
+    /// Returns the backup after the last chunk.
     ///
     /// # Errors
-    /// What is wrong with the file, beginning with the line.
+    /// A description of the defect, starting with the line number.
     pub fn finish(mut self) -> Result<Backup, String> {
         if !self.end && self.fault.is_none() {
             self.line += 1;

@@ -1,4 +1,4 @@
-//! Asks the leader, wherever it is, until it has answered: over elections and lost answers, and never twice.
+//! Sends requests to the leader, retrying across elections and lost replies. A request is never executed twice.
 
 use crate::ask::Ask;
 use crate::command::RequestId;
@@ -16,30 +16,30 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-/// How long it is tried without a sign of a leader.
+/// How long to retry without any sign of a leader.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long it is waited for a leader that says that it is at it.
+/// Maximum wait for a leader that reports the request as pending.
 const LONGEST: Duration = Duration::from_secs(300);
-/// How long one question may take: the leader answers sooner, be it that it needs longer.
+/// Timeout of one attempt. The leader replies sooner, if only with "pending".
 const QUESTION: Duration = Duration::from_secs(4);
-/// How long who asks is kept waiting while its question is read.
+/// How long the requester is kept waiting while its request is parsed.
 const READING: Duration = Duration::from_secs(2);
 /// Between two tries.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// What is being asked here.
+/// A request in progress.
 struct Question {
     id: RequestId,
     ask: Arc<Ask>,
-    /// Its place in the queue, until it is handed over.
+    /// Its queue permit, until it is handed over.
     place: Option<OwnedSemaphorePermit>,
-    /// As it travels, once it does.
+    /// Its wire form, once encoded.
     letter: Option<Letter>,
-    /// The leader has it.
+    /// The leader has received it.
     pending: bool,
 }
 
-/// Asks until it is answered, and until this node's own tables show it.
+/// Retries a request until it is answered, then waits until the local tables reflect it.
 pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>) -> BoxFuture<'_, Answer> {
     Box::pin(async move {
         ask.check()?;
@@ -52,7 +52,7 @@ pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>
             let error = match answer {
                 Ok(reply) => {
                     if !see(shared, reply.index).await && matches!(*question.ask, Ask::ReadIndex) {
-                        // Whoever asks for this goes on to read what would be too old.
+                        // The caller would go on to read stale data.
                         let what = "the leader responds, but its commits do not reach this node";
                         return Err(Error::NoQuorum(what.into()));
                     }
@@ -76,7 +76,7 @@ pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>
     })
 }
 
-/// Asks whoever leads now.
+/// Sends the request to the current leader.
 async fn try_once(shared: &Shared, question: &mut Question) -> Result<Reply, Error> {
     shared.revive().await?;
     let running = shared.running()?;
@@ -115,7 +115,7 @@ async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut 
     }
 }
 
-/// A document may have many megabytes, for which no message of a call should wait.
+/// Encodes a request. A document may have many megabytes and must not delay SIP messages.
 async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>) -> Result<Letter, Error> {
     if !ask.is_revision() {
         return Letter::write(id, ask);
@@ -131,13 +131,13 @@ async fn call(shared: &Shared, leader: NodeId, address: &str, body: Bytes) -> Re
     let bytes = answer.map_err(|unreachable| away(unreachable.0))?;
     let (answer, _): (Result<Reply, Error>, _) = read_frame(bytes).map_err(Error::Fault)?;
     match answer {
-        // Its disk is not ours: another one will lead.
+        // The leader's disk has failed, not ours, so another node will take over as leader.
         Err(Error::Write(what)) => Err(away(what)),
         answer => answer,
     }
 }
 
-/// Answers what another node asks of this one as the leader.
+/// Serves a request forwarded to this node as leader.
 pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
     Box::pin(async move {
         let garbled = |what| Error::Message { from, what };
@@ -153,7 +153,7 @@ pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFutur
                     let reading = tokio::spawn(read_and_serve(Arc::clone(shared), id, whole));
                     match tokio::time::timeout(READING, reading).await {
                         Ok(served) => served.unwrap_or_else(|stopped| Err(Error::Fault(stopped.to_string()))),
-                        // It goes on, and is asked for again.
+                        // Processing continues, and the requester will poll again.
                         Err(_) => Err(Error::Pending),
                     }
                 }
@@ -165,14 +165,14 @@ pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFutur
     })
 }
 
-/// A document of many megabytes takes longer to be read than an answer may.
+/// Parses and serves a request. Parsing a large document takes longer than the reply timeout.
 async fn read_and_serve(shared: Arc<Shared>, id: RequestId, whole: Bytes) -> Result<Reply, Error> {
     let _read = shared.parts.reading(id);
     let (id, ask) = blocking(&shared.core.replica, move || envelope::read(whole)).await?;
     leader::serve(&shared, id, Arc::new(ask), None).await
 }
 
-/// Waits until this node has applied an entry; `false` if that takes too long. What was asked for is made all the same.
+/// Waits until this node has applied an entry. Returns `false` on timeout; the change is committed regardless.
 async fn see(shared: &Shared, index: u64) -> bool {
     let mut applied = shared.core.replica.applied.subscribe();
     let seen = applied.wait_for(|applied| *applied >= index);

@@ -1,4 +1,4 @@
-//! What stands in the log: commands that every node applies alike.
+//! Raft log commands, which every node applies identically.
 
 use crate::history::{Revision, RevisionInfo};
 use bytes::Bytes;
@@ -7,43 +7,43 @@ use placement::ClusterChange;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Names what somebody asked for, so that asking again never does it twice.
+/// Identifies a request, so that a retry never executes it twice.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(crate) struct RequestId {
-    /// Of the process that asks: drawn at its start.
+    /// Random ID of the requesting process, chosen at startup.
     pub(crate) process: u64,
-    /// Counted there.
+    /// Sequence number within that process.
     pub(crate) number: u64,
 }
 
-/// One entry. Members of every release read it, and so does whoever has it in its log.
+/// One log entry. It must be readable by members of every release, and by any node that has it in its log.
 ///
-/// Rows come in pieces, and an entry commits them: [`Command::Change`] holds the one piece of each of its revisions itself, those of
-/// [`Command::CommitStaged`] were staged before. Both are applied the same way ([`Rows`]).
+/// Rows come in chunks, and an entry commits them: [`Command::Change`] contains one chunk per revision, while those of
+/// [`Command::CommitStaged`] were staged earlier. Both are applied the same way ([`Rows`]).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Revisions one after the other, decided by the leader on the tables of `base`.
+    /// Consecutive revisions, planned by the leader against revision `base`.
     Change {
         base: Revision,
         revisions: Vec<Made>,
-        /// A change of the ledger, with no revision beside it. Members of a release that has no ledger pass over it.
+        /// A ledger change, in an entry without revisions. Releases without a ledger ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         money: Option<Box<ledger::Change>>,
     },
-    /// The cluster's own tables.
+    /// A change of the cluster state.
     Cluster { id: RequestId, change: ClusterChange },
-    /// A piece of a revision to come, which travels beside the entry: see [`crate::piece`].
+    /// A chunk of a future revision, carried next to the entry; see [`crate::piece`].
     Stage {
         import: RequestId,
         piece: u32,
-        /// Of the body, which stands behind the entry.
+        /// Length of the body, which follows the entry.
         length: u32,
         #[serde(skip)]
         body: Bytes,
     },
-    /// All pieces that were staged under a name become one revision.
+    /// Commits all chunks staged under `import` as one revision.
     CommitStaged { id: RequestId, import: RequestId, pieces: u32, base: Revision, info: RevisionInfo },
-    /// What was staged will not be committed.
+    /// Discards staged chunks.
     Discard { import: RequestId },
 }
 
@@ -56,12 +56,12 @@ pub(crate) struct Made {
     pub(crate) change: Change,
 }
 
-/// Where the rows of a revision are that is committed.
+/// Where the rows of a committed revision are stored.
 #[derive(Debug)]
 pub(crate) enum Rows {
-    /// In the entry itself, in one piece.
+    /// In the entry itself, as one chunk.
     Here(Change),
-    /// In so many pieces, staged under this name.
+    /// In `pieces` chunks staged under `import`.
     Staged { import: RequestId, pieces: u32 },
 }
 

@@ -1,4 +1,4 @@
-//! What the tables hold, in one number a revision: by it nodes see whether they hold the same.
+//! A digest of the tables per revision, with which nodes detect divergence.
 
 use crate::history::Revision;
 use model::Row;
@@ -7,32 +7,32 @@ use std::collections::VecDeque;
 /// How many states of the past can be compared with those of other nodes.
 const KEPT: usize = 1024;
 
-/// What a node's tables hold after an entry of the log. After the same entry all nodes hold the same, or one of them is wrong.
+/// A summary of a node's tables after a log entry. Nodes that differ after the same entry have diverged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Content {
-    /// The last entry that they have taken.
+    /// The last applied entry.
     pub entry: u64,
     /// Their revision.
     pub revision: Revision,
-    /// [`placement::Cluster::version`] of the cluster's own tables.
+    /// [`placement::Cluster::version`] of the cluster state.
     pub cluster: u64,
-    /// Of all rows of operators, in whatever order. Only nodes that speak one protocol write a row alike.
+    /// Order-independent digest of all configuration rows. Comparable only between nodes of the same protocol version.
     pub digest: u64,
 }
 
 impl Content {
-    /// Whether both hold the same, whatever entry was the last.
+    /// Whether the contents are equal, ignoring the entry index.
     const fn is_same(&self, other: &Self) -> bool {
         self.revision == other.revision && self.cluster == other.cluster && self.digest == other.digest
     }
 }
 
-/// The digest of some rows: the sum of theirs, so that a change costs what it changes.
+/// The digest of a set of rows: the sum of the row digests, so that it can be updated incrementally.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Sum(pub(crate) u64);
 
 impl Sum {
-    /// Of whole tables.
+    /// The digest of complete tables.
     #[cfg(test)]
     pub(crate) fn of(tables: &model::Tables) -> Self {
         let mut sum = Self::default();
@@ -48,7 +48,7 @@ impl Sum {
         self.0 = self.0.wrapping_sub(row.digest());
     }
 
-    /// After a difference.
+    /// Updates the digest with a diff.
     #[cfg(test)]
     fn follow(&mut self, difference: &dyn crate::delta::Difference) {
         let was = difference.back(&mut |step| {
@@ -63,11 +63,11 @@ impl Sum {
     }
 }
 
-/// What this node's tables held after which entries.
+/// Recent contents of this node's tables, by log entry.
 #[derive(Debug, Default)]
 pub(crate) struct Past(VecDeque<Held>);
 
-/// From the first entry to that of the content.
+/// A content that held from entry `first` to `content.entry`.
 #[derive(Clone, Copy, Debug)]
 struct Held {
     first: u64,
@@ -75,7 +75,7 @@ struct Held {
 }
 
 impl Past {
-    /// After a batch of entries.
+    /// Records the content after a batch of entries.
     pub(crate) fn note(&mut self, content: Content) {
         match self.0.back_mut() {
             Some(last) if last.content.entry > content.entry => self.0.clear(),
@@ -91,7 +91,7 @@ impl Past {
         self.0.push_back(Held { first: content.entry, content });
     }
 
-    /// Whether another node that held this held what this one did; nothing if this one does not know what it held then.
+    /// Whether another node's content matches this node's at the same entry; `None` if that is not known.
     pub(crate) fn is_same(&self, other: &Content) -> Option<bool> {
         let then = self.0.iter().rev().find(|held| (held.first..=held.content.entry).contains(&other.entry));
         then.map(|held| held.content.is_same(other))

@@ -1,14 +1,15 @@
-//! What leads from one state of the tables to another, row by row, and back.
+//! Row-by-row diffs between two states of the tables, in both directions.
 
 use crate::error::Error;
 use crate::priority::give_way;
 use model::{Change, Row, RowKey, Step, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Takes the steps one by one, until one fails.
+/// A callback that receives each step until it fails.
 pub(crate) type Take<'t> = &'t mut dyn FnMut(&Step) -> Result<(), Error>;
 
-/// The steps between two states. The head of a plan or deck comes before its routes or rates; otherwise no step depends on another.
+/// The steps between two states. The head of a plan or deck comes before its routes or rates; otherwise no step depends
+/// on another.
 pub(crate) trait Difference {
     /// To the later state.
     fn there(&self, take: Take<'_>) -> Result<(), Error>;
@@ -16,7 +17,7 @@ pub(crate) trait Difference {
     fn back(&self, take: Take<'_>) -> Result<(), Error>;
 }
 
-/// Found by walking both states: nowhere are all rows of it at once.
+/// A diff computed by walking both states, without holding all its rows at once.
 #[derive(Debug)]
 pub(crate) struct Between<'t>(pub(crate) &'t Tables, pub(crate) &'t Tables);
 
@@ -41,7 +42,7 @@ fn walk(from: &Tables, to: &Tables, take: Take<'_>) -> Result<(), Error> {
     taken
 }
 
-/// Found while a change was made: its cost is that of the rows that the change names, not that of the tables.
+/// A diff recorded while applying a change. Its cost depends on the rows changed, not on the size of the tables.
 #[derive(Debug, Default)]
 pub(crate) struct Delta {
     there: Vec<Step>,
@@ -70,17 +71,17 @@ impl Delta {
         counts
     }
 
-    /// The rows that are new or other ones.
+    /// The added or modified rows.
     pub(crate) fn rows(&self) -> impl Iterator<Item = &Row> {
         self.there.iter().filter_map(Step::row)
     }
 
-    /// The change without what changes nothing.
+    /// The change without its no-ops.
     pub(crate) fn into_change(self) -> Change {
         change(self.there)
     }
 
-    /// What takes the change back.
+    /// The inverse change.
     pub(crate) fn into_inverse(self) -> Change {
         change(self.back)
     }
@@ -122,7 +123,7 @@ impl Counts {
 /// Makes the change in the tables, unchecked.
 pub(crate) fn make(tables: &mut Tables, change: &Change) -> Delta {
     let keys = touched(tables, change);
-    // Boxed, since of a million new rows none was there before.
+    // Boxed, since for a million new rows all of these are `None`.
     let before: Vec<Option<Box<Row>>> = keys
         .iter()
         .map(|key| {
@@ -132,7 +133,7 @@ pub(crate) fn make(tables: &mut Tables, change: &Change) -> Delta {
         .collect();
     tables.apply_unchecked(change);
     let mut delta = Delta::default();
-    // As large a change mostly adds. Room that is not used is no memory yet.
+    // Large changes mostly add rows. Unused capacity takes no physical memory.
     delta.there.reserve(change.put.len());
     delta.back.reserve(change.put.len());
     for (key, was) in keys.into_iter().zip(before) {
@@ -160,7 +161,7 @@ pub(crate) fn make(tables: &mut Tables, change: &Change) -> Delta {
     delta
 }
 
-/// The keys that a change names, and those that go along with a plan or deck.
+/// The keys in a change, plus the routes and rates of deleted plans and decks.
 fn touched(tables: &Tables, change: &Change) -> BTreeSet<RowKey> {
     let mut keys: BTreeSet<RowKey> = change.put.iter().map(Row::key).collect();
     for key in &change.delete {
@@ -174,7 +175,7 @@ fn touched(tables: &Tables, change: &Change) -> BTreeSet<RowKey> {
     keys
 }
 
-/// A plan takes its routes along and a deck its rates, so these are counted with it and not named beside it.
+/// Deleting a plan or deck deletes its routes or rates, so these are counted with it instead of listed.
 fn without_bodies(steps: &mut Vec<Step>) {
     let gone = |step: &Step| if let Step::Gone(key, _) = step { Some(key.clone()) } else { None };
     let owns = |key: &RowKey| matches!(key, RowKey::Plan(_) | RowKey::Deck(_));

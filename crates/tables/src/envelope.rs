@@ -1,4 +1,4 @@
-//! How questions travel to the leader: those that are too long for one message in parts, which are put together there.
+//! Framing of requests to the leader. Those too long for one message are split and reassembled there.
 
 use crate::ask::Ask;
 use crate::command::RequestId;
@@ -11,23 +11,23 @@ use std::collections::VecDeque;
 
 /// Bytes of one message.
 const PART: usize = 768 << 10;
-/// Questions that are put together at once; the oldest is given up for a new one.
+/// Maximum requests in reassembly. A new one evicts the oldest.
 const OPEN: usize = 4;
-/// Parts of one question at most: some hundred megabytes.
+/// Maximum parts per request: a few hundred megabytes.
 const PARTS: u32 = 512;
 
-/// What travels to the leader.
+/// A message to the leader.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Envelope {
-    /// A question.
+    /// A complete request.
     Whole { id: RequestId, ask: Box<Ask> },
     /// A part of a long one.
     Part { id: RequestId, number: u32, of: u32 },
-    /// How it stands with one that was asked.
+    /// Polls the status of an earlier request.
     Again { id: RequestId },
 }
 
-/// A question as messages, made once however often it is sent.
+/// A request encoded as messages, reused for retries.
 pub(crate) enum Letter {
     Whole(Bytes),
     Parts(Vec<Bytes>),
@@ -52,14 +52,14 @@ impl Letter {
     }
 }
 
-/// Questions of which parts are there, and those that are being read.
+/// Requests that are being reassembled or parsed.
 #[derive(Debug, Default)]
 pub(crate) struct Parts {
     open: Mutex<VecDeque<Open>>,
     read: Mutex<Vec<RequestId>>,
 }
 
-/// A question that is being read, until this is dropped.
+/// Marks a request as being parsed until dropped.
 pub(crate) struct Reading<'p>(&'p Parts, RequestId);
 
 impl Drop for Reading<'_> {
@@ -76,18 +76,18 @@ struct Open {
 }
 
 impl Parts {
-    /// Notes that a question is being read.
+    /// Marks a request as being parsed.
     pub(crate) fn reading(&self, id: RequestId) -> Reading<'_> {
         self.read.lock().push(id);
         Reading(self, id)
     }
 
-    /// Whether a question is being read.
+    /// Whether a request is being parsed.
     pub(crate) fn is_read(&self, id: RequestId) -> bool {
         self.read.lock().contains(&id)
     }
 
-    /// Takes a part; the whole for [`read`] if it was the last one.
+    /// Adds a part. After the last one, returns the complete request for [`read`].
     pub(crate) fn take(&self, id: RequestId, number: u32, of: u32, part: &Bytes) -> Result<Option<Bytes>, Error> {
         let mut open = self.open.lock();
         if number == 0 {
@@ -109,7 +109,7 @@ impl Parts {
     }
 }
 
-/// A question that came in parts.
+/// Parses a reassembled request.
 pub(crate) fn read(whole: Bytes) -> Result<(RequestId, Ask), Error> {
     match read_frame(whole).map_err(Error::Fault)? {
         (Envelope::Whole { id, ask }, rest) => Ok((id, ask.with_body(rest))),

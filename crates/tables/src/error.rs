@@ -1,70 +1,71 @@
-//! Why the tables cannot be opened, or a proposal is not taken.
+//! Errors from opening the tables or making a proposal.
 
 use crate::history::Revision;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Everything that can go wrong. A proposal that fails has changed nothing.
+/// All errors of this crate. A failed proposal has changed nothing.
 ///
-/// The leader tells other nodes what went wrong there. Their releases know the variants that are not skipped, by the names that these
-/// are written with: what else there is becomes one of them first (`told`).
+/// The leader sends errors to other nodes, whose releases know only the non-skipped variants, by their serialised
+/// names. `told` converts the others first.
 #[derive(Clone, Debug, thiserror::Error, Serialize, Deserialize)]
 pub enum Error {
-    /// Another process has the folder open.
+    /// Another process has the directory open.
     #[error("{dir} is in use by another process; stop that node first")]
     #[serde(skip)]
     Locked {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
     },
-    /// The folder holds something that this crate did not write.
+    /// The directory contains files that this crate did not write.
     #[error("{dir} contains `{found}`, which is not part of a table store; use an empty directory or the correct one")]
     #[serde(skip)]
     Foreign {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
-        /// The first thing there that does not belong.
+        /// The first unexpected entry.
         found: String,
     },
-    /// A newer version of the software wrote the folder.
+    /// A newer version wrote the directory.
     #[error("{dir} is written in format {found}, and this version reads up to {known}; run the newer version")]
     #[serde(skip)]
     Newer {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
         /// Its format.
         found: u32,
         /// The newest format that is known here.
         known: u32,
     },
-    /// What is stored cannot be read whole. Nothing is repaired by guessing.
+    /// The stored data is corrupt. No repair is attempted.
     #[error(
         "the tables in {dir} are damaged: {what}; if other nodes have them, start with an empty directory, otherwise restore a backup"
     )]
     #[serde(skip)]
     Broken {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
-        /// What does not read.
+        /// A description of the damage.
         what: String,
     },
-    /// RocksDB cannot work in the folder, though what it holds may be sound: a full disk, missing rights.
+    /// RocksDB cannot use the directory, though its data may be intact: for example, a full disk or missing
+    /// permissions.
     #[error("the tables in {dir} cannot be opened: {what}")]
     #[serde(skip)]
     Database {
-        /// The folder.
+        /// The directory.
         dir: PathBuf,
-        /// What RocksDB says.
+        /// The RocksDB error.
         what: String,
     },
-    /// The file system refuses.
+    /// A file system error.
     #[error("{path}: {source}")]
     #[serde(skip)]
     File {
-        /// What was to be opened or made.
+        /// The path to be opened or created.
         path: PathBuf,
-        /// What the file system says.
+        /// The I/O error.
         source: Arc<std::io::Error>,
     },
     /// The tables would not be valid: every reason, with file and line where one is known.
@@ -78,23 +79,23 @@ pub enum Error {
         /// The revision now.
         found: Revision,
     },
-    /// The document was written from older tables, and would put back what others have changed since. A line a row.
+    /// The document was exported from older tables and would revert later changes. One line per row.
     #[error("these files would undo changes made since they were exported:\n{}", .0.join("\n"))]
     #[serde(skip)]
     Overtaken(Vec<String>),
-    /// Only the whole tables can be put back behind this revision.
+    /// This revision cannot be undone alone; only a full rollback is possible.
     #[error("revision {revision} cannot be undone on its own: {why}")]
     #[serde(skip)]
     Entangled {
         /// Which one.
         revision: Revision,
-        /// What is in the way, perhaps in several lines.
+        /// The conflict, possibly in several lines.
         why: String,
     },
     /// There is no such revision, or it is too old to be returned to.
     #[error("there is no revision {asked}; those from {oldest} to {newest} are kept")]
     NoRevision {
-        /// What was asked for.
+        /// The requested revision.
         asked: Revision,
         /// The oldest that can be returned to.
         oldest: Revision,
@@ -104,43 +105,43 @@ pub enum Error {
     /// Too many proposals wait already.
     #[error("too many changes are waiting; try again")]
     Busy,
-    /// The disk has refused the change. What was on its way may be there all the same when the disk takes anything again.
+    /// A disk write failed. The change may still appear once the disk recovers.
     #[error("failed to write the change to disk: {0}; check `tandem history` before you retry")]
     Write(String),
-    /// No quorum can be reached: the leader is gone and no other could be elected in time. Says what was tried last.
+    /// No quorum: the leader is gone and no other was elected in time. Describes the last attempt.
     #[error(
         "the change cannot be made now: no quorum of the cluster answers ({0}). Calls continue with the current tables; retry when a majority of the voters is connected"
     )]
     #[serde(rename = "NotLeader")]
     NoQuorum(String),
-    /// The leader is at it, and needs longer than an answer may take.
+    /// The leader is still working on the request and could not finish within the reply timeout.
     #[error("the leader did not confirm the change; check whether it was applied before you retry")]
     Pending,
-    /// The folder belongs to no cluster yet.
+    /// The directory belongs to no cluster yet.
     #[error("this node belongs to no cluster yet; create or join one first")]
     #[serde(skip)]
     NotFounded,
-    /// The folder belongs to another node or another cluster.
+    /// The directory belongs to another node or cluster.
     #[error(
         "the data directory belongs to {found}, not to {asked}; give the node its own directory, or an empty one to join with"
     )]
     #[serde(skip)]
     Identity {
-        /// Whose it is.
+        /// Its actual owner.
         found: String,
-        /// Who was to use it.
+        /// The node that tried to use it.
         asked: String,
     },
-    /// A message from another node that does not read, or comes from a version that is not known.
+    /// A message from another node is malformed or of an unknown version.
     #[error("failed to decode a message from node {from}: {what}; run compatible versions")]
     #[serde(skip)]
     Message {
-        /// Who sent it.
+        /// The sender.
         from: u64,
         /// What is wrong.
         what: String,
     },
-    /// What is said of a change is longer than its history keeps.
+    /// A change's author or comment exceeds the history's limit.
     #[error("`{field}` has {bytes} bytes, but the limit is {limit}; shorten it")]
     #[serde(skip)]
     Signature {
@@ -148,17 +149,17 @@ pub enum Error {
         field: String,
         /// Its length.
         bytes: usize,
-        /// The most that is taken.
+        /// The maximum length.
         limit: usize,
     },
     /// A change of the voters or learners that cannot be made.
     #[error("failed to change the Raft voters: {0}")]
     Membership(String),
-    /// Members of an older release would lack the change for ever.
+    /// Members of an older release would permanently miss the change.
     #[error("{0}")]
     #[serde(skip)]
     Older(String),
-    /// What this node holds is not what the cluster holds: it takes the tables anew.
+    /// This node's tables have diverged from the cluster's, so it resynchronises them.
     #[error("this node's tables have diverged from the cluster's: {0}")]
     #[serde(skip)]
     Astray(String),
@@ -170,7 +171,7 @@ pub enum Error {
     #[error("the tables are not running")]
     #[serde(skip)]
     Stopped,
-    /// A proposal broke a rule of the software itself; it has changed nothing.
+    /// A proposal violated an internal invariant. Nothing has changed.
     #[error("an internal error aborted the change: {0}")]
     Fault(String),
 }
@@ -180,7 +181,7 @@ impl Error {
         Self::File { path: path.to_path_buf(), source: Arc::new(source) }
     }
 
-    /// As the leader tells it to whoever has asked it. A leader that cannot lead leaves it to the next one.
+    /// Converts the error for the leader's reply. If the leader cannot serve, the requester retries with the next one.
     pub(crate) fn told(self) -> Self {
         match self {
             Self::Refused(_) | Self::Moved { .. } | Self::NoRevision { .. } | Self::Membership(_) => self,

@@ -1,4 +1,4 @@
-//! What everybody else holds of the tables.
+//! The public handle to the tables.
 
 mod cluster;
 mod money;
@@ -24,7 +24,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 
-/// How long to wait until this node shows a revision that the leader has.
+/// Timeout for this node to catch up with a revision that the leader has.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// Reads the published view, and asks for changes. Cheap to clone.
@@ -34,10 +34,10 @@ pub struct Handle {
 }
 
 impl Tables {
-    /// Opens the folder, reads every row and builds the first view. Blocks: a million prefixes take some seconds.
+    /// Opens the directory, reads every row and builds the first view. Blocks: a million prefixes take a few seconds.
     ///
     /// # Errors
-    /// The folder is in use, foreign, written by a newer version, damaged or not accessible.
+    /// The directory is in use, foreign, written by a newer version, damaged or inaccessible.
     pub fn open(options: &Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
         let engine = Arc::new(Engine::open(&options.storage)?);
         let replica = Arc::new(Replica::open(Arc::clone(&engine), options)?);
@@ -45,7 +45,7 @@ impl Tables {
         Ok((Self::new(shared.clone()), Handle { shared }))
     }
 
-    /// [`Tables::open`] on a thread that may block; in memory, where nothing does, at once.
+    /// Runs [`Tables::open`] on a blocking thread, or inline for in-memory storage.
     ///
     /// # Errors
     /// As [`Tables::open`].
@@ -85,14 +85,14 @@ impl Handle {
         self.shared.core.replica.publisher.view()
     }
 
-    /// The current view for a short look, without counting a reference: for the path of calls. Not to be held over an await.
+    /// Borrows the current view without reference counting, for the call path. Do not hold it across an await.
     #[must_use]
     pub fn load(&self) -> Guard<Arc<View>> {
         self.shared.core.replica.publisher.guard()
     }
 
-    /// The current view for somebody who will come back to it, as a call does until it is set up. It is kept for that while no more
-    /// than 16 changes follow; then whoever comes back has to go on with the newest.
+    /// A weak reference to the current view, such as a call keeps during setup. It stays valid for up to 16 further
+    /// changes, after which the holder must use the latest view.
     #[must_use]
     pub fn pin(&self) -> Weak<View> {
         Arc::downgrade(&self.load())
@@ -128,7 +128,7 @@ impl Handle {
         self.ask(Ask::Propose { change, by, expect }).await?.applied().map(|applied| applied.revision)
     }
 
-    /// Makes the tables as the document says, in one revision, or says what that would change.
+    /// Applies a document as one revision, or reports the diff in a dry run.
     ///
     /// # Errors
     /// As [`Handle::propose`].
@@ -136,7 +136,7 @@ impl Handle {
         let Apply { prune, dry_run, by, expect, since } = apply;
         let (mut document, since, replica) = (document, Arc::new(since), &self.shared.core.replica);
         loop {
-            // Whoever finds the queue full hears it before anything is looked at.
+            // Report a full queue before doing any work.
             let place = (!dry_run).then(|| self.place()).transpose()?;
             let (cluster, view) = (self.cluster(), self.view());
             let (seen, digests, history) = (view.revision, Arc::clone(&since), Arc::clone(replica));
@@ -157,7 +157,7 @@ impl Handle {
                 let ask = Ask::Apply { document: looked_at, prune, by, expect };
                 return client::ask(&self.shared, ask, place).await?.applied();
             }
-            // What was looked at must be what is changed.
+            // The change must apply to the revision that was checked.
             let ask = Ask::Apply { document: looked_at.clone(), prune, by: by.clone(), expect: expect.or(Some(seen)) };
             match client::ask(&self.shared, ask, place).await {
                 Err(Error::Moved { found, .. }) if expect.is_none() => {
@@ -169,7 +169,7 @@ impl Handle {
         }
     }
 
-    /// The digest of the tables at a revision of the history: what [`Apply::since`] knows them by.
+    /// The digest of the tables at a past revision, as used by [`Apply::since`].
     #[must_use]
     pub fn digest(&self, revision: Revision) -> Option<u64> {
         if revision == 0 {
@@ -184,7 +184,7 @@ impl Handle {
         overtaken::revision_of(&self.history(), digest).is_some()
     }
 
-    /// Makes the tables as they were at `to`, as a new revision, or says what that would change.
+    /// Restores revision `to` as a new revision, or reports the diff in a dry run.
     ///
     /// # Errors
     /// [`Error::NoRevision`], or as [`Handle::propose`].
@@ -192,7 +192,8 @@ impl Handle {
         self.rollback_from(None, to, by, dry_run).await
     }
 
-    /// [`Handle::rollback`], unless the tables have moved on from the revision `expect`: what somebody else has changed since would go unseen.
+    /// [`Handle::rollback`], but only if the tables are still at revision `expect`, so that concurrent changes are not
+    /// lost unnoticed.
     ///
     /// # Errors
     /// As [`Handle::rollback`], and [`Error::Moved`].
@@ -221,7 +222,7 @@ impl Handle {
         self.ask(Ask::Rollback { to, by, expect }).await?.applied()
     }
 
-    /// What the revision changed, a line a row.
+    /// The diff of a revision, one line per row.
     ///
     /// # Errors
     /// [`Error::NoRevision`], or the history cannot be read.
@@ -230,13 +231,13 @@ impl Handle {
         blocking(&self.shared.core.replica, move || replica.show(revision)).await
     }
 
-    /// Asks the leader for a place in this node's queue.
+    /// Takes a permit in this node's queue and sends the request to the leader.
     async fn ask(&self, ask: Ask) -> Answer {
         let place = self.place()?;
         client::ask(&self.shared, ask, Some(place)).await
     }
 
-    /// Waits until this node shows a revision that the leader has: what is looked at before would be too old again.
+    /// Waits until this node has caught up with `revision`. An earlier retry would be stale again.
     async fn reach(&self, revision: Revision) -> Result<(), Error> {
         let mut applied = self.shared.core.replica.applied.subscribe();
         let reached = applied.wait_for(|_| self.revision() >= revision);
@@ -244,7 +245,7 @@ impl Handle {
         if in_time { Ok(()) } else { Err(Error::Behind) }
     }
 
-    /// A place in this node's queue.
+    /// Takes a permit in this node's queue.
     fn place(&self) -> Result<OwnedSemaphorePermit, Error> {
         if self.shared.actor.load().is_none() {
             return Err(Error::Stopped);
@@ -253,8 +254,8 @@ impl Handle {
     }
 }
 
-/// Refuses rows that are too long, or that some member does not know yet. The leader does so too; but one of an older release would not,
-/// and only here is it known where they were written.
+/// Rejects rows that are too long or not yet supported by every member. The leader checks too, but an older release
+/// would not, and only this node knows the rows' source locations.
 fn may_write<'r>(
     cluster: &Cluster,
     rows: impl IntoIterator<Item = &'r Row>,

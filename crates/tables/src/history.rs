@@ -1,4 +1,4 @@
-//! What is remembered of a revision.
+//! Revision metadata.
 
 use clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -13,9 +13,9 @@ pub struct RevisionInfo {
     pub revision: Revision,
     /// When it was made.
     pub at: Wall,
-    /// Who asked for it, as far as was said.
+    /// The author, if given.
     pub who: String,
-    /// Why, as far as was said.
+    /// The reason, if given.
     pub comment: String,
     /// Rows that were not there before.
     pub added: u64,
@@ -25,7 +25,7 @@ pub struct RevisionInfo {
     pub deleted: u64,
     /// The revision that this one returned to.
     pub rollback_to: Option<Revision>,
-    /// [`Content::digest`](crate::Content::digest) of the tables then; each node puts in its own.
+    /// [`Content::digest`](crate::Content::digest) at this revision, computed by each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! Whose a data folder is: written once, and checked at every use.
+//! The identity of a data directory: written once and checked on every use.
 
 use crate::ask::Ask;
 use crate::shared::{Shared, blocking};
@@ -14,7 +14,7 @@ pub(crate) fn read(engine: &Engine) -> Result<Option<Identity>, Error> {
     store::read(engine, Family::Meta, KEY)
 }
 
-/// Writes what makes the folder the founder's of a new cluster, in one batch. The rows that are there come along.
+/// Initialises the directory as the founder of a new cluster, in one batch. Existing rows are kept.
 pub(crate) async fn found(shared: &Shared, me: &Member) -> Result<(NodeId, u64), Error> {
     if let Some(identity) = &*shared.identity.lock() {
         return Err(taken(identity, format!("a new cluster of {}", me.name)));
@@ -33,13 +33,13 @@ pub(crate) async fn found(shared: &Shared, me: &Member) -> Result<(NodeId, u64),
     Ok((node, incarnation))
 }
 
-/// A name that no other cluster has.
+/// A unique cluster ID.
 fn new_id(shared: &Shared) -> String {
     let mut random = shared.random.lock();
     format!("{:016x}{:016x}", random.next_u64(), random.next_u64())
 }
 
-/// Makes this node a cluster of its own with all that it has, be it on a quorum or not. Raft must not run.
+/// Turns this node into a single-node cluster, including its uncommitted entries. Raft must be stopped.
 pub(crate) async fn rescue(shared: &Shared) -> Result<Identity, Error> {
     let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
     if shared.core.replica.summary().applied.is_none() {
@@ -59,7 +59,7 @@ pub(crate) async fn rescue(shared: &Shared) -> Result<Identity, Error> {
     Ok(identity)
 }
 
-/// Makes the folder one of a node that a cluster has taken in.
+/// Assigns the directory to a node that a cluster has admitted.
 pub(crate) async fn join_as(shared: &Shared, identity: Identity) -> Result<(), Error> {
     let there = shared.identity.lock().clone();
     match there {
@@ -75,7 +75,7 @@ pub(crate) async fn join_as(shared: &Shared, identity: Identity) -> Result<(), E
     keep(shared, Batch::default(), identity).await
 }
 
-/// Refuses a member that the folder does not belong to.
+/// Rejects a member that does not own the directory.
 pub(crate) fn check(shared: &Shared, me: &Member) -> Result<Identity, Error> {
     let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
     if *identity.name != *me.name {
@@ -88,19 +88,20 @@ pub(crate) fn check(shared: &Shared, me: &Member) -> Result<Identity, Error> {
     Ok(identity)
 }
 
-/// Whether a node that stands alone is known as one of another release: nobody has asked it to begin a new life with this one.
+/// Whether a standalone node is still recorded with another release's protocol, since nothing makes it start a new
+/// incarnation on upgrade.
 pub(crate) fn is_outdated(shared: &Shared) -> bool {
     let protocol = shared.options.alone.as_ref().map(|me| me.protocol);
     protocol.is_some_and(|protocol| known(shared).is_some_and(|known| known.protocol != protocol))
 }
 
-/// What the cluster knows of this node.
+/// This node's member record.
 fn known(shared: &Shared) -> Option<Member> {
     let node = shared.identity.lock().as_ref()?.node;
     shared.core.replica.publisher.cluster().member(node).cloned()
 }
 
-/// Says of a node that stands alone which release it is now.
+/// Records a standalone node's current protocol version.
 pub(crate) async fn renew(shared: &Shared) -> Result<(), Error> {
     let Some((known, me)) = known(shared).zip(shared.options.alone.as_ref()) else { return Ok(()) };
     let me = Member { protocol: me.protocol, ..known };

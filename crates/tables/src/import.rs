@@ -1,4 +1,4 @@
-//! Many rows at once: they travel in pieces beside the tables, and become one revision when all are there.
+//! Bulk import: rows are staged in chunks and committed as one revision.
 
 use crate::ask::Ask;
 use crate::command::RequestId;
@@ -9,33 +9,32 @@ use futures_util::StreamExt;
 use model::{Row, RowKey};
 use std::sync::Arc;
 
-/// How an import meets the rows that are there.
+/// How an import treats existing rows.
 #[derive(Clone, Debug, Default)]
 pub struct Import {
-    /// The decks and plans that become exactly what is imported; rows of others stay. Empty: the rows are put, and
-    /// everything else stays.
+    /// Decks and plans to replace entirely with the imported rows. All other existing rows are kept.
     pub replace: Vec<RowKey>,
-    /// Who and why.
+    /// Author and comment.
     pub by: Signature,
     /// Refuse with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision when it is committed.
     pub expect: Option<Revision>,
 }
 
-/// How far an import is.
+/// The progress of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
-    /// Rows that a quorum holds.
+    /// Rows staged on a quorum.
     pub staged: u64,
-    /// Whether all are, and only the commit is left.
+    /// Whether all rows are staged and only the commit remains.
     pub committing: bool,
 }
 
 impl Handle {
-    /// Puts many rows as one revision, from any node. They travel in pieces beside the tables; nobody sees any of them
-    /// before all are there, and no reader waits. `progress` is told after every piece.
+    /// Imports many rows as one revision, from any node. They are staged in chunks, stay invisible until the commit,
+    /// and block no reader. `progress` is called after every chunk.
     ///
     /// # Errors
-    /// As [`Handle::propose`]. [`Error::Busy`] too when as many imports are open as may be.
+    /// As [`Handle::propose`]. Also [`Error::Busy`] if too many imports are open.
     pub async fn import(
         &self,
         batches: impl Iterator<Item = Vec<Row>> + Send + 'static,
@@ -82,7 +81,8 @@ impl Handle {
         Ok((count, staged))
     }
 
-    /// In the background. Pieces that are still on their way may come later, and it may fail: it is looked after until nothing is left.
+    /// Discards an import in the background. Chunks may still arrive and the discard may fail, so it is retried until
+    /// nothing is left.
     fn discard(&self, import: RequestId) {
         let shared = Arc::clone(&self.shared);
         shared.abandon(import);

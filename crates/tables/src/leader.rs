@@ -1,4 +1,4 @@
-//! The leader's work: what is asked of it, one batch of revisions after the other.
+//! The leader's request handling, one batch of revisions at a time.
 
 use crate::ask::Ask;
 use crate::command::{Command, Made, RequestId};
@@ -20,14 +20,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, watch};
 
-/// How long who asks is kept waiting before it is told that it is under way.
+/// How long a requester waits before it gets a "pending" reply.
 const PENDING: Duration = Duration::from_secs(2);
-/// How long the others may take to confirm that this node leads.
+/// Timeout for a quorum to confirm this node's leadership.
 const CONFIRMED: Duration = Duration::from_millis(500);
-/// How often a batch is planned again because the tables have moved.
+/// Maximum number of times a batch is replanned because the tables have changed.
 const PLANS: usize = 8;
 
-/// Does what is asked if this node leads. What fails is told as other nodes know it.
+/// Serves a request as leader. Errors are converted to variants that other nodes know.
 pub(crate) fn serve(
     shared: &Shared,
     id: RequestId,
@@ -47,7 +47,7 @@ pub(crate) fn serve(
     })
 }
 
-/// How it stands with something that waits here.
+/// Polls a queued request.
 pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error> {
     let running = shared.running().map_err(Error::told)?;
     let waiting = shared.waiting.lock().get(&id).cloned();
@@ -55,7 +55,7 @@ pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error
     in_time(&running, wait(waiting.ok_or_else(unknown)?)).await
 }
 
-/// Answers within the time that an answer may take, be it that it needs longer.
+/// Replies within the reply timeout, if only with "pending".
 async fn in_time(running: &Running, work: impl Future<Output = Result<Reply, Error>>) -> Result<Reply, Error> {
     match tokio::time::timeout(PENDING, work).await {
         Ok(answer) => answer.map_err(Error::told),
@@ -71,7 +71,7 @@ async fn wait(mut answer: watch::Receiver<Answered>) -> Result<Reply, Error> {
     answered.clone().unwrap_or(Err(Error::Pending))
 }
 
-/// Waits for the answer to a proposal; one that is asked again waits for the same.
+/// Waits for a proposal's result. A retry waits for the same result.
 async fn queued(
     shared: &Shared,
     id: RequestId,
@@ -126,7 +126,7 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
     Ok(Reply { index, outcome: Outcome::Nothing })
 }
 
-/// Refuses a node that would lose some of the tables, being of an older release.
+/// Rejects a node whose older release would lose part of the tables.
 async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
     let (ClusterChange::Join(node) | ClusterChange::Start(node)) = change else { return Ok(()) };
     let withheld = Withheld::from_node(&node.name, node.protocol);
@@ -134,14 +134,14 @@ async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
         return Ok(());
     }
     let view = shared.core.replica.publisher.view();
-    // One is enough to say why.
+    // One error is enough as the reason.
     let first = |errors: Vec<model::Error>| errors.first().map(ToString::to_string).unwrap_or_default();
     blocking(&shared.core.replica, move || withheld.check_all(view.tables()).map_err(first).map_err(Error::Membership))
         .await
 }
 
 async fn stage(running: &Running, import: RequestId, piece: u32, body: Bytes) -> Result<u64, Error> {
-    // Nothing behind an entry that reaches nobody would ever be committed.
+    // An entry too large to replicate would block all later commits.
     let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= ENTRY);
     let length = length.ok_or_else(|| Error::Fault(format!("a piece of {} bytes is too long", body.len())))?;
     running.write(Command::Stage { import, piece, length, body }).await.map(|(index, _)| index)
@@ -169,13 +169,14 @@ pub(crate) async fn run(shared: &Shared, mut batch: VecDeque<Queued>) {
 
 fn answer_one(shared: &Shared, mut queued: Queued, answer: Result<Reply, Error>) {
     shared.waiting.lock().remove(&queued.id);
-    // The place is free before the answer is seen, so one who asks again at once finds it.
+    // Free the permit before replying, so that an immediate next request can get it.
     queued.place = None;
-    // Whoever asked may have gone; the revision stands all the same.
+    // The requester may be gone; the revision stands regardless.
     let _ = queued.to.send(Some(answer));
 }
 
-/// Makes the first revisions of the queue, with one entry. No answers: the tables have moved, and it is to be tried again.
+/// Commits the first queued revisions in one entry. An empty result means that the tables changed and the step must be
+/// retried.
 async fn step(shared: &Shared, batch: &VecDeque<Queued>) -> Result<Vec<Result<Reply, Error>>, Error> {
     let running = shared.running()?;
     running.barrier().await?;
@@ -191,7 +192,7 @@ async fn step(shared: &Shared, batch: &VecDeque<Queued>) -> Result<Vec<Result<Re
     Ok(planned.into_iter().map(reply).collect())
 }
 
-/// Writes the entry that commits the revisions of a plan, and what has to be there before it; nothing if it has none.
+/// Stages a plan's rows if needed and writes the entry that commits its revisions. Returns `None` if it has none.
 async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Planned]) -> Result<Option<u64>, Error> {
     let mut revisions = Vec::new();
     for planned in planned {
@@ -209,7 +210,7 @@ async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Pl
     running.write(Command::Change { base, revisions, money: None }).await.map(|(index, _)| Some(index))
 }
 
-/// The same for a revision whose rows do not fit into the entry: they are staged before, in pieces.
+/// Commits a revision too large for one entry, staging its rows in chunks first.
 async fn commit_staged(
     shared: &Shared,
     running: &Running,
@@ -225,7 +226,7 @@ async fn commit_staged(
     };
     let written = written.await;
     if written.is_err() && revision.staged.is_none() {
-        // What somebody else has staged is committed at the next try, or given up by whoever it is.
+        // Chunks staged by a client are committed on the next attempt or discarded by that client.
         shared.abandon(import);
         // If this fails, it is tried again.
         let _ = running.write(Command::Discard { import }).await;
@@ -233,7 +234,7 @@ async fn commit_staged(
     written.map(|(index, _)| index)
 }
 
-/// Stages rows under this name, in pieces that are numbered from here on; answers in how many.
+/// Stages rows under `import` in chunks numbered from `first`. Returns the number of chunks.
 async fn stage_all(
     shared: &Shared,
     running: &Running,

@@ -1,9 +1,9 @@
-//! The replicated tables: one Raft group over all nodes, everything of it in one RocksDB a node, one atomic and durable
-//! revision a change, and the published [`View`](routing::View) that calls read.
+//! The replicated tables: one Raft group across all nodes, one RocksDB per node, one atomic and durable revision per
+//! change, and the published [`View`](routing::View) that calls read.
 //!
-//! What a row is, which rows fit each other and how a view is built is decided in `routing`; this crate orders the changes,
-//! keeps them and publishes. A reader never waits: [`Handle::view`] is one atomic load, quorum or not. Nothing per call is
-//! ever written here, and no socket is opened: messages to other nodes go through a [`Transport`].
+//! `routing` defines rows, their consistency and how views are built. This crate orders, stores and publishes changes.
+//! Readers never wait: [`Handle::view`] is one atomic load, with or without quorum. No per-call data is written here
+//! and no socket is opened; messages to other nodes go through a [`Transport`].
 
 mod actor;
 mod ask;
@@ -60,16 +60,16 @@ use std::path::PathBuf;
 /// Where everything is kept.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Storage {
-    /// In RocksDB in this folder; it is created, and used by nothing else.
+    /// In RocksDB, in this dedicated directory, which is created if needed.
     Disk(PathBuf),
     /// In memory, without a thread of its own, and gone with the node: for tests.
     Memory,
-    /// The same, and there again when the node comes back: for simulations of crashes.
+    /// In memory, but surviving a node restart: for crash simulations.
     MemoryStore(MemoryStore),
 }
 
 impl Storage {
-    /// Whether what is done to it may block.
+    /// Whether operations on this storage may block.
     pub(crate) const fn blocks(&self) -> bool {
         matches!(self, Self::Disk(_))
     }
@@ -80,19 +80,20 @@ impl Storage {
 pub struct Options {
     /// Where everything is kept.
     pub storage: Storage,
-    /// How many revisions can be listed and returned to; the oldest go. At least 1. The same on every node of a cluster.
+    /// How many revisions can be listed and returned to; the oldest go. At least 1. The same on every node of a
+    /// cluster.
     pub revisions_kept: usize,
     /// How many proposals may wait; one more is refused as [`Error::Busy`]. At least 1.
     pub queue: usize,
-    /// Set for a node without a mesh: it founds a cluster of one by itself, and starts as this member. `None`: whoever opens
-    /// it calls [`Handle::found`], [`Handle::start`] or [`Handle::join_as`].
+    /// Set for a standalone node, which creates a single-node cluster as this member. With `None`, the caller must call
+    /// [`Handle::found`], [`Handle::start`] or [`Handle::join_as`].
     pub alone: Option<Member>,
-    /// Seeds what Raft leaves to chance, the times of elections; `None` for real chance.
+    /// Seed for Raft's election timeouts; `None` for real randomness.
     pub seed: Option<u64>,
 }
 
 impl Options {
-    /// A node alone on a folder, with the usual limits: 1,000 revisions, 64 waiting proposals.
+    /// A standalone node on a directory, with the default limits: 1,000 revisions and 64 queued proposals.
     #[must_use]
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self { alone: Some(member("node", "here", "")), ..Self::meshed(Storage::Disk(dir.into())) }

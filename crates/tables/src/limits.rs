@@ -1,5 +1,5 @@
-//! What is too large for the tables: refused before anything of it is written, since whatever stands in the log must reach every node,
-//! and nothing behind it is committed before it has.
+//! Size limits, checked before anything is written: every log entry must be replicable to every node, and blocks later
+//! commits until it is.
 
 use crate::{Error, Signature};
 use ledger::Change;
@@ -7,16 +7,16 @@ use model::{Document, Row, RowKey};
 use serde::Serialize;
 use std::io::{self, Write};
 
-/// Bytes of a row as it is stored, at most: 1.7 million prefixes.
+/// Maximum stored size of a row in bytes: 1.7 million prefixes.
 pub(crate) const ROW: usize = 32 << 20;
-/// Values in the lists of a row from which on its bytes are worth counting; none takes as much as a kilobyte.
+/// Number of list values above which a row's size is measured. Each value is under a kilobyte.
 const VALUES: usize = ROW >> 10;
-/// Bytes of what is said of a change.
+/// Maximum bytes of a change's author and comment.
 const WHO: usize = 256;
 const COMMENT: usize = 16 << 10;
-/// Bytes that an entry of the log may carry: a message between nodes takes 4 MB.
+/// Maximum bytes per log entry. An inter-node message holds 4 MB.
 pub(crate) const ENTRY: usize = 3 << 20;
-/// Parts of a change of the ledger from which on its bytes are worth counting; none takes as much as 8 KB.
+/// Number of items above which a ledger change's size is measured. Each item is under 8 KB.
 const PARTS: usize = ENTRY >> 13;
 
 /// Refuses rows that are too long, with file and line where the document wrote them.
@@ -38,7 +38,7 @@ fn check_row(row: &Row, limit: usize, document: Option<&Document>) -> Result<(),
     Err(Error::Refused(vec![model::Error::of_row(row.key(), what, mend, document)]))
 }
 
-/// Refuses what is said of a change if it is a text of its own: it stands in each history and in the log.
+/// Rejects an overlong author or comment, since both are stored in every node's history and log.
 pub(crate) fn check_signature(by: &Signature) -> Result<(), Error> {
     for (field, text, limit) in [("who", &by.who, WHO), ("comment", &by.comment, COMMENT)] {
         if text.len() > limit {
@@ -63,7 +63,7 @@ pub(crate) fn check_ledger(change: &Change) -> Result<(), Error> {
     Err(Error::Fault(format!("a ledger change has {bytes} bytes, but the limit is {ENTRY}; split it")))
 }
 
-/// Items in their order, so many bytes of JSON together at most; one that is longer is alone.
+/// Splits items, in order, into groups of at most `most` bytes of JSON. A larger item forms its own group.
 pub(crate) fn portions<T: Serialize>(items: Vec<T>, most: usize) -> Vec<Vec<T>> {
     let (mut portions, mut bytes) = (Vec::<Vec<T>>::new(), 0);
     for item in items {
@@ -111,7 +111,7 @@ fn values(row: &Row) -> usize {
     }
 }
 
-/// Bytes of something as JSON. What cannot be written says so when it is.
+/// The length of a value as JSON. Serialisation errors surface later, when it is written.
 pub(crate) fn length(what: &impl Serialize) -> usize {
     struct Count(usize);
     impl Write for Count {

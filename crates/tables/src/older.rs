@@ -1,4 +1,4 @@
-//! Members of an older release, which pass over what changes the ledger.
+//! Compatibility with members of older releases, which ignore ledger changes.
 
 use crate::Error;
 use placement::Cluster;
@@ -6,7 +6,7 @@ use placement::Cluster;
 /// Members from this protocol on keep the ledger.
 const LEDGER: u32 = 6;
 
-/// Refuses as long as a member would lack a change of the ledger for ever.
+/// Fails while any member would permanently miss a ledger change.
 pub(crate) fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {
     let older = cluster.members().values().filter(|member| member.protocol < LEDGER);
     let older: Vec<&str> = older.map(|member| &*member.name).collect();

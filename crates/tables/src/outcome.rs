@@ -1,25 +1,25 @@
-//! What came of something that was asked of the leader, or of an entry of the log.
+//! The result of a request to the leader or of a log entry.
 
 use crate::error::Error;
 use crate::proposal::Applied;
 use placement::Outcome as ClusterOutcome;
 use serde::{Deserialize, Serialize};
 
-/// What was done. Nodes of other releases read it by these names.
+/// A successful result. Other releases depend on the variant names.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     /// The revision after it, and the difference as lines if it is of interest.
     Revision(Applied),
     Cluster(ClusterOutcome),
     Nothing,
-    /// Only told to who has asked for a change of the ledger.
+    /// Sent only in reply to a ledger change.
     Money(ledger::Outcome),
 }
 
-/// The same, or why it was not done.
+/// An outcome or an error.
 pub(crate) type Answer = Result<Outcome, Error>;
 
-/// What was done, and the entry that whoever asked must have applied to see it.
+/// An outcome, and the entry that the requester must apply to observe it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Reply {
     pub(crate) index: u64,
@@ -28,7 +28,7 @@ pub(crate) struct Reply {
 }
 
 impl Outcome {
-    /// A revision whose difference is not told.
+    /// A revision without its diff.
     pub(crate) const fn revision(revision: u64) -> Self {
         Self::Revision(Applied { revision, lines: Vec::new() })
     }

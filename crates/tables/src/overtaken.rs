@@ -1,4 +1,4 @@
-//! A document that was exported, changed by hand and is applied later: it would put back, without a word, what others have changed in between.
+//! Detects when applying an exported and edited document would silently revert changes made since the export.
 
 use crate::delta::owner;
 use crate::error::Error;
@@ -9,18 +9,18 @@ use model::{Change, Row, RowKey};
 use routing::View;
 use std::collections::BTreeSet;
 
-/// How many rows are told.
+/// Maximum number of rows reported.
 const TOLD: usize = 20;
 
 /// The newest revision at which the tables had this digest.
 pub(crate) fn revision_of(history: &[RevisionInfo], digest: u64) -> Option<Revision> {
     let known = history.iter().rev().find(|info| info.digest == Some(digest)).map(|info| info.revision);
-    // Before the first revision there is nothing, whose digest is 0.
+    // The tables are empty before the first revision, with digest 0.
     known.or_else(|| (digest == 0 && history.first().is_none_or(|first| first.revision == 1)).then_some(0))
 }
 
-/// Refuses a change of rows that somebody has changed since the oldest of these digests. One that is not known here, as of another cluster,
-/// says nothing.
+/// Rejects a change to rows modified since the oldest of these digests. Unknown digests, such as another cluster's, are
+/// ignored.
 pub(crate) fn check(replica: &Replica, view: &View, change: &Change, digests: &[u64]) -> Result<(), Error> {
     let history = replica.publisher.history();
     let Some(oldest) = digests.iter().filter_map(|digest| revision_of(&history, *digest)).min() else { return Ok(()) };
@@ -28,7 +28,7 @@ pub(crate) fn check(replica: &Replica, view: &View, change: &Change, digests: &[
     if found.is_empty() { Ok(()) } else { Err(Error::Overtaken(found)) }
 }
 
-/// Which rows of a change somebody has changed after a revision, a line a row.
+/// The rows of a change that were modified after a revision, one line per row.
 pub(crate) fn since(replica: &Replica, view: &View, change: &Change, since: Revision) -> Result<Vec<String>, Error> {
     let history = replica.publisher.history();
     let mut open: BTreeSet<RowKey> = change.put.iter().map(Row::key).chain(change.delete.iter().cloned()).collect();
@@ -43,7 +43,7 @@ pub(crate) fn since(replica: &Replica, view: &View, change: &Change, since: Revi
         store::keys(&replica.engine, info.revision, |put, gone| {
             for key in put.iter().chain(gone) {
                 note(key);
-                // Who deletes a plan or a deck deletes what others have put into it.
+                // Deleting a plan or deck also deletes rows that others have added to it.
                 owner(key).filter(|owner| deleted.contains(owner)).iter().for_each(&mut note);
             }
         })?;

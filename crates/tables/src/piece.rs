@@ -1,8 +1,8 @@
-//! Rows on their way to every node: pieces of a [`model::Change`] as JSON, each staged by an entry of its own.
+//! Chunks of a [`model::Change`] as JSON, each staged on every node by its own log entry.
 //!
-//! A piece is packed where every member can read that: rows of one table are alike, and packed a fifth as long, and each node writes a
-//! piece twice, to its log and beside its tables. One that holds a very long row is cut into parts, so that no entry of the log is ever
-//! too long for a message.
+//! Chunks are compressed if all members support it: rows of one table are similar and shrink to a fifth, and each node
+//! writes a chunk twice, to its log and to staging. A chunk with a very long row is split into parts, so that every log
+//! entry fits in a message.
 
 use crate::error::Error;
 use crate::limits;
@@ -19,38 +19,38 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 
-/// The protocol between nodes from which on packed pieces are read.
+/// The first inter-node protocol version that reads compressed chunks.
 pub const PACKED: u32 = 3;
-/// And that from which on pieces may be cut.
+/// The first version that reads split chunks.
 const CUT: u32 = 4;
 
-/// The first byte of a packed piece. No JSON begins with it.
+/// The first byte of a compressed chunk. JSON never starts with it.
 const MARK: u8 = 1;
 /// The mark and the length of the JSON, little-endian.
 const HEADER: usize = 5;
-/// JSON of one piece, in bytes; a longer one is not from here.
+/// Maximum JSON bytes per chunk. A longer one was not written by this code.
 const LONGEST: usize = 64 << 20;
 const _: () = assert!(limits::ROW < LONGEST, "a row fits into a piece");
 
-/// The first byte of a part of a piece that is cut: more of it follows, or it is the last one.
+/// The first byte of each part of a split chunk: more follow, or this is the last.
 const MORE: u8 = 2;
 const LAST: u8 = 3;
 /// Bytes of a part.
 const PART: usize = 384 << 10;
 
-/// How pieces are written.
+/// The chunk encoding.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Form {
     /// JSON, which every release reads.
     Plain,
-    /// JSON, packed.
+    /// Compressed JSON.
     Packed,
-    /// The same, in parts if it is long.
+    /// Compressed JSON, split into parts if long.
     Cut,
 }
 
 impl Form {
-    /// What all members read.
+    /// The best encoding that all members support.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         match cluster.members().values().map(|member| member.protocol).min() {
             Some(oldest) if oldest < PACKED => Self::Plain,
@@ -59,8 +59,8 @@ impl Form {
         }
     }
 
-    /// Bytes of JSON in a piece, but for the last row: as much as costs each node well under a millisecond, since messages of calls wait
-    /// for it on the same threads.
+    /// JSON bytes per chunk, excluding the last row. Sized to cost each node well under a millisecond, since SIP
+    /// messages share the same threads.
     const fn length(self) -> usize {
         match self {
             Self::Plain => 64 << 10,
@@ -68,7 +68,7 @@ impl Form {
         }
     }
 
-    /// The bodies of the entries that stage a piece, in their order.
+    /// The bodies of the entries that stage a chunk, in order.
     fn write(self, json: Vec<u8>) -> VecDeque<Bytes> {
         let whole = if self == Self::Plain { json.into() } else { pack(json) };
         if self != Self::Cut || whole.len() <= PART {
@@ -89,7 +89,7 @@ fn pack(json: Vec<u8>) -> Bytes {
             packed[0] = MARK;
             packed[1..HEADER].copy_from_slice(&length.to_le_bytes());
             packed.truncate(HEADER + written);
-            // What is left of the room would stay with it for as long as it travels.
+            // The spare capacity would otherwise stay allocated while the chunk is in flight.
             packed.shrink_to_fit();
             packed.into()
         }
@@ -97,25 +97,25 @@ fn pack(json: Vec<u8>) -> Bytes {
     }
 }
 
-/// What one entry stages.
+/// The payload of one staging entry.
 #[derive(Debug)]
 pub(crate) struct Staged {
-    /// Its place among all of an import.
+    /// Its index within the import.
     pub(crate) number: u32,
     pub(crate) body: Bytes,
-    /// Rows that are whole with it.
+    /// Number of rows that it completes.
     pub(crate) rows: u64,
 }
 
-/// Rows and keys as pieces of bounded size.
+/// Splits rows and keys into chunks of bounded size.
 pub(crate) struct Pieces<I> {
     put: I,
     delete: std::vec::IntoIter<RowKey>,
     form: Form,
-    /// What may not be written yet: a leader of an older release would drop it without a word.
+    /// Features that must not be written yet, since an older leader would silently drop them.
     withheld: Withheld,
     number: u32,
-    /// Of the piece that was written last, and its rows.
+    /// The remaining parts of the latest chunk, and its row count.
     parts: VecDeque<Bytes>,
     rows: u64,
 }
@@ -126,7 +126,7 @@ impl<I: Iterator<Item = Row>> Pieces<I> {
         Self { put, delete: delete.into_iter(), form, withheld, number: 0, parts: VecDeque::new(), rows: 0 }
     }
 
-    /// Writes the next piece; nothing if there are no more rows.
+    /// Encodes the next chunk, if any rows remain.
     fn fill(&mut self) -> Result<(), Error> {
         let (mut json, mut last) = (b"{\"put\":[".to_vec(), None);
         while json.len() < self.form.length()
@@ -154,7 +154,7 @@ impl<I: Iterator<Item = Row>> Pieces<I> {
         }
         self.parts = self.form.write(json);
         match (self.parts.front(), last) {
-            // Only what is written for an older release is not cut.
+            // Only chunks for an older release are not split.
             (Some(body), Some(row)) if body.len() > limits::ENTRY => {
                 Err(limits::too_long_for_older(row.key(), body.len()))
             }
@@ -187,14 +187,14 @@ impl<I: Iterator<Item = Row>> Iterator for Pieces<I> {
     }
 }
 
-/// Pieces that are under way at once: between sites far from each other an answer takes long.
+/// Chunks in flight at once, to cover the latency between distant sites.
 pub(crate) const UNDER_WAY: usize = 24;
-/// From one piece to the next, so that calls come between them: a million rates in some four seconds.
+/// Interval between chunks, which leaves time for calls. A million rates take about four seconds.
 const PACE: Duration = Duration::from_millis(8);
 
 type Piece = Result<Staged, Error>;
 
-/// Pieces on their way: written beside what else is done, and not all at once.
+/// A paced stream of chunks, encoded in the background.
 pub(crate) fn sent<I>(pieces: Pieces<I>, apart: bool) -> BoxStream<'static, Piece>
 where
     I: Iterator<Item = Row> + Send + 'static,
@@ -202,8 +202,8 @@ where
     paced(written(pieces, apart))
 }
 
-/// The pieces as they are written: apart, since each takes milliseconds that no message should wait for; in memory, where nothing
-/// blocks, when they are asked for.
+/// Encodes chunks on a blocking thread, since each takes milliseconds and must not delay messages. With in-memory
+/// storage they are encoded on demand.
 fn written(mut pieces: impl Iterator<Item = Piece> + Send + 'static, apart: bool) -> BoxStream<'static, Piece> {
     if !apart {
         return stream::iter(pieces).boxed();
@@ -211,7 +211,7 @@ fn written(mut pieces: impl Iterator<Item = Piece> + Send + 'static, apart: bool
     let (sender, receiver) = mpsc::channel(UNDER_WAY);
     let writing = tokio::task::spawn_blocking(move || {
         let _low = LowPriority::begin();
-        // Nobody waits for the rest of an import that has failed.
+        // Stop when the receiver is gone because the import failed.
         while let Some(piece) = pieces.next()
             && sender.blocking_send(piece).is_ok()
         {}
@@ -220,14 +220,14 @@ fn written(mut pieces: impl Iterator<Item = Piece> + Send + 'static, apart: bool
         if let Some(piece) = receiver.recv().await {
             return Some((piece, (receiver, writing)));
         }
-        // What ended by a fault is not the whole.
+        // If the encoder panicked, the import is incomplete.
         let stopped = writing.take()?.await.err()?;
         Some((Err(Error::Fault(stopped.to_string())), (receiver, writing)))
     })
     .boxed()
 }
 
-/// Each of `items` a while after the one before, at the soonest.
+/// Yields `items` at least [`PACE`] apart.
 fn paced<T: Send + 'static>(items: impl Stream<Item = T> + Send + Unpin + 'static) -> BoxStream<'static, T> {
     let mut pace = tokio::time::interval(PACE);
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -239,12 +239,12 @@ fn paced<T: Send + 'static>(items: impl Stream<Item = T> + Send + Unpin + 'stati
     .boxed()
 }
 
-/// Puts together what was staged.
+/// Reassembles staged parts.
 #[derive(Debug, Default)]
 pub(crate) struct Joiner(Vec<u8>);
 
 impl Joiner {
-    /// Takes the next body; the JSON of a piece, if it is whole with it.
+    /// Adds the next body. Returns the chunk's JSON once it is complete.
     pub(crate) fn take<'b>(&mut self, body: &'b [u8]) -> Result<Option<Cow<'b, [u8]>>, String> {
         let (more, part) = match body.split_first() {
             Some((&MORE, part)) => (true, part),
@@ -268,7 +268,7 @@ impl Joiner {
     }
 }
 
-/// The JSON of a piece in either form.
+/// The JSON of a plain or compressed chunk.
 fn read(piece: &[u8]) -> Result<Cow<'_, [u8]>, String> {
     let Some((header, packed)) = piece.split_first_chunk::<HEADER>().filter(|(header, _)| header[0] == MARK) else {
         return Ok(Cow::Borrowed(piece));

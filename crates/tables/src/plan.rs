@@ -1,5 +1,5 @@
-//! What the leader makes of proposals: each is checked against the tables that the one before it leaves. Pure but for
-//! reading the past and the pieces of imports from the store.
+//! The leader's planning of proposals: each is validated against the result of the previous one. Pure, except for
+//! reading history and staged import chunks from the store.
 
 use crate::ask::Ask;
 use crate::command::RequestId;
@@ -17,15 +17,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Rows and keys that go into one entry, and its bytes; a change of more travels in pieces before it.
+/// Maximum rows and keys, and bytes, per entry. A larger change is staged in chunks first.
 const LARGE: usize = 1000;
 const LARGE_BYTES: usize = 256 << 10;
 
-/// Lines of an answer, and their bytes: the whole of a large change is what nobody reads, and no message may be of 4 MB.
+/// Maximum diff lines and bytes in a reply. A large diff is never read in full, and messages must stay under 4 MB.
 const LINES: usize = 10_000;
 const LINES_BYTES: usize = 1 << 20;
 
-/// What becomes of one proposal.
+/// The planned result of one proposal.
 #[derive(Debug)]
 pub(crate) enum Planned {
     /// Nothing is written for it.
@@ -33,18 +33,18 @@ pub(crate) enum Planned {
     Revision(Box<NewRevision>),
 }
 
-/// A revision that is to be written: its rows, and then that they are one.
+/// A revision to be written: its rows, then the commit.
 #[derive(Debug)]
 pub(crate) struct NewRevision {
     pub(crate) id: RequestId,
     pub(crate) info: RevisionInfo,
-    /// Under which name somebody has staged so many pieces of it.
+    /// The import ID and chunk count, if a client has staged rows.
     pub(crate) staged: Option<(RequestId, u32)>,
     /// The rows that are not staged.
     pub(crate) rows: Change,
-    /// Whether they go before the entry that commits them, which has no other revision then.
+    /// Whether the rows are staged ahead of the commit entry, which then holds no other revision.
     pub(crate) is_apart: bool,
-    /// What is told of it.
+    /// The diff for the reply.
     lines: Vec<String>,
 }
 
@@ -61,9 +61,9 @@ impl Planned {
 /// The plan of the first proposals of a queue.
 #[derive(Debug)]
 pub(crate) struct Plan {
-    /// The tables that it was made for.
+    /// The revision on which the plan is based.
     pub(crate) base: Revision,
-    /// The last entry that they contain.
+    /// The last entry applied to that revision's tables.
     pub(crate) applied: u64,
     /// One for each of the first proposals; the others are for the next plan.
     pub(crate) planned: Vec<Planned>,
@@ -74,7 +74,7 @@ struct Draft<'r> {
     replica: &'r Replica,
     tables: Tables,
     revision: Revision,
-    /// What may not be written yet.
+    /// Features that not all members support yet.
     withheld: Withheld,
 }
 
@@ -120,7 +120,7 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<
 }
 
 impl Draft<'_> {
-    /// Somebody asks again for what was done.
+    /// Answers a retry of a completed request.
     fn again(&self, ask: &Ask, outcome: Outcome) -> Answer {
         let applied = outcome.applied()?;
         if !matches!(ask, Ask::Apply { .. } | Ask::Rollback { .. }) {
@@ -200,7 +200,7 @@ impl Draft<'_> {
         Ok(delta)
     }
 
-    /// All pieces of an import are there: what is left to write is what they replace.
+    /// Plans the commit of a fully staged import. Only the replacements remain to be written.
     fn commit(
         &mut self,
         id: RequestId,
@@ -211,7 +211,7 @@ impl Draft<'_> {
         let engine = &self.replica.engine;
         let open = self.replica.summary().imports;
         let there = open.iter().find(|(open, _)| *open == import).map_or(0, |(_, pieces)| *pieces);
-        // More if it was tried before and the tables have moved on since: what is left is written anew.
+        // There are more chunks if an earlier attempt was overtaken by another change. The remainder is rewritten.
         if there < pieces {
             return Err(Error::Fault(format!("only {there} of {pieces} chunks of the import arrived; import again")));
         }
@@ -240,7 +240,7 @@ impl Draft<'_> {
         Ok(Planned::Revision(Box::new(NewRevision { id, info, staged, rows, is_apart: true, lines: Vec::new() })))
     }
 
-    /// What makes decks and plans exactly what is imported: they go, and their heads come back with what was imported.
+    /// The change that replaces decks and plans: deletes them, and restores their header rows along with the import.
     fn replacement(&self, heads: &Change, replace: &[RowKey]) -> Change {
         let imported: BTreeSet<RowKey> = heads.put.iter().map(Row::key).collect();
         let heads = replace.iter().filter(|key| !imported.contains(key)).filter_map(|key| self.tables.get(key));
@@ -248,7 +248,7 @@ impl Draft<'_> {
     }
 }
 
-/// What a document asks for.
+/// The change that a document requires.
 pub(crate) fn change_of(before: &Tables, document: &Document, prune: bool) -> Result<Change, Error> {
     let scope = if prune { Scope::Declare } else { Scope::Merge };
     let mut change = before.plan_change(document, scope).map_err(Error::Refused)?;
@@ -258,13 +258,14 @@ pub(crate) fn change_of(before: &Tables, document: &Document, prune: bool) -> Re
     Ok(change)
 }
 
-/// Adds to the change of a merge the routes and rates that the document no longer lists in plans and decks that it lists.
+/// Adds to the change of a merge the routes and rates that the document no longer lists in plans and decks that it
+/// lists.
 fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Change) -> Result<(), Error> {
     let mut listed = BTreeMap::<RowKey, BTreeSet<RowKey>>::new();
     for key in document.rows().map(Row::key) {
         match owner(&key) {
             Some(owner) => drop(listed.entry(owner).or_default().insert(key)),
-            // A deck without rates keeps those that it has; they may come from a price list.
+            // A deck listed without rates keeps its existing ones, which may have been imported.
             None if matches!(key, RowKey::Plan(_)) => drop(listed.entry(key).or_default()),
             None => {}
         }
@@ -280,7 +281,7 @@ fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Chang
         };
         stale.extend(there.into_iter().filter(|key| key != owner && !rows.contains(key)));
     }
-    // What the change names already is told once.
+    // Do not list keys that the change already deletes.
     let gone: BTreeSet<&RowKey> = change.delete.iter().collect();
     stale.retain(|key| !gone.contains(key));
     if !stale.is_empty() {
@@ -290,7 +291,7 @@ fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Chang
     Ok(())
 }
 
-/// What is told of a change, as much of it as goes into one answer.
+/// The diff of a change, truncated to fit one reply.
 fn lines(change: &Change, before: &Tables) -> Vec<String> {
     change.first_lines(before, LINES, LINES_BYTES)
 }

@@ -1,14 +1,14 @@
-//! Work that takes the processor only when calls leave it: on a thread that may block, at a lower priority while it lasts.
+//! Runs background work on a blocking thread at low priority, so that calls get the CPU first.
 //!
-//! A million rates cost each node seconds of work. At the same priority a message that has just come waits for the time slice of
-//! that work to end, and on few cores for several of them. A lower one alone does not help with the first: whoever runs may use up its
-//! slice. So such work asks for a longer one, which the scheduler (since Linux 6.12) takes as leave to interrupt it at any time for
-//! whoever has a shorter one, as everybody else has. Only a little longer: of two such threads that share a processor one owes the
-//! other as much as a slice, and when it is paid back whoever carries calls waits.
+//! A million rates cost each node seconds of CPU. At equal priority, an incoming message waits for that work's time
+//! slice to end, or for several slices on few cores. A higher nice value alone does not prevent this, since a running
+//! thread may finish its slice. So the work also requests a longer slice, which lets the scheduler (Linux 6.12 and
+//! later) preempt it at any time for threads with a shorter one, as all others have. The slice is only slightly longer:
+//! two such threads on one CPU can owe each other up to a slice, and call threads wait while that is repaid.
 //!
-//! Whoever has just had more than its share is passed over even so, until the scheduler looks again at its next tick. So such work
-//! looks up by itself, more often than that: it [gives way](give_way). And leaves the processor for a moment even if nobody waits for it,
-//! since whoever comes then finds it free.
+//! Even so, a thread that has just exceeded its share is skipped until the next scheduler tick. The work therefore
+//! [yields](give_way) more often than that. It sleeps briefly even if no thread is waiting, so that one that wakes up
+//! finds the CPU free.
 
 #![allow(unsafe_code, reason = "sched_setattr has no safe form in the library")]
 
@@ -21,19 +21,19 @@ use std::time::{Duration, Instant};
 const NICE: i32 = 10;
 /// The slice of such work in nanoseconds: longer than the usual one, which is 2.8 ms at most.
 const SLICE: u64 = 3_000_000;
-/// As long as everybody's.
+/// Selects the default slice.
 const USUAL: u64 = 0;
-/// Between two pauses: a tick of the scheduler takes 1 to 10 ms.
+/// Work time between two pauses. A scheduler tick is 1 to 10 ms.
 const WORK: Duration = Duration::from_micros(500);
-/// How long each is: some ten steps of a call.
+/// Length of a pause: about ten call processing steps.
 const PAUSE: Duration = Duration::from_micros(200);
 
 thread_local! {
-    /// When this thread gave way last; only while its priority is low.
+    /// When this thread last yielded. Set only while its priority is low.
     static LAST: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
-/// Where long work may pause: others have this processor for a moment, if the priority of this thread is low and it has worked for a while.
+/// A yield point for long work. Sleeps briefly if this thread has low priority and has run for a while.
 pub fn give_way() {
     give_way_by(|| std::thread::sleep(PAUSE));
 }
@@ -46,16 +46,16 @@ fn give_way_by(pause: impl FnOnce()) {
     }
 }
 
-/// The priority of this thread is low until it is dropped.
+/// Keeps this thread's priority low until dropped.
 #[derive(Debug)]
 pub struct LowPriority {
-    /// Its nice value; nothing if it stays as it is.
+    /// The previous nice value; `None` if unchanged.
     before: Option<i32>,
 }
 
 impl LowPriority {
-    /// Lowers the priority of this thread; only where it may be raised again (`RLIMIT_NICE`, `CAP_SYS_NICE`): the thread goes on to
-    /// other work, which must not stay behind.
+    /// Lowers this thread's priority, but only if it can be restored (`RLIMIT_NICE`, `CAP_SYS_NICE`), since the thread
+    /// is reused for other work.
     #[must_use]
     pub fn begin() -> Self {
         static MAY_RETURN: OnceLock<bool> = OnceLock::new();
@@ -77,7 +77,8 @@ impl Drop for LowPriority {
     }
 }
 
-/// Answers what it was before; nothing if it is as low already, or cannot be changed. On Linux it is of the calling thread alone.
+/// Returns the previous nice value, or `None` if the priority is already as low or cannot be changed. On Linux this
+/// affects only the calling thread.
 fn lower() -> Option<i32> {
     let before = getpriority_process(None).ok().filter(|before| *before < NICE)?;
     set(0, NICE, SLICE).then_some(before)
@@ -87,8 +88,8 @@ fn raise(to: i32) -> bool {
     set(0, to, USUAL)
 }
 
-/// Lowers the priority of the threads that RocksDB keeps for all databases of the process. Records are written to memory first, and their writer
-/// waits for these threads only when what is in memory fills up faster than they flush it.
+/// Lowers the priority of RocksDB's process-wide background threads. Writes go to memory first, so a writer waits for
+/// these threads only if memory fills faster than they flush.
 pub(crate) fn lower_rocksdb() {
     let threads = std::fs::read_dir("/proc/self/task").into_iter().flatten().flatten();
     for thread in threads {
@@ -102,14 +103,14 @@ pub(crate) fn lower_rocksdb() {
     }
 }
 
-/// Of the thread with this id, 0 for the calling one; whether the system lets it. A filter of system calls may let pass the nice value
-/// alone.
+/// Sets the nice value and slice of a thread (0 for the caller), and returns whether it succeeded. A system call filter
+/// may allow only the nice value.
 fn set(thread: libc::pid_t, nice: i32, slice: u64) -> bool {
     set_both(thread, nice, slice) || setpriority_process(Pid::from_raw(thread), nice).is_ok()
 }
 
 fn set_both(thread: libc::pid_t, nice: i32, slice: u64) -> bool {
-    // SAFETY: plain numbers, of which all zeros is a value.
+    // SAFETY: the struct has only integer fields, so all zeros is valid.
     let mut attributes: libc::sched_attr = unsafe { std::mem::zeroed() };
     attributes.size = size_of::<libc::sched_attr>() as u32;
     attributes.sched_flags = libc::SCHED_FLAG_KEEP_POLICY as u64;

@@ -1,10 +1,10 @@
-//! What can be asked of the tables.
+//! Requests that change the tables.
 
 use crate::history::Revision;
 use model::Change;
 use serde::{Deserialize, Serialize};
 
-/// Who asks, and why: kept with the revision.
+/// The author and reason of a change, stored with the revision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Signature {
     /// A person or a program.
@@ -18,37 +18,37 @@ pub struct Signature {
 pub struct Proposal {
     /// The rows.
     pub change: Change,
-    /// Who and why.
+    /// Author and comment.
     pub by: Signature,
     /// Refuse with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
     pub expect: Option<Revision>,
 }
 
-/// How a document is applied.
+/// Options for applying a document.
 ///
-/// The rows that it lists are put. A plan that it lists becomes that plan with its routes and no others, and so does a deck
-/// of which it lists rates: they are one thing to whoever writes them. Other rows stay, unless `prune` is set.
+/// Listed rows are inserted or updated. A listed plan is replaced together with its routes, as is a deck with listed
+/// rates, since authors treat each as a unit. Other rows are kept unless `prune` is set.
 #[derive(Clone, Debug, Default)]
 pub struct Apply {
-    /// Every table that the document names becomes exactly what it says ([`model::Scope::Declare`]): other rows go.
+    /// Replace every table that the document names ([`model::Scope::Declare`]), deleting unlisted rows.
     pub prune: bool,
-    /// Only say what would change.
+    /// Only report what would change.
     pub dry_run: bool,
-    /// Who and why.
+    /// Author and comment.
     pub by: Signature,
     /// Refuse with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
     pub expect: Option<Revision>,
-    /// The digests of the tables that the document was written from. Refuse with [`Error::Overtaken`](crate::Error::Overtaken) to put back what
-    /// has changed since.
+    /// Digests of the tables from which the document was exported. Reverting later changes fails with
+    /// [`Error::Overtaken`](crate::Error::Overtaken).
     pub since: Vec<u64>,
 }
 
 /// What an apply or a rollback did, or would do.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Applied {
-    /// The revision after it. That of before, if nothing changed or it was a dry run.
+    /// The resulting revision; the current one if nothing changed or in a dry run.
     pub revision: Revision,
-    /// The difference, a line a row; see [`Change::lines`]. Empty: nothing to change. Of what was made the first 10,000, and how many
-    /// more there are.
+    /// The diff, one line per row; see [`Change::lines`]. Empty if nothing changes. For an applied change, the first
+    /// 10,000 lines and a count of the rest.
     pub lines: Vec<String>,
 }

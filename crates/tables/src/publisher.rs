@@ -1,4 +1,4 @@
-//! What everybody reads, and the old views until nobody reads them.
+//! Publishes the current view, and retains old views until they are unused.
 
 use crate::history::{Revision, RevisionInfo};
 use arc_swap::{ArcSwap, Guard};
@@ -9,11 +9,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Old views kept back at most, for those who read them still and those who may come back to them; beyond that the last reader frees them.
+/// Maximum old views retained for current and pinned readers. Beyond that, the last reader frees a view.
 const RETIRED_LIMIT: usize = 16;
 
-/// Publishes views. A view of a million prefixes takes a tenth of a second to free, so the publisher outlives every reader of
-/// an old view and frees it itself, away from the calls.
+/// Publishes views. A view of a million prefixes takes a tenth of a second to free, so the publisher outlives every
+/// reader of an old view and frees it itself, away from the calls.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     current: ArcSwap<View>,
@@ -93,7 +93,7 @@ impl Publisher {
         });
     }
 
-    /// Frees the old views that nobody reads any more, and says whether some are left. Blocks for the time of freeing.
+    /// Frees unused old views and returns whether any remain. Blocks while freeing.
     pub(crate) fn free_retired(&self) -> bool {
         let (free, left) = {
             let mut retired = self.retired.lock();

@@ -1,4 +1,4 @@
-//! Runs Raft on the tables: with [`crate::raft_types`] the only place that knows openraft, whose API moves between versions.
+//! Runs Raft for the tables. Only this module and [`crate::raft_types`] use openraft, whose API is unstable.
 
 mod codec;
 mod core;

@@ -1,5 +1,5 @@
-//! The types that Raft works with here: what an entry carries and answers, and how entries and their voters are named. They stand below
-//! what is applied; Raft itself runs in [`crate::raft`]. Nobody else knows openraft.
+//! The Raft type configuration: entry payloads, responses, log IDs and membership. The state machine builds on these
+//! types; Raft itself runs in [`crate::raft`]. No other module uses openraft.
 
 mod runtime;
 
@@ -9,16 +9,16 @@ use crate::command::Command;
 use crate::outcome::Answer;
 
 openraft::declare_raft_types!(
-    /// Which types Raft works with here.
+    /// The openraft type configuration.
     pub(crate) Types:
         D = Command,
         R = Answer,
         AsyncRuntime = runtime::Runtime,
 );
 
-/// The place of an entry in the log.
+/// The log ID of an entry.
 pub(crate) type Id = openraft::alias::LogIdOf<Types>;
-/// Who votes and who listens, and the entry that said so.
+/// Voters and learners, with the entry that set them.
 pub(crate) type Members = openraft::alias::StoredMembershipOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;
 pub(crate) type Entry = openraft::alias::EntryOf<Types>;

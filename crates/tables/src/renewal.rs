@@ -1,7 +1,7 @@
-//! A node whose tables are not those of the cluster throws them away and takes the leader's.
+//! Resynchronisation: a node whose tables have diverged discards them and fetches the leader's.
 //!
-//! So it is with a machine that was put back to an earlier image, and with one that was not while the others were. What it has confirmed may
-//! be gone with its log: it does not vote before it has caught up with the leader. Its identity and its vote stay.
+//! This happens when a machine is restored to an earlier image, or when all the others are. Entries that it
+//! acknowledged may be lost with its log, so it does not vote until it has caught up. Its identity and vote are kept.
 
 use crate::ask::Ask;
 use crate::replica::{RENEWING_KEY, Replica};
@@ -17,27 +17,28 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Tables that differ again so soon have another reason, and nothing is thrown away a second time.
+/// Tables that diverge again within this time have another cause and are not discarded again.
 const AGAIN: Duration = Duration::from_secs(600);
 
-/// What the actor knows of it.
+/// The actor's resynchronisation state.
 #[derive(Debug, Default)]
 pub(crate) struct Renewal {
     begun: Option<Instant>,
     ending: Option<JoinHandle<()>>,
 }
 
-/// Whether it was begun, be it by an earlier process, and is not over.
+/// Whether a resynchronisation is in progress, possibly started by an earlier process.
 fn is_under_way(engine: &Engine) -> Result<bool, Error> {
     Ok(engine.get(Family::Meta, RENEWING_KEY)?.is_some())
 }
 
 impl Renewal {
-    /// Begins with nothing. What was there is kept as a file beside the folder: it may hold changes that nobody else has.
+    /// Discards the tables. They are first saved next to the directory, since they may hold changes that no other node
+    /// has.
     pub(crate) async fn begin(&mut self, shared: &Shared, why: &str) {
         let replica = &shared.core.replica;
         if self.begun.is_some_and(|begun| begun.elapsed() < AGAIN) {
-            // It asks for no lease any more, so that this is said once.
+            // The node stops requesting leases, so this is logged only once.
             tracing::error!(
                 reason = why,
                 "tables: diverged from the cluster's again; restart this node, or `tandem cluster remove` it"
@@ -54,7 +55,7 @@ impl Renewal {
         }
     }
 
-    /// Ends it once the tables are those of the leader.
+    /// Finishes the resynchronisation once the tables match the leader's.
     pub(crate) fn look(&mut self, shared: &Arc<Shared>) {
         let replica = &shared.core.replica;
         let is_there = || replica.summary().applied.is_some() && is_under_way(&replica.engine).unwrap_or(false);
@@ -86,7 +87,7 @@ fn throw_away(replica: &Replica, why: &str) -> Result<(), Error> {
     replica.reload()
 }
 
-/// As a document for `tandem apply`, with its secrets.
+/// Saves the tables, including secrets, as a document for `tandem apply`.
 fn keep(replica: &Replica) -> std::io::Result<Option<PathBuf>> {
     let view = replica.publisher.view();
     if !replica.engine.blocks() || view.revision == 0 {
@@ -99,7 +100,7 @@ fn keep(replica: &Replica) -> std::io::Result<Option<PathBuf>> {
     Ok(Some(path))
 }
 
-/// Waits until everything is here that the leader has; the revision then.
+/// Waits until this node has caught up with the leader, and returns the revision.
 async fn end(shared: &Shared) -> Result<u64, Error> {
     client::ask(shared, Ask::ReadIndex, None).await?;
     let replica = Arc::clone(&shared.core.replica);

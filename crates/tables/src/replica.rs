@@ -1,7 +1,7 @@
-//! The state that every node has alike, after the same entries: rows and their past, the cluster, the answers given.
+//! The replicated state machine: rows and their history, the cluster state, and cached replies.
 //!
-//! Applies entries in the order of the log, into one batch of the store and one view for all that come together. Decides
-//! nothing: what stands in the log was validated by the leader; only a wrong base is refused.
+//! Entries are applied in log order, with one store batch and one view per group. The leader has already validated
+//! them; only a wrong base revision is rejected here.
 
 mod answers;
 mod apply;
@@ -37,13 +37,13 @@ use tokio::sync::watch;
 const CLUSTER_KEY: &[u8] = b"cluster";
 /// The last entry that was applied.
 const APPLIED_KEY: &[u8] = b"applied";
-/// Who votes and who listens.
+/// The Raft voters and learners.
 const MEMBERS_KEY: &[u8] = b"members";
 
-/// Why the tables are taken anew, in [`Family::Meta`] as long as they are.
+/// The reason for a resynchronisation, stored in [`Family::Meta`] while it lasts.
 pub(crate) const RENEWING_KEY: &[u8] = b"astray";
 
-/// The state, its store and what of it is published.
+/// The replicated state, its store and its published views.
 #[derive(Debug)]
 pub(crate) struct Replica {
     pub(crate) engine: Arc<Engine>,
@@ -51,27 +51,28 @@ pub(crate) struct Replica {
     pub(crate) money: Money,
     /// The last entry that is written and published.
     pub(crate) applied: watch::Sender<u64>,
-    /// What this node has held, for nodes that hold something else.
+    /// Recent table digests, for detecting divergence.
     past: Mutex<Past>,
-    /// Whether these are the tables of the cluster, as far as this node knows: else it neither votes nor takes part.
+    /// Whether the tables are believed to match the cluster's. Otherwise the node neither votes nor is an active
+    /// member.
     whole: AtomicBool,
     summary: Mutex<Summary>,
     state: Mutex<State>,
     kept: u64,
 }
 
-/// What of the state is looked at by those who must not wait: the state itself is locked as long as a batch is applied.
+/// A summary for readers that must not wait, since the state is locked while a batch is applied.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Summary {
     pub(crate) applied: Option<Id>,
     pub(crate) members: Members,
-    /// The open imports, each with the pieces that are there.
+    /// The open imports with their staged chunk counts.
     pub(crate) imports: Vec<(RequestId, u32)>,
     pub(crate) former: Option<NodeId>,
     pub(crate) content: Content,
 }
 
-/// Ahead of what is published only while a batch is applied.
+/// The full state. It is ahead of the published view only while a batch is applied.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) tables: Tables,
@@ -82,18 +83,18 @@ pub(crate) struct State {
     first: Revision,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) applied: Option<Id>,
-    /// Whose entries stand before those of the last leader: nobody else can have led between the two and have had an entry
-    /// committed. Known once the first entry of the last leader was applied here.
+    /// The leader whose entries precede the latest leader's; no other committed an entry in between. Known once the
+    /// latest leader's first entry is applied.
     former: Option<NodeId>,
     pub(crate) members: Members,
     pub(crate) answers: Answers,
     pub(crate) imports: Imports,
-    /// Of the ledger's history: members that have the same ledger have the same.
+    /// A hash of the ledger's history, equal on members with the same ledger.
     mark: u64,
 }
 
 impl Replica {
-    /// Reads everything.
+    /// Loads the state from the store.
     pub(crate) fn open(engine: Arc<Engine>, options: &Options) -> Result<Self, Error> {
         let (state, history) = State::load(&engine)?;
         let view = View::build(&state.tables, state.revision);
@@ -108,7 +109,7 @@ impl Replica {
         Ok(replica)
     }
 
-    /// Reads everything again, after the store was opened again, and publishes it if it is something else.
+    /// Reloads the state after the store was reopened, and publishes it if it differs.
     pub(crate) fn reload(&self) -> Result<(), Error> {
         let mut state = self.state.lock();
         let (loaded, history) = State::load(&self.engine)?;
@@ -120,14 +121,14 @@ impl Replica {
         }
         self.publisher.set_history(history);
         if !state.cluster.id.is_empty() {
-            // A node that takes its tables anew goes on to know the others.
+            // A resynchronising node keeps its list of members.
             self.publisher.publish_cluster(&state.cluster);
         }
         self.settle(&state);
         Ok(())
     }
 
-    /// Says that the state is written and published.
+    /// Announces that the state is written and published.
     fn settle(&self, state: &State) {
         let summary = state.summary();
         self.past.lock().note(summary.content);
@@ -135,22 +136,22 @@ impl Replica {
         self.applied.send_replace(state.applied.map_or(0, |id| id.index));
     }
 
-    /// Where the state stands. Never waits for what is under way.
+    /// The current summary. Never waits for a batch in progress.
     pub(crate) fn summary(&self) -> Summary {
         self.summary.lock().clone()
     }
 
-    /// Whether another node that held this held what this one did; nothing if that is not known here.
+    /// Whether another node's content matches this node's at the same entry; `None` if that is not known.
     pub(crate) fn is_same(&self, other: &Content) -> Option<bool> {
         self.past.lock().is_same(other)
     }
 
-    /// Whether these are the tables of the cluster, as far as this node knows.
+    /// Whether the tables are believed to match the cluster's.
     pub(crate) fn is_whole(&self) -> bool {
         self.whole.load(Ordering::SeqCst)
     }
 
-    /// Says so; whether it was so before.
+    /// Sets the flag and returns its previous value.
     pub(crate) fn set_whole(&self, is_whole: bool) -> bool {
         self.whole.swap(is_whole, Ordering::SeqCst)
     }
@@ -176,7 +177,7 @@ impl Replica {
         Ok((before, store::change(&self.engine, revision)?))
     }
 
-    /// What leads from the state after a revision to the one before it.
+    /// The change that undoes a revision.
     pub(crate) fn inverse(&self, revision: Revision, newest: Revision) -> Result<Change, Error> {
         self.known(revision, newest)?;
         // The first state has no change that led to it.
@@ -185,7 +186,7 @@ impl Replica {
         store::inverse(&self.engine, revision)
     }
 
-    /// The tables as they were at `to`, of those of `newest`.
+    /// Reconstructs the tables at revision `to` from those at `newest`.
     pub(crate) fn tables_at(&self, now: &Tables, newest: Revision, to: Revision) -> Result<Tables, Error> {
         self.known(to, newest)?;
         let mut tables = now.clone();
@@ -212,7 +213,7 @@ impl State {
             content: Content {
                 entry: self.applied.map_or(0, |id| id.index),
                 revision: self.revision,
-                // The ledger is the cluster's own as well.
+                // The ledger counts as cluster state too.
                 cluster: self.cluster.version.wrapping_add(self.mark),
                 digest: self.sum.0,
             },
@@ -239,8 +240,8 @@ impl State {
     }
 }
 
-/// What founds a cluster of one node, as if a snapshot of it had been installed: no node can take part without the rows that
-/// the founder brings along.
+/// Writes a single-node cluster as if installed from a snapshot, so that every joining node must receive the founder's
+/// existing rows.
 pub(crate) fn founding(batch: &mut Batch, cluster: &Cluster, applied: Id, members: &Members) -> Result<(), Error> {
     batch.put(Family::Cluster, CLUSTER_KEY, store::encode(cluster)?);
     batch.put(Family::Cluster, APPLIED_KEY, store::encode(&Some(applied))?);

@@ -1,4 +1,4 @@
-//! What the service, its handles and whoever works for them share.
+//! State shared by the service, its handles and its tasks.
 
 use crate::ask::Ask;
 use crate::command::RequestId;
@@ -21,7 +21,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::Instant;
 
-/// How long after it was given up a piece may still come.
+/// How long after an import is abandoned a chunk may still arrive.
 const LATE: Duration = Duration::from_secs(60);
 /// Proposals of other nodes that may wait here.
 const FORWARDED: usize = 1024;
@@ -32,13 +32,13 @@ pub(crate) struct Shared {
     pub(crate) running: ArcSwapOption<Running>,
     pub(crate) identity: Mutex<Option<Identity>>,
     pub(crate) actor: ArcSwapOption<ActorRef<Message>>,
-    /// Places for proposals that were made here, and for those of other nodes.
+    /// Queue permits for local proposals and for forwarded ones.
     pub(crate) queue: Arc<Semaphore>,
     pub(crate) forwarded: Arc<Semaphore>,
-    /// What waits for an answer, by its name.
+    /// Pending requests by ID.
     pub(crate) waiting: Mutex<HashMap<RequestId, watch::Receiver<Answered>>>,
     pub(crate) parts: Parts,
-    /// What was staged and will not be committed, and since when that is known.
+    /// Abandoned imports, with the time they were abandoned.
     abandoned: Mutex<BTreeMap<RequestId, Instant>>,
     pub(crate) random: Mutex<StdRng>,
     pub(crate) options: Options,
@@ -46,7 +46,7 @@ pub(crate) struct Shared {
     asked: AtomicU64,
 }
 
-/// The answer to something that waits in the queue.
+/// The result of a queued request, once available.
 pub(crate) type Answered = Option<Result<Reply, Error>>;
 
 /// A proposal in the queue.
@@ -55,7 +55,7 @@ pub(crate) struct Queued {
     pub(crate) id: RequestId,
     pub(crate) ask: Arc<Ask>,
     pub(crate) to: watch::Sender<Answered>,
-    /// Its place in the queue, free before the answer is seen.
+    /// Its queue permit, released before the reply is sent.
     pub(crate) place: Option<OwnedSemaphorePermit>,
 }
 
@@ -69,11 +69,11 @@ pub(crate) enum Request {
     Submit(Queued),
     /// The batch that was under way has ended.
     Ended,
-    /// Raft is to run, with the identity that the folder now has.
+    /// Start Raft with the directory's current identity.
     Run(oneshot::Sender<Result<(), Error>>),
-    /// This node is to be a cluster of its own.
+    /// Turn this node into a single-node cluster.
     Rescue(oneshot::Sender<Result<Identity, Error>>),
-    /// The tables are to be taken anew, for this reason.
+    /// Resynchronise the tables, for this reason.
     Renew(String),
     Tick,
 }
@@ -117,7 +117,7 @@ impl Shared {
         RequestId { process: self.process, number: self.asked.fetch_add(1, Ordering::Relaxed) }
     }
 
-    /// A number that nobody else draws.
+    /// A unique random number.
     pub(crate) fn draw(&self) -> u64 {
         self.random.lock().next_u64()
     }
@@ -131,12 +131,12 @@ impl Shared {
         Error::Busy
     }
 
-    /// What was staged under this name will not be committed.
+    /// Marks an import as abandoned.
     pub(crate) fn abandon(&self, import: RequestId) {
         self.abandoned.lock().insert(import, Instant::now());
     }
 
-    /// Which of these will not be committed. Forgets those of which nothing is left, when no piece can come any more.
+    /// Returns the abandoned imports among `open`. Forgets those with nothing staged once no more chunks can arrive.
     pub(crate) fn abandoned(&self, open: &[RequestId]) -> Vec<RequestId> {
         let mut abandoned = self.abandoned.lock();
         abandoned.retain(|import, since| open.contains(import) || since.elapsed() < LATE);
@@ -154,7 +154,7 @@ impl Shared {
         self.run().await
     }
 
-    /// Has the actor make Raft run.
+    /// Asks the actor to start Raft.
     pub(crate) async fn run(&self) -> Result<(), Error> {
         let (to, answer) = oneshot::channel();
         let actor = self.actor.load_full().ok_or(Error::Stopped)?;
@@ -162,7 +162,7 @@ impl Shared {
         answer.await.map_err(|_| Error::Stopped)?
     }
 
-    /// Starts Raft, or starts it anew if it has failed.
+    /// Starts Raft, or restarts it if it has failed.
     pub(crate) async fn start(&self) -> Result<(), Error> {
         let Some(me) = self.identity.lock().as_ref().map(|identity| identity.node) else { return Ok(()) };
         if let Some(running) = self.running.load_full() {
@@ -193,7 +193,7 @@ impl Shared {
     }
 }
 
-/// Runs on a thread that may block; in memory, where nothing does, at once. A panic there is an error of this one job.
+/// Runs a job on a blocking thread, or inline for in-memory storage. A panic becomes an error of that job only.
 pub(crate) async fn blocking<T: Send + 'static>(
     replica: &Replica,
     job: impl FnOnce() -> Result<T, Error> + Send + 'static,

@@ -1,13 +1,13 @@
-//! Notices a log that does not move: something is written, and no quorum takes it. Nothing can be changed then, and nobody takes over
-//! from a node that dies.
+//! Detects a stalled log, whose entries no quorum accepts. While it is stalled, no changes and no takeovers are
+//! possible.
 
 use crate::Leadership;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// After how long it is told: elections are over much sooner.
+/// How long a stall lasts before it is logged. Elections finish much sooner.
 const LONG: Duration = Duration::from_secs(5);
-/// How long until it is told again.
+/// Interval between repeated log messages.
 const AGAIN: Duration = Duration::from_secs(60);
 
 /// What was last seen of the log.
@@ -20,7 +20,7 @@ pub(crate) struct Standstill {
 }
 
 impl Standstill {
-    /// How long the log has stood still.
+    /// How long the log has been stalled.
     fn look(&mut self, now: Instant, raft: &Leadership) -> Duration {
         if raft.log <= raft.committed || raft.committed != self.committed {
             (self.since, self.told) = (None, None);
@@ -32,7 +32,7 @@ impl Standstill {
         now.duration_since(*self.since.get_or_insert(now))
     }
 
-    /// Looks, counts and tells.
+    /// Checks the log, updates the metric and logs a stall.
     pub(crate) fn watch(&mut self, raft: &Leadership) {
         let now = Instant::now();
         let waits = self.look(now, raft);

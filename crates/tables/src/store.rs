@@ -1,6 +1,6 @@
-//! How rows, history and head are kept: the keys and values of [`engine::Engine`]'s families.
+//! The storage layout of rows, history and head in [`engine::Engine`]'s column families.
 //!
-//! Knows keys and values, not what rows mean. Nothing is repaired here: what does not read is reported.
+//! This module knows keys and values, not what rows mean. Unreadable data is reported, never repaired.
 
 mod batch;
 mod engine;
@@ -25,7 +25,7 @@ use placement::PROTOCOL;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// The format that this version writes. It rises when an earlier version could no longer read what is written.
+/// The storage format that this version writes. Incremented when older versions could no longer read it.
 const FORMAT: u32 = 2;
 /// The key of the format's number, in decimal digits: the one thing that every version reads.
 const FORMAT_KEY: &[u8] = b"format";
@@ -38,9 +38,9 @@ const PENDING_KEY: &[u8] = b"pending";
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub(crate) revision: Revision,
-    /// How many rows there are: what is read must be as many.
+    /// The row count, verified on load.
     pub(crate) rows: u64,
-    /// The [`Sum`] over them, and the protocol that knows the columns which are in it.
+    /// The rows' [`Sum`], and the protocol version that determines which columns it covers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sum: Option<(u32, u64)>,
 }
@@ -50,13 +50,13 @@ impl Head {
         Self { revision, rows, sum: Some((PROTOCOL, sum.0)) }
     }
 
-    /// The sum, unless another release has written it, or none.
+    /// The sum, unless it is missing or was written by another release.
     fn sum(&self) -> Option<Sum> {
         self.sum.filter(|(protocol, _)| *protocol == PROTOCOL).map(|(_, sum)| Sum(sum))
     }
 }
 
-/// What a new store holds.
+/// The initial content of a new store.
 fn first_content() -> Result<Batch, Error> {
     let mut batch = Batch::default();
     batch.put(Family::Meta, FORMAT_KEY, FORMAT.to_string().into_bytes());
@@ -64,7 +64,7 @@ fn first_content() -> Result<Batch, Error> {
     Ok(batch)
 }
 
-/// What says that a revision is there.
+/// Writes the history entry and head that commit a revision.
 fn put_head(batch: &mut Batch, info: &RevisionInfo, rows: u64, sum: Sum) -> Result<(), Error> {
     batch.put(Family::History, info.revision.to_be_bytes(), encode(info)?);
     batch.put(Family::Meta, HEAD_KEY, encode(&Head::new(info.revision, rows, sum))?);
@@ -82,7 +82,7 @@ pub(crate) fn change(engine: &Engine, revision: Revision) -> Result<Change, Erro
     ledger::read(engine, revision, ledger::Way::There)
 }
 
-/// The keys of a change that is in the history, piece by piece: those of rows that were put, then those that were deleted.
+/// Passes the keys of a past change to `take`, chunk by chunk: upserted keys, then deleted ones.
 pub(crate) fn keys(
     engine: &Engine,
     revision: Revision,
@@ -97,12 +97,12 @@ pub(crate) fn keys(
     Ok(())
 }
 
-/// The rows that lead back from a revision to the one before.
+/// The change that undoes a revision.
 pub(crate) fn inverse(engine: &Engine, revision: Revision) -> Result<Change, Error> {
     ledger::read(engine, revision, ledger::Way::Back)
 }
 
-/// A plan takes its routes along and a deck its rates, as in [`model::Tables::delete`].
+/// Deletes a row, including a plan's routes or a deck's rates, as in [`model::Tables::delete`].
 fn delete_row(batch: &mut Batch, key: &RowKey) {
     batch.delete(Family::Rows, key.to_bytes());
     let body = match key {
@@ -112,7 +112,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
         RowKey::Number(_) | RowKey::User(_) | RowKey::Ported(_) | RowKey::Screen(_) | RowKey::Exchange { .. } => return,
     };
     let first = body.to_bytes();
-    // The first key of the body is the owner's name, its ending NUL, and a prefix of eight zero bytes.
+    // The first child key is the parent's name, a NUL, and a prefix of eight zero bytes.
     let owner = first.iter().position(|byte| *byte == 0).unwrap_or(first.len());
     let mut end = first[..owner].to_vec();
     end.push(1);

@@ -1,4 +1,4 @@
-//! Gives up what was staged and is not committed: what this node has abandoned, and on the leader what nobody goes on with.
+//! Discards uncommitted imports: those that this node has abandoned and, on the leader, those that have stalled.
 
 use crate::ask::Ask;
 use crate::client;
@@ -10,10 +10,10 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// How long an import may stand still.
+/// How long an import may make no progress.
 const STILL: Duration = Duration::from_secs(120);
 
-/// What was seen of the open imports, and when it was last something else.
+/// Each open import's chunk count, and when it last changed.
 #[derive(Debug, Default)]
 pub(crate) struct Sweep {
     seen: BTreeMap<RequestId, (u32, Instant)>,
@@ -50,7 +50,7 @@ impl Sweep {
         }
     }
 
-    /// Pieces may come after what they belong to was given up, and nobody may have led then.
+    /// Retries discards: chunks may arrive after their import was abandoned, or there may have been no leader.
     fn discard_abandoned(&mut self, shared: &Arc<Shared>, open: &[RequestId]) {
         let abandoned = shared.abandoned(open);
         if abandoned.is_empty() || self.discarding.as_ref().is_some_and(|task| !task.is_finished()) {

@@ -1,4 +1,4 @@
-//! How Raft's messages reach other nodes. The bytes are opaque to whoever carries them; no socket is opened here.
+//! The transport for Raft messages. The bytes are opaque to it, and no socket is opened here.
 
 use bytes::Bytes;
 use placement::NodeId;
@@ -11,13 +11,13 @@ use std::time::Duration;
 pub enum RaftCall {
     /// Entries of the log, or a heartbeat.
     Append = 1,
-    /// A vote, or the question whether one would be given.
+    /// A vote or pre-vote request.
     Vote = 2,
-    /// A piece of a snapshot.
+    /// A snapshot chunk.
     Snapshot = 3,
-    /// The leader hands over.
+    /// A leadership transfer.
     Transfer = 4,
-    /// Something that only the leader can do.
+    /// A request forwarded to the leader.
     Forward = 5,
 }
 
@@ -42,21 +42,21 @@ impl RaftCall {
     }
 }
 
-/// An answer that is under way.
+/// A pending reply.
 pub type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Unreachable>> + Send>>;
 
 /// Carries Raft's messages to other nodes.
 pub trait Transport: Send + Sync + 'static {
-    /// Asks the node at `address`, host and port of its gRPC, and gives up after `patience`.
+    /// Calls the node at `address` (gRPC host and port), with timeout `patience`.
     fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, patience: Duration) -> Answering;
 }
 
-/// Why a node could not be asked.
+/// Why a node could not be reached.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct Unreachable(pub String);
 
-/// The transport of a node without a mesh: there is nobody.
+/// The transport of a standalone node. Every call fails.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Alone;
 

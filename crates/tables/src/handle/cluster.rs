@@ -1,4 +1,4 @@
-//! The cluster's side of the handle: who leads, who belongs to it, and what comes in from other nodes.
+//! The handle's cluster operations: leadership, membership and messages from other nodes.
 
 use super::Handle;
 use crate::ask::Ask;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 
 impl Handle {
-    /// The cluster's own tables. Never waits.
+    /// The replicated cluster state. Never waits.
     #[must_use]
     pub fn cluster(&self) -> Arc<Cluster> {
         self.shared.core.replica.publisher.cluster()
@@ -24,7 +24,7 @@ impl Handle {
         self.shared.core.replica.publisher.cluster_watch()
     }
 
-    /// Changes the cluster's own tables, from any node. Retries on its own; never made twice.
+    /// Changes the cluster state, from any node. Retries automatically and never applies a change twice.
     ///
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Busy`], [`Error::Write`].
@@ -32,11 +32,11 @@ impl Handle {
         self.ask(Ask::Cluster(change)).await?.of_cluster()
     }
 
-    /// As [`Handle::change_cluster`], but made by this node as the leader or not at all: never handed on to one that leads
-    /// meanwhile and may have promised something else. An error does not say that it was not made.
+    /// Like [`Handle::change_cluster`], but only while this node is leader. It is never forwarded to a new leader,
+    /// which may have made conflicting promises. The change may have been applied despite an error.
     ///
     /// # Errors
-    /// As [`Handle::change_cluster`]; [`Error::NoQuorum`] where this node does not lead.
+    /// As [`Handle::change_cluster`]; [`Error::NoQuorum`] if this node is not the leader.
     pub async fn change_cluster_as_leader(&self, change: ClusterChange) -> Result<Outcome, Error> {
         let (id, ask) = (self.shared.next_id(), Arc::new(Ask::Cluster(change)));
         leader::serve(&self.shared, id, ask, None).await?.outcome.of_cluster()
@@ -57,25 +57,25 @@ impl Handle {
         taken
     }
 
-    /// What this node's tables hold.
+    /// A summary of this node's tables.
     #[must_use]
     pub fn content(&self) -> Content {
         self.shared.core.replica.summary().content
     }
 
-    /// Whether another node that held this held what this one did after the same entry; nothing if this one does not know that.
+    /// Whether another node's content matches this node's at the same entry; `None` if that is not known.
     #[must_use]
     pub fn is_same(&self, other: &Content) -> Option<bool> {
         self.shared.core.replica.is_same(other)
     }
 
-    /// Whether these are the tables of the cluster, as far as this node knows. While they are not, no call may be decided by them.
+    /// Whether the local tables are believed to match the cluster's. Otherwise they must not be used for calls.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         self.shared.core.replica.is_whole()
     }
 
-    /// The tables here are not those of the cluster: they are thrown away, and taken anew from the leader.
+    /// Discards diverged tables and resynchronises from the leader.
     pub fn renew(&self, why: &str) {
         if !self.shared.core.replica.set_whole(false) {
             return;
@@ -83,12 +83,12 @@ impl Handle {
         let actor = self.shared.actor.load_full();
         let told = actor.is_some_and(|actor| actor.send_message(Message(Request::Renew(why.to_owned()))).is_ok());
         if !told {
-            // It is seen again as soon as somebody is there to mend it.
+            // The divergence is detected again once the actor is running to repair it.
             self.shared.core.replica.set_whole(true);
         }
     }
 
-    /// What this node knows of Raft.
+    /// This node's Raft status.
     #[must_use]
     pub fn leadership(&self) -> watch::Receiver<Leadership> {
         self.shared.core.leadership.subscribe()
@@ -102,39 +102,41 @@ impl Handle {
         }
     }
 
-    /// How long ago this node, as the leader, sent what a quorum of the voters has confirmed. For [`NO_VOTE`](crate::NO_VOTE)
-    /// from then on nobody else is elected unless this node hands the lead over. Nothing while it does not lead.
+    /// Age of the last message from this leader that a quorum acknowledged; `None` if it is not the leader. For
+    /// [`NO_VOTE`](crate::NO_VOTE) after that message, no other leader is elected unless this node transfers
+    /// leadership.
     #[must_use]
     pub fn quorum_age(&self) -> Option<Duration> {
         self.shared.running().ok()?.quorum_age()
     }
 
-    /// Who led before the last leader, by the log as it was applied here: nobody else had an entry committed in between.
+    /// The leader before the latest one, according to the applied log. No other leader committed an entry in between.
     #[must_use]
     pub fn former_leader(&self) -> Option<NodeId> {
         self.shared.core.replica.summary().former
     }
 
-    /// Makes a new cluster of this node alone, with a name and a secret that nobody can guess. Its number and incarnation.
+    /// Creates a single-node cluster with a random ID and secret. Returns the node ID and incarnation.
     ///
     /// # Errors
-    /// [`Error::Identity`]: the folder belongs to a cluster already. [`Error::Write`].
+    /// [`Error::Identity`] if the directory already belongs to a cluster; [`Error::Write`].
     pub async fn found(&self, me: Member) -> Result<(NodeId, u64), Error> {
         let founded = identity::found(&self.shared, &me).await?;
         self.shared.run().await?;
         Ok(founded)
     }
 
-    /// Takes part again, with the folder of an earlier run: a new incarnation. Its number and incarnation.
+    /// Rejoins with an existing data directory as a new incarnation. Returns the node ID and incarnation.
     ///
     /// # Errors
-    /// [`Error::NotFounded`], [`Error::Identity`], [`Error::Membership`] when the cluster refuses it, [`Error::NoQuorum`].
+    /// [`Error::NotFounded`], [`Error::Identity`], [`Error::Membership`] if the cluster rejects the node,
+    /// [`Error::NoQuorum`].
     pub async fn start(&self, me: Member) -> Result<(NodeId, u64), Error> {
         let identity = identity::check(&self.shared, &me)?;
         if !self.is_whole() {
             return Err(Error::Behind);
         }
-        // It names the life that it follows, so that of several starts that are still undecided only one counts.
+        // The request names the preceding incarnation, so that only one of several pending starts takes effect.
         let incarnation = self.cluster().member(identity.node).map_or(0, |known| known.incarnation);
         let me = Member { id: identity.node, incarnation, ..me };
         match self.change_cluster(ClusterChange::Start(me)).await? {
@@ -145,11 +147,12 @@ impl Handle {
         }
     }
 
-    /// Makes this node a cluster of its own with everything that it has: for when most voters are lost for good. What only those had is lost
-    /// with them; what had not reached a quorum is in it. Whose the folder is from now on.
+    /// Turns this node into a single-node cluster after most voters are permanently lost. Entries that only they had
+    /// are lost; local uncommitted entries are kept. Returns the new identity.
     ///
     /// # Errors
-    /// [`Error::Astray`] if it has nothing, [`Error::NotFounded`], [`Error::Membership`], [`Error::Write`], [`Error::Stopped`].
+    /// [`Error::Astray`] if the node has no data, [`Error::NotFounded`], [`Error::Membership`], [`Error::Write`],
+    /// [`Error::Stopped`].
     pub async fn rescue(&self) -> Result<Identity, Error> {
         let (to, answer) = oneshot::channel();
         let actor = self.shared.actor.load_full().ok_or(Error::Stopped)?;
@@ -157,22 +160,22 @@ impl Handle {
         answer.await.map_err(|_| Error::Stopped)?
     }
 
-    /// Becomes a node of a cluster that has taken it in by [`ClusterChange::Join`]; waits as a learner for the leader.
+    /// Joins a cluster that has admitted this node with [`ClusterChange::Join`], and waits for the leader as a learner.
     ///
     /// # Errors
-    /// [`Error::Identity`]: the folder belongs to another. [`Error::Write`].
+    /// [`Error::Identity`] if the directory belongs to another node; [`Error::Write`].
     pub async fn join_as(&self, identity: Identity) -> Result<(), Error> {
         identity::join_as(&self.shared, identity).await?;
         self.shared.run().await
     }
 
-    /// Whose the data folder is; `None` before it has founded or joined a cluster.
+    /// The identity of the data directory; `None` before creating or joining a cluster.
     #[must_use]
     pub fn identity(&self) -> Option<Identity> {
         self.shared.identity.lock().clone()
     }
 
-    /// Gives a node the log, without a vote. From any node; returns when a quorum knows of it.
+    /// Adds a Raft learner, from any node. Returns once that is committed.
     ///
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Membership`].
@@ -188,7 +191,7 @@ impl Handle {
         self.ask(Ask::SetVoters(voters)).await.map(drop)
     }
 
-    /// Takes a node out of the log's receivers. It must be no voter.
+    /// Removes a learner. The node must not be a voter.
     ///
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Membership`].
@@ -196,19 +199,19 @@ impl Handle {
         self.ask(Ask::RemoveLearner(node)).await.map(drop)
     }
 
-    /// Who votes.
+    /// The current voters.
     #[must_use]
     pub fn voters(&self) -> BTreeSet<NodeId> {
         self.shared.running().map(|running| running.voters()).unwrap_or_default()
     }
 
-    /// Whether the voters are being changed, or a leader has died while it did: the former ones must agree to everything as well.
+    /// Whether Raft is in joint consensus, because a voter change is in progress or its leader failed midway.
     #[must_use]
     pub fn is_changing_voters(&self) -> bool {
         self.shared.running().is_ok_and(|running| running.is_changing_voters())
     }
 
-    /// Who has the log without a vote.
+    /// The current learners.
     #[must_use]
     pub fn learners(&self) -> BTreeSet<NodeId> {
         self.shared.running().map(|running| running.learners()).unwrap_or_default()
@@ -222,7 +225,7 @@ impl Handle {
         self.ask(Ask::ReadIndex).await.map(drop)
     }
 
-    /// Gives the lead to this voter, if this node has it. Whether another node leads then.
+    /// Transfers leadership to this voter. Returns whether another node then leads.
     pub async fn hand_over_to(&self, node: NodeId) -> bool {
         match self.shared.running() {
             Ok(running) => running.hand_over_to(node).await,
@@ -230,8 +233,8 @@ impl Handle {
         }
     }
 
-    /// Gives the lead to the voter whose log is the longest, if this node has it: before a planned stop. The actor does it
-    /// by itself when it stops.
+    /// Transfers leadership to the voter with the longest log, before a planned stop. The actor does so automatically
+    /// when it stops.
     pub async fn hand_over(&self) {
         if let Ok(running) = self.shared.running() {
             running.hand_over().await;

@@ -1,4 +1,4 @@
-//! The ledger's side of the handle: what accounts have, what came in, and what records have charged.
+//! The handle's ledger operations: balances, payments and posted CDR charges.
 
 use super::Handle;
 use crate::ask::Ask;
@@ -17,12 +17,12 @@ use tokio::sync::watch;
 const OPENED: usize = 2_000;
 
 impl Handle {
-    /// The ledger, for a short look: changes wait as long as this is held. Not over an await.
+    /// Read-locks the ledger, which blocks changes. Hold it briefly and never across an await.
     pub fn ledger(&self) -> RwLockReadGuard<'_, Ledger> {
         self.shared.core.replica.money.read()
     }
 
-    /// The books of the accounts, as [`Handle::ledger`].
+    /// The account balances; see [`Handle::ledger`].
     pub fn books(&self) -> MappedRwLockReadGuard<'_, Books> {
         RwLockReadGuard::map(self.ledger(), Ledger::books)
     }
@@ -41,7 +41,7 @@ impl Handle {
         all_keep_the_ledger(&self.cluster())
     }
 
-    /// Takes the opening balances of accounts that have come with the tables and are not in the ledger yet.
+    /// Enters the opening balances of configured accounts that are not yet in the ledger.
     ///
     /// # Errors
     /// As [`Handle::change_ledger`].
@@ -60,7 +60,7 @@ impl Handle {
         }
     }
 
-    /// Makes entries in the books, all of them or none, from any node. When this returns, [`Handle::books`] shows them.
+    /// Applies ledger entries atomically, from any node. On return, [`Handle::books`] reflects them.
     ///
     /// # Errors
     /// As [`Handle::change_ledger`].
@@ -68,33 +68,33 @@ impl Handle {
         self.change_ledger(Change::Enter(entries)).await.map(drop)
     }
 
-    /// Changes the ledger, from any node. When this returns, the change is on a quorum and [`Handle::ledger`] shows it. It may be made twice
-    /// over a lost answer, so it must say by itself what was to be there before.
+    /// Changes the ledger, from any node. On return, the change is committed and [`Handle::ledger`] reflects it. A lost
+    /// reply may cause it to be applied twice, so it must carry its own precondition.
     ///
     /// # Errors
-    /// [`Error::Older`] as [`Handle::keeps_ledger`]: nothing has changed. [`Error::NoQuorum`], [`Error::Write`]: it is not known to have
-    /// been made; it may yet be.
+    /// [`Error::Older`] as for [`Handle::keeps_ledger`]: nothing has changed. [`Error::NoQuorum`], [`Error::Write`]:
+    /// the change may still be applied.
     pub async fn change_ledger(&self, change: Change) -> Result<Outcome, Error> {
         self.keeps_ledger()?;
         client::ask(&self.shared, Ask::Money(Box::new(change)), None).await?.of_ledger()
     }
 
-    /// Books a payment. Answers the one that was there with its reference before, if there was one: then nothing has changed.
+    /// Posts a payment. If one with the same reference exists, returns that one and changes nothing.
     ///
     /// # Errors
     /// As [`Handle::change_ledger`].
     pub async fn pay(&self, payment: Payment) -> Result<Outcome, Error> {
         let payment = Payment { request: self.shared.draw(), ..payment };
         let outcome = self.change_ledger(Change::Pay(payment.clone())).await?;
-        // Asked again over a lost answer.
+        // A retry after a lost reply finds its own payment.
         let is_ours = matches!(&outcome, Outcome::Known(known) if known.request == payment.request);
         Ok(if is_ours { Outcome::Done } else { outcome })
     }
 
-    /// The payments of an account, the newest first; of all accounts without one. At most so many.
+    /// Up to `limit` payments of one account or of all, newest first.
     ///
     /// # Errors
-    /// They cannot be read.
+    /// The payments cannot be read.
     pub async fn payments(&self, account: Option<&str>, limit: usize) -> Result<Vec<Payment>, Error> {
         let (replica, account) = (Arc::clone(&self.shared.core.replica), account.map(str::to_owned));
         blocking(&self.shared.core.replica, move || replica.payments(account.as_deref(), limit)).await
@@ -107,7 +107,8 @@ impl Handle {
     pub async fn statement(&self) -> Result<Statement, Error> {
         let payments = self.payments(None, Statement::PAYMENTS).await?;
         let (view, books) = (self.view(), self.books());
-        // A prepaid account into which nothing has ever come is held to no money. The correction that it would begin with elsewhere is some.
+        // A prepaid account that was never funded has no enforced balance. Restoring it with a correction would count
+        // as funding.
         let is_prepaid = |account: &str| view.account(account).is_some_and(|row| row.billing == Billing::Prepaid);
         let told = books.all().filter(|(account, book)| book.is_open() || !is_prepaid(account));
         let accounts = told.map(|(account, book)| (account.clone(), book.balance())).collect();

@@ -1,4 +1,4 @@
-//! One revision is taken back, and what others have changed since stays.
+//! Undoes one revision and keeps later changes.
 
 use super::Handle;
 use crate::history::Revision;
@@ -11,11 +11,11 @@ use routing::View;
 use std::sync::Arc;
 
 impl Handle {
-    /// Makes the rows that a revision has changed as they were before it, as a new revision, or says what that would change. With `expect`
-    /// only while the tables are at that revision.
+    /// Reverts the rows that a revision changed, as a new revision, or reports the diff in a dry run. With `expect`,
+    /// the tables must be at that revision.
     ///
     /// # Errors
-    /// [`Error::NoRevision`], [`Error::Entangled`] where that cannot be done for this revision alone, or as [`Handle::propose`].
+    /// [`Error::NoRevision`], [`Error::Entangled`] if the revision cannot be undone alone, or as [`Handle::propose`].
     pub async fn undo(
         &self,
         revision: Revision,
@@ -30,7 +30,7 @@ impl Handle {
         }
         let look = move || {
             let change = back(&replica, &view, revision)?;
-            // The leader would find the same, but would not say it of a dry run.
+            // The leader validates too, but never sees a dry run.
             view.tables().clone().apply(&change).map_err(Error::Refused)?;
             Ok((change.lines(view.tables()), change))
         };
@@ -38,17 +38,17 @@ impl Handle {
         if dry_run || change.is_empty() {
             return Ok(Applied { revision: seen, lines });
         }
-        // What was looked at must be what is changed.
+        // The change must apply to the revision that was checked.
         let revision = self.propose(Proposal { change, by, expect: Some(seen) }).await?;
         Ok(Applied { revision, lines })
     }
 }
 
-/// What leads back behind one revision, if nobody has changed the same rows since.
+/// The inverse of one revision, provided its rows have not changed since.
 fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, Error> {
     let alone = |why: String| Error::Entangled { revision, why };
     let Change { mut put, mut delete } = replica.inverse(revision, view.revision)?;
-    // What somebody has put back already is as it should be.
+    // Skip rows that have already been reverted.
     let now = view.tables();
     put.retain(|row| now.get(&row.key()).as_ref() != Some(row));
     delete.retain(|key| now.get(key).is_some());

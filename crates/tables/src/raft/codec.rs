@@ -1,4 +1,4 @@
-//! Bytes on the wire and in the log: a version, a header as JSON, and bodies behind it that are not worth parsing twice.
+//! The wire and log encoding: a version, a JSON header, and raw bodies that need not be parsed twice.
 
 use super::Entry;
 use crate::Error;
@@ -8,10 +8,10 @@ use openraft::EntryPayload;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-/// Rises when an earlier version could not read what is written. Fields may be added to headers without.
+/// Incremented when older versions could not read the format. Adding header fields does not require it.
 const VERSION: u8 = 1;
 
-/// A header and the bodies behind it.
+/// Encodes a header followed by bodies.
 pub(crate) fn write<T: Serialize>(header: &T, bodies: &[&[u8]]) -> Result<Bytes, Error> {
     let unwritable = |what: String| Error::Fault(format!("a message cannot be written: {what}"));
     let mut frame = vec![VERSION, 0, 0, 0, 0];
@@ -22,7 +22,7 @@ pub(crate) fn write<T: Serialize>(header: &T, bodies: &[&[u8]]) -> Result<Bytes,
     Ok(frame.into())
 }
 
-/// The header, and what stands behind it.
+/// Decodes the header and returns it with the remaining bytes.
 pub(crate) fn read<T: DeserializeOwned>(mut frame: Bytes) -> Result<(T, Bytes), String> {
     let Some((&[version, a, b, c, d], _)) = frame.split_first_chunk::<5>() else {
         return Err(format!("it has only {} bytes", frame.len()));
@@ -64,7 +64,7 @@ pub(super) fn fill(entries: &mut [Entry], mut bodies: Bytes) -> Result<(), Strin
     if bodies.is_empty() { Ok(()) } else { Err(format!("{} bytes are left over", bodies.len())) }
 }
 
-/// One entry as it stands in the log.
+/// Encodes one entry for the log.
 pub(super) fn write_entry(entry: &Entry) -> Result<Bytes, Error> {
     write(entry, &bodies(std::slice::from_ref(entry)))
 }

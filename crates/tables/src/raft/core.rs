@@ -1,7 +1,7 @@
-//! One run of Raft on a store: started with an identity, and stopped before the store is let go of.
+//! One Raft instance on a store: started with an identity, and stopped before the store is closed.
 //!
-//! What is asked of it comes back in a box. The compiler makes the code of a future in each crate that awaits it: without the box every crate
-//! above this one would compile openraft once more, and run what came of that instead of what is optimised here.
+//! Its methods return boxed futures. An unboxed future is compiled in each crate that awaits it, so every dependent
+//! crate would recompile openraft and run its own copy instead of the one optimised here.
 
 #[cfg(test)]
 mod tests;
@@ -33,18 +33,18 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// After how many entries the log is cut, and how many stay for nodes that lag.
+/// Entries between log compactions, and entries kept for lagging nodes.
 const COMPACT_EVERY: u64 = 5000;
 const KEPT: u64 = 1000;
-/// Bytes of entries at which the log is cut sooner, as after an import, and how many entries stay then.
+/// Log growth in bytes that triggers an early compaction, as after an import, and the entries kept then.
 const HEAVY: usize = 64 << 20;
 const KEPT_OF_HEAVY: u64 = 64;
-/// A disk that has not written for so long hangs.
+/// A write pending this long means that the disk has stalled.
 const HANGS: Duration = Duration::from_secs(5);
-/// How long a leader that stops waits for another to lead.
+/// Timeout for a leadership transfer.
 const TRANSFER: Duration = Duration::from_millis(1500);
 
-/// A run.
+/// A running Raft instance.
 pub(crate) struct Running {
     pub(crate) me: NodeId,
     raft: Raft,
@@ -52,13 +52,13 @@ pub(crate) struct Running {
     inbox: Inbox,
     writing: Mutex<Option<Writing>>,
     watching: JoinHandle<()>,
-    /// The first step of a change of the voters, if the second one was missing at the last look.
+    /// The joint consensus entry, if it was still incomplete at the last check.
     halved: Mutex<Option<Id>>,
-    /// The last term in which this node gave the lead away, as its disk hung.
+    /// The last term in which this node gave up leadership because its disk stalled.
     given_away: AtomicU64,
 }
 
-/// What a run needs.
+/// The dependencies of a Raft instance.
 #[derive(Clone)]
 pub(crate) struct Core {
     pub(crate) replica: Arc<Replica>,
@@ -72,7 +72,7 @@ impl Core {
         Box::pin(async move {
             let replica = Arc::clone(&self.replica);
             let (log, writing) = Log::open(Arc::clone(&replica.engine))?;
-            // Who votes besides may stand in what is missing.
+            // The missing entries may add other voters.
             let is_behind = log.is_behind(replica.summary().applied);
             let config = Arc::new(Config { enable_elect: !is_behind, ..config()? });
             let network = Network { me, replica: Arc::clone(&replica), transport: Arc::clone(&self.transport) };
@@ -85,7 +85,8 @@ impl Core {
                     "tables: this node is missing committed changes and is waiting for the leader; if all other nodes are permanently lost, run `tandem cluster rescue`"
                 );
             } else if raft.voter_ids().eq([me]) {
-                // Nobody else could lead, so there is nothing to wait for. If Raft has failed already, asking it says so.
+                // The only voter need not wait for an election timeout. If Raft has already failed, the next request
+                // reports it.
                 let _ = raft.trigger().elect(false).await;
             }
             let inbox = Inbox::new(replica, log.clone());
@@ -95,7 +96,7 @@ impl Core {
         })
     }
 
-    /// Applies what stands in this node's log behind what it has applied, whether a quorum has it or not.
+    /// Applies the rest of the local log, whether committed or not.
     pub(crate) fn apply_rest(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             let (mut log, writing) = Log::open(Arc::clone(&self.replica.engine))?;
@@ -111,7 +112,7 @@ impl Core {
         })
     }
 
-    /// What a store must hold so that its node leads a cluster of its own.
+    /// Writes the initial state that makes this node the leader of a single-node cluster.
     pub(crate) fn founding(&self, batch: &mut Batch, cluster: &Cluster, me: NodeId, mesh: &str) -> Result<(), Error> {
         let vote = Vote::new(1, me);
         let id = Id::new(vote.leader_id, 1);
@@ -136,9 +137,9 @@ fn config() -> Result<Config, Error> {
         max_in_snapshot_log_to_keep: KEPT,
         purge_batch_size: KEPT / 4,
         enable_pre_vote: Some(true),
-        // A node that takes its tables anew has no log any more, and gets it again from the beginning.
+        // A resynchronising node has discarded its log and needs it again from the start.
         allow_log_reversion: Some(true),
-        // A leader that comes back does not know what it had committed, so it is elected like everybody else.
+        // A restarted leader does not know its commit index, so it must be elected again.
         enable_leader_restore: Some(false),
         ..Config::default()
     };
@@ -146,15 +147,15 @@ fn config() -> Result<Config, Error> {
 }
 
 impl Running {
-    /// Looks at what is due by now.
+    /// Runs periodic checks.
     pub(crate) fn look(self: &Arc<Self>) {
         self.inbox.look(&self.raft);
         self.complete_voters();
         self.give_way(HANGS);
     }
 
-    /// Has another node lead if the others have written what the disk here has not for so `long`: a leader whose disk hangs is confirmed on and
-    /// on, but what was decided does not reach its tables, and so it decides nothing any more.
+    /// Transfers leadership if the others have written entries that the local disk has not written for `long`. A leader
+    /// with a stalled disk stays confirmed, but cannot apply entries and so makes no more decisions.
     fn give_way(self: &Arc<Self>, long: Duration) {
         let now = metrics_of(&self.raft);
         let stuck = self.log.stuck_at(long).filter(|_| now.current_leader == Some(self.me));
@@ -166,15 +167,15 @@ impl Running {
         }
     }
 
-    /// Takes the second step of a change of the voters, if whoever led has died between the two: until then the former voters, which may be
-    /// one node, must agree to everything as well.
+    /// Leaves joint consensus if the previous leader failed midway. Until then the old voters, possibly a single node,
+    /// must also agree to every entry.
     fn complete_voters(&self) {
         let now = metrics_of(&self.raft);
         let step = *now.membership_config.log_id();
         let configs = now.membership_config.get_joint_config();
         let half = if now.current_leader == Some(self.me) && configs.len() > 1 { step } else { None };
         let before = std::mem::replace(&mut *self.halved.lock(), half);
-        // One that is under way takes less than a look.
+        // A change that is still progressing finishes within one check interval.
         let Some(voters) = configs.last().filter(|_| half.is_some() && before == half).cloned() else { return };
         let raft = self.raft.clone();
         tokio::spawn(async move {
@@ -184,8 +185,8 @@ impl Running {
         });
     }
 
-    /// Writes an entry; its index and what it has done. [`Error::NoQuorum`]: this node does not lead, or does no longer, and whether it was
-    /// done is not known.
+    /// Writes an entry and returns its index and outcome. [`Error::NoQuorum`] means that this node is not, or no
+    /// longer, the leader, and the outcome is unknown.
     pub(crate) fn write(&self, command: Command) -> BoxFuture<'_, Result<(u64, Outcome), Error>> {
         Box::pin(async move {
             let written = self.raft.client_write(command).await.map_err(|error| self.blame(write_failure(error)))?;
@@ -193,7 +194,7 @@ impl Running {
         })
     }
 
-    /// Raft that has stopped because of its disk says only that it has stopped, to whoever comes a moment later.
+    /// Attributes an error to the disk if that has failed, since Raft tells later callers only that it has stopped.
     fn blame(&self, error: Error) -> Error {
         if let Error::NoQuorum(what) = &error
             && self.log.is_failed()
@@ -209,7 +210,7 @@ impl Running {
             let leased = self.raft.get_read_linearizer(ReadPolicy::LeaseRead).await;
             let linearizer = match leased {
                 Ok(linearizer) => linearizer,
-                // The lease of a leader begins with the first answers of the others.
+                // A leader's lease starts only with the first replies from its followers.
                 Err(_) => {
                     let confirmed = self.raft.get_read_linearizer(ReadPolicy::ReadIndex).await;
                     confirmed.map_err(|error| self.blame(read_failure(error)))?
@@ -220,7 +221,7 @@ impl Running {
         })
     }
 
-    /// The entry that a reader must have seen to have seen everything so far.
+    /// The index that a linearisable read must wait for.
     pub(crate) fn read_index(&self) -> BoxFuture<'_, Result<u64, Error>> {
         Box::pin(async move {
             let read = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await.map_err(read_failure)?;
@@ -228,8 +229,8 @@ impl Running {
         })
     }
 
-    /// How long ago this leader sent what a quorum of the voters has confirmed: for `NO_VOTE` from then on nobody else
-    /// is elected, unless this leader itself hands its lead over. Nothing while it does not lead.
+    /// Age of the last message from this leader that a quorum acknowledged; `None` if it is not the leader. For
+    /// `NO_VOTE` after that message, no other leader is elected unless this one transfers leadership.
     pub(crate) fn quorum_age(&self) -> Option<Duration> {
         let now = metrics_of(&self.raft);
         if now.current_leader != Some(self.me) {
@@ -291,7 +292,7 @@ impl Running {
         Box::pin(async move { self.inbox.take(&self.raft, from, call, body).await })
     }
 
-    /// Cuts the log if it has grown by many bytes in few entries.
+    /// Compacts the log if a few large entries have made it grow.
     pub(crate) fn compact(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
             if self.log.grown() < HEAVY {
@@ -308,7 +309,7 @@ impl Running {
         })
     }
 
-    /// Gives the lead to the voter whose log is the longest, and waits until another leads.
+    /// Transfers leadership to the voter with the longest log, and waits for the transfer.
     pub(crate) fn hand_over(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             let now = metrics_of(&self.raft);
@@ -321,7 +322,7 @@ impl Running {
         })
     }
 
-    /// Gives the lead to a voter, and waits until another leads; whether one does.
+    /// Transfers leadership to a voter and waits. Returns whether another node leads.
     pub(crate) fn hand_over_to(&self, target: NodeId) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             if self.raft.trigger().transfer_leader(target).await.is_err() {
@@ -340,7 +341,7 @@ impl Running {
         })
     }
 
-    /// Ends every task and thread of the run.
+    /// Stops all tasks and threads of the instance.
     pub(crate) fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async move {
             if let Err(error) = self.raft.shutdown().await {
@@ -358,13 +359,13 @@ impl Running {
     }
 }
 
-/// What Raft says of itself, as a copy. The lock behind it lets no reader in while a writer waits, so whoever asks Raft anything
-/// while holding a borrow may wait for itself for ever: nothing else here borrows.
+/// A copy of Raft's metrics. Their lock blocks readers while a writer waits, so calling Raft while holding a borrow can
+/// deadlock. No other code here borrows them.
 fn metrics_of(raft: &Raft) -> RaftMetrics<Types> {
     raft.metrics().borrow_watched().clone()
 }
 
-/// Tells everybody what Raft says of itself.
+/// Publishes Raft's status to subscribers and metrics.
 async fn watch_metrics(raft: Raft, network: Network, leadership: watch::Sender<Leadership>) {
     let mut metrics = raft.metrics();
     loop {

@@ -21,15 +21,15 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// After so long without a leader a node votes, and stands for election, that should not yet.
+/// After this long without a leader, a node that would otherwise abstain votes and stands for election.
 const LEADERLESS: Duration = Duration::from_secs(8);
 
-/// Takes messages; a snapshot that comes in is kept here until it is whole.
+/// Receives Raft messages, and buffers an incoming snapshot until it is complete.
 pub(super) struct Inbox {
     replica: Arc<Replica>,
     log: Log,
     began: Instant,
-    /// When a leader was heard last.
+    /// When the last message from a leader arrived.
     led: Mutex<Instant>,
     incoming: Arc<Mutex<Option<Incoming>>>,
 }
@@ -47,7 +47,7 @@ enum Sink {
     Bytes(Vec<u8>),
 }
 
-/// What a piece led to.
+/// The result of receiving a snapshot chunk.
 enum Taken {
     Next(u64),
     Whole(Received),
@@ -59,7 +59,8 @@ impl Inbox {
         Self { replica, log, began: now, led: Mutex::new(now), incoming: Arc::default() }
     }
 
-    /// Who lacks something and has heard no leader for long gets it from nobody: it stands for election like the others, if there are some.
+    /// A lagging node cannot catch up without a leader, so after a long time without one it enables elections, if there
+    /// are other voters.
     pub(super) fn look(&self, raft: &Raft) {
         if self.led.lock().elapsed() >= LEADERLESS && raft.voter_ids().nth(1).is_some() {
             raft.runtime_config().elect(true);
@@ -74,7 +75,8 @@ impl Inbox {
                 codec::fill(&mut request.entries, bodies).map_err(garbled)?;
                 self.check_history(&request)?;
                 *self.led.lock() = Instant::now();
-                // A log that is being completed may say for a moment that this node alone votes, as it once did. Raft would elect it at once.
+                // While catching up, the log may briefly show an old membership with this node as the only voter. Raft
+                // would elect it immediately.
                 let last = self.log.end().0.max(self.replica.summary().applied);
                 let (before, newest) = (request.prev_log_id, request.entries.last().map(|entry| entry.log_id));
                 let is_complete = is_complete(last, before, newest, request.leader_commit);
@@ -105,8 +107,8 @@ impl Inbox {
         }
     }
 
-    /// A node whose log says that it votes alone elects itself when it starts. Where the log says so only because more is to come, that is
-    /// written down before.
+    /// A sole voter elects itself on startup. If the log shows that only because entries are missing, persists that
+    /// fact first.
     async fn await_entries(
         &self,
         raft: &Raft,
@@ -125,15 +127,16 @@ impl Inbox {
         self.log.await_entries(last, committed).await.map_err(|error| Error::Write(error.to_string()))
     }
 
-    /// A node that has just started may have heard a leader a moment ago, which counts on nobody else being elected ([`NO_VOTE`]); and
-    /// one that takes its tables anew does not know any more what it has confirmed. But if nobody leads, it can take them from nobody.
+    /// A node that has just started may have acknowledged a leader that relies on no other being elected ([`NO_VOTE`]).
+    /// A resynchronising node has forgotten what it acknowledged, but must vote eventually, since it cannot
+    /// resynchronise without a leader.
     fn may_vote(&self) -> bool {
         let patience = if self.replica.is_whole() { NO_VOTE } else { LEADERLESS };
         self.began.elapsed() >= NO_VOTE && self.led.lock().elapsed() >= patience.saturating_sub(NO_VOTE)
     }
 
-    /// Whether the log of this node is the leader's, as far as it goes. What was applied is never looked at again by Raft, so that a
-    /// machine that was put back to an earlier state, or whose cluster was, would go on with other tables for ever.
+    /// Checks that this node's log is a prefix of the leader's. Raft never rechecks applied entries, so a node would
+    /// otherwise stay diverged forever after it, or its cluster, was restored to an earlier state.
     fn check_history(&self, request: &AppendEntriesRequest<Types>) -> Result<(), Error> {
         let (last, vote) = self.log.end();
         if !self.replica.is_whole() || vote.is_some_and(|vote| request.vote < vote) {
@@ -153,7 +156,7 @@ impl Inbox {
         }
         // A heartbeat names the last entry that this node is known to have.
         let known = ids.next().filter(|_| request.entries.is_empty());
-        // A snapshot is applied a moment before the log begins behind it.
+        // A snapshot is applied just before the log is reset to start after it.
         let last = last.map_or(0, |last| last.index).max(applied.map_or(0, |applied| applied.index));
         match known.filter(|known| known.index > last) {
             Some(known) => {
@@ -184,13 +187,13 @@ impl Inbox {
     }
 }
 
-/// Whether a log that ends with `last` has all that is committed when it has taken entries up to `newest` that follow `before`.
+/// Whether a log ending at `last` has all committed entries after appending those from `before` to `newest`.
 fn is_complete<I: Ord>(last: Option<I>, before: Option<I>, newest: Option<I>, committed: Option<I>) -> bool {
     let then = if before <= last { last.max(newest) } else { last };
     then >= committed
 }
 
-/// Takes a piece if it is the next one, and says from where to go on otherwise.
+/// Accepts a chunk if it is the next one; otherwise returns the offset to resume from.
 fn take_piece(
     slot: &mut Option<Incoming>,
     replica: &Replica,
@@ -245,7 +248,7 @@ impl Incoming {
 }
 
 impl Sink {
-    /// Leaves nothing on the disk, which has to have room for the next one.
+    /// Deletes the file, to leave room for the next snapshot.
     fn discard(self) {
         if let Self::File(path, _) = self {
             remove(&path);

@@ -25,10 +25,10 @@ const AWAITED_KEY: &[u8] = b"awaited";
 
 /// Bytes of entries kept in memory, besides those that are not written yet.
 const CACHED: usize = 32 << 20;
-/// Bytes of entries that go to another node together, if there are several.
+/// Maximum bytes per replication batch of several entries.
 const TOGETHER: usize = 192 << 10;
 
-/// The log; a clone is the same.
+/// The Raft log. Clones share state.
 #[derive(Clone)]
 pub(super) struct Log {
     engine: Arc<Engine>,
@@ -47,18 +47,18 @@ struct Tail {
     /// The newest entries with their sizes.
     entries: BTreeMap<u64, (Entry, usize)>,
     bytes: usize,
-    /// Bytes appended since the log was cut.
+    /// Bytes appended since the last compaction.
     grown: usize,
-    /// The first entry of each write that is under way, and since when it is.
+    /// First entry and start time of each pending write.
     unwritten: VecDeque<(u64, Instant)>,
 }
 
-/// The thread behind a log. It ends before this is gone: one that still wrote while the process ends would meet a RocksDB that is being
-/// taken apart.
+/// The log's writer thread, joined on drop. A thread still writing at process exit would hit RocksDB during its
+/// teardown.
 pub(super) struct Writing(Option<(mpsc::Sender<Job>, JoinHandle<()>)>);
 
 impl Log {
-    /// Reads where the log stands and starts its thread.
+    /// Loads the log state and starts the writer thread.
     pub(super) fn open(engine: Arc<Engine>) -> Result<(Self, Writing), Error> {
         let purged: Option<Id> = store::read(&engine, Family::Meta, PURGED_KEY)?;
         let last = match engine.last(Family::Log)? {
@@ -81,7 +81,7 @@ impl Log {
         self.jobs.is_some()
     }
 
-    /// Whether the disk has refused a write.
+    /// Whether a disk write has failed.
     pub(super) fn is_failed(&self) -> bool {
         self.engine.is_failed()
     }
@@ -92,15 +92,15 @@ impl Log {
         (tail.last, tail.vote)
     }
 
-    /// Whether entries are still to come that [`Self::await_entries`] was told of. What is applied is here: a snapshot is, a moment before
-    /// the log begins behind it.
+    /// Whether entries recorded by [`Self::await_entries`] are still missing. Applied entries count as present, since a
+    /// snapshot is applied just before the log is reset.
     pub(super) fn is_behind(&self, applied: Option<Id>) -> bool {
         let tail = self.tail.lock();
         tail.last.max(applied) < tail.awaited
     }
 
-    /// Writes down that entries up to `committed` are to come, for the next start. Of a log that ends with `last` it may be known already.
-    /// It need never be taken back: some day the log is longer.
+    /// Persists, for the next start, that entries up to `committed` are expected, unless that is already recorded for a
+    /// log ending at `last`. The marker never needs clearing, because the log eventually passes it.
     pub(super) async fn await_entries(&self, last: Option<Id>, committed: Id) -> io::Result<()> {
         if last < self.tail.lock().awaited {
             return Ok(());
@@ -112,13 +112,13 @@ impl Log {
         Ok(())
     }
 
-    /// The first entry that the disk was given so long ago and has not written.
+    /// The first entry whose write has been pending for `long`.
     pub(super) fn stuck_at(&self, long: Duration) -> Option<u64> {
         let tail = self.tail.lock();
         tail.unwritten.front().filter(|(_, since)| since.elapsed() >= long).map(|(first, _)| *first)
     }
 
-    /// From now on the disk writes nothing, until the sender is gone.
+    /// Stalls all writes until the returned sender is dropped.
     #[cfg(test)]
     pub(super) fn hang(&self) -> std::sync::mpsc::Sender<()> {
         let (release, hangs) = std::sync::mpsc::channel::<()>();
@@ -132,7 +132,7 @@ impl Log {
         release
     }
 
-    /// Bytes appended since the log was cut.
+    /// Bytes appended since the last compaction.
     pub(super) fn grown(&self) -> usize {
         self.tail.lock().grown
     }
@@ -145,7 +145,7 @@ impl Log {
         written.await.map_err(|_| stopped())?
     }
 
-    /// Entries that are no longer in memory. `bytes` bounds them, but for the first.
+    /// Reads entries that are no longer cached, up to `bytes` but at least one.
     async fn read_stored(&self, start: u64, end: u64, bytes: usize) -> io::Result<Vec<Entry>> {
         if start >= end {
             return Ok(Vec::new());
@@ -197,7 +197,7 @@ impl Writing {
     }
 }
 
-/// A node that fails to start, or gives up, stops nothing in order. What is being written takes milliseconds.
+/// A node that aborts or fails to start has no orderly shutdown. Pending writes take only milliseconds.
 impl Drop for Writing {
     fn drop(&mut self) {
         if let Some((jobs, thread)) = self.0.take()
@@ -224,7 +224,7 @@ impl Tail {
         }
     }
 
-    /// Lets go of old entries that are on the disk.
+    /// Evicts old entries that are on disk.
     fn trim(&mut self) {
         let unwritten = self.unwritten.iter().map(|(first, _)| *first).min().unwrap_or(u64::MAX);
         while self.bytes > CACHED
@@ -343,7 +343,8 @@ impl RaftLogStorage<Types> for Log {
             tail.purged = Some(log_id);
             tail.last = tail.last.max(Some(log_id));
         }
-        // Not synced: it stands behind what was applied in the same write-ahead log, and is lost only with it.
+        // Not synced: this follows the applied state in the same write-ahead log, so it cannot survive without that
+        // state.
         self.write(batch, false).await
     }
 }
@@ -352,7 +353,7 @@ impl RaftLogStorage<Types> for Log {
 pub(super) fn founding(batch: &mut Batch, id: Id, vote: &Vote) -> Result<(), Error> {
     put_purged(batch, id)?;
     batch.put(Family::Meta, VOTE_KEY, store::encode(vote)?);
-    // What another cluster has does not come here any more.
+    // Entries of the previous cluster are no longer expected.
     batch.delete(Family::Meta, AWAITED_KEY);
     Ok(())
 }

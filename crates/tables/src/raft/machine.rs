@@ -19,17 +19,17 @@ const TOGETHER: usize = 1024;
 #[derive(Clone)]
 pub(crate) struct Machine(pub(super) Arc<Replica>);
 
-/// The data of a snapshot.
+/// Snapshot data.
 #[derive(Debug)]
 pub(crate) enum Data {
-    /// The state itself: it is read when the snapshot is sent, and may be newer then.
+    /// The live state, which is read at send time and may be newer by then.
     Here,
-    /// One that came in.
+    /// A received snapshot.
     Received(Received),
 }
 
 impl Machine {
-    /// The state is its own snapshot: it is in the store already, behind the log.
+    /// The state is its own snapshot, since it is already in the store.
     fn snapshot(&self) -> Option<SnapshotOf<Types, Data>> {
         let summary = self.0.summary();
         let last_log_id = summary.applied?;
@@ -43,7 +43,7 @@ impl Machine {
     }
 }
 
-/// Runs where it may block; in memory nothing does.
+/// Runs a job on a blocking thread, or inline for in-memory storage.
 pub(super) async fn on_blocking<T: Send + 'static>(
     replica: &Replica,
     job: impl FnOnce() -> Result<T, Error> + Send + 'static,

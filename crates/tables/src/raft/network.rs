@@ -21,19 +21,19 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The least time that another node has for an answer: a round trip between far sites and a sync.
+/// Minimum RPC timeout: a round trip between distant sites plus a sync.
 const PATIENCE: Duration = Duration::from_millis(600);
-/// For a piece of a snapshot; the last one is answered when the snapshot is installed.
+/// Timeout for a snapshot chunk. The last chunk is acknowledged only after the snapshot is installed.
 const PIECE_PATIENCE: Duration = Duration::from_secs(5);
 const INSTALL_PATIENCE: Duration = Duration::from_secs(120);
-/// How much longer for each byte, at 1 Mbit/s: nothing behind an entry that is given up on its way ever arrives.
+/// Extra timeout per byte, assuming 1 Mbit/s. An entry that always times out would block all later ones.
 const BYTE: Duration = Duration::from_micros(8);
 /// Bytes of a snapshot in one message.
 const PIECE: usize = 768 << 10;
-/// How often a piece is sent in vain before the snapshot is given up.
+/// Retries of a chunk before the snapshot is abandoned.
 const TRIES: u32 = 20;
 
-/// What all connections of a node share.
+/// State shared by all links of a node.
 #[derive(Clone)]
 pub(super) struct Network {
     pub(super) me: NodeId,
@@ -41,11 +41,11 @@ pub(super) struct Network {
     pub(super) transport: Arc<dyn Transport>,
 }
 
-/// The way to one node.
+/// The link to one node.
 pub(super) struct Link {
     network: Network,
     to: NodeId,
-    /// Where it was when it became a member of Raft.
+    /// The node's address when it joined Raft.
     address: String,
 }
 
@@ -56,16 +56,16 @@ pub(super) enum Ballot {
     PreVote(VoteRequest<Types>),
 }
 
-/// [`RaftCall::Snapshot`]; the bytes stand behind it.
+/// The header of a [`RaftCall::Snapshot`] chunk; the bytes follow it.
 #[derive(Serialize, Deserialize)]
 pub(super) struct Piece {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMetaOf<Types>,
-    /// Tells one sending from the next.
+    /// Identifies the transfer.
     pub(super) number: u64,
     pub(super) offset: u64,
     pub(super) length: u64,
-    /// Of the whole.
+    /// CRC of the whole snapshot.
     pub(super) crc: u32,
 }
 
@@ -87,7 +87,7 @@ impl RaftNetworkFactory<Types> for Network {
 }
 
 impl Link {
-    /// A node that has started anew may have moved.
+    /// The node's current address, which may change when it restarts.
     fn address(&self) -> String {
         let cluster = self.network.replica.publisher.cluster();
         let known = cluster.member(self.to).map(|member| member.mesh.to_string()).filter(|mesh| !mesh.is_empty());
@@ -211,7 +211,7 @@ impl RaftNetworkV2<Types> for Link {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        // Taken now, of the state as it is: newer than what Raft asked for, and as good.
+        // Snapshot the current state, which is newer than Raft requested but equally valid.
         let replica = Arc::clone(&self.network.replica);
         let name = format!("to-{}", self.to);
         let job = move || replica.take_snapshot(&name);

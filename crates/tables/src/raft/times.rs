@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// In ms. Nobody votes sooner than the second after the leader was last heard; who stands waits for some time between both in addition.
+/// Election timeout range in ms. No node votes until the upper bound has passed since it last heard from the leader. A
+/// candidate additionally waits a time within the range.
 pub(super) const ELECTION_MS: (u64, u64) = (300, 700);
-/// For so long after a leader has sent what a quorum confirms nobody votes for another one.
+/// No node votes for another leader for this long after the leader sent a message that a quorum acknowledged.
 pub const NO_VOTE: Duration = Duration::from_millis(ELECTION_MS.1);

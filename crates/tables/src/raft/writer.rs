@@ -1,4 +1,4 @@
-//! The thread that writes the log: what waits is written together, with one sync.
+//! The log writer thread. Queued writes are grouped under one sync.
 
 use super::Types;
 use crate::priority::LowPriority;
@@ -9,15 +9,15 @@ use std::sync::Weak;
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot};
 
-/// Writes that may wait. Raft itself bounds what it has under way; this is the last bound.
+/// Maximum queued writes. A backstop, since Raft limits its own writes in flight.
 const WAITING: usize = 1024;
 /// Bytes that are written together at most.
 const TOGETHER: usize = 16 << 20;
 
-/// Bytes that may take a while.
+/// Batches larger than this are written at low priority.
 const LONG: usize = 32 << 10;
 
-/// Something to write, and who wants to know.
+/// A write and its completion callback.
 pub(super) struct Job {
     pub(super) batch: Batch,
     pub(super) sync: bool,
@@ -25,24 +25,24 @@ pub(super) struct Job {
 }
 
 impl Job {
-    /// The last one.
+    /// The job that stops the thread.
     pub(super) fn stop() -> Self {
         Self { batch: Batch::default(), sync: false, done: Done::Stop }
     }
 }
 
-/// Who wants to know that it is written.
+/// How completion of a write is reported.
 pub(super) enum Done {
     /// Raft, for entries.
     Flushed(IOFlushed<Types>, Box<dyn FnOnce() + Send>),
-    /// Somebody who waits.
+    /// A waiting caller.
     Told(oneshot::Sender<io::Result<()>>),
     /// The thread is to end.
     Stop,
 }
 
-/// Starts the thread. It ends when it is told to or nobody can tell it anything any more. It never keeps the engine: a
-/// database that was closed by a thread that nobody waits for could outlive `main`, which RocksDB does not survive.
+/// Starts the thread, which ends on request or when all senders are dropped. It holds the engine only weakly: a
+/// detached thread could otherwise close the database after `main` returns, which RocksDB does not survive.
 pub(super) fn start(engine: Weak<Engine>) -> io::Result<(mpsc::Sender<Job>, JoinHandle<()>)> {
     let (sender, jobs) = mpsc::channel(WAITING);
     let thread = std::thread::Builder::new().name("tables-log".into()).spawn(move || run(&engine, jobs))?;
@@ -61,7 +61,7 @@ fn run(engine: &Weak<Engine>, mut jobs: mpsc::Receiver<Job>) {
             waiting.push(job.done);
             next = if stop || batch.size() > TOGETHER { None } else { jobs.try_recv().ok() };
         }
-        // Only the pieces of large changes are so long.
+        // Only chunks of large changes reach this size.
         let _low = (batch.size() > LONG).then(LowPriority::begin);
         let written = match engine.upgrade() {
             Some(engine) => engine.write(batch, sync).map_err(|error| error.to_string()),
@@ -82,7 +82,7 @@ fn tell(done: Done, written: &Result<(), String>) {
             callback.io_completed(result());
         }
         Done::Told(who) => {
-            // Who asked may have gone with the rest of Raft.
+            // The requester may have stopped along with Raft.
             let _ = who.send(result());
         }
         Done::Stop => {}

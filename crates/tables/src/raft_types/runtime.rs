@@ -1,4 +1,4 @@
-//! Tokio as Raft's runtime, with chance that a simulation can seed: elections then come at the same times in every run.
+//! Tokio as Raft's runtime, with a seedable RNG so that elections in simulations are reproducible.
 
 use openraft::async_runtime::AsyncRuntime;
 use openraft::{OptionalSend, TokioRuntime};
@@ -7,23 +7,23 @@ use raft_rand::rngs::StdRng;
 use std::cell::Cell;
 use std::time::Duration;
 
-/// How often the leader says that it leads.
+/// The leader's heartbeat interval.
 pub(crate) const HEARTBEAT: Duration = Duration::from_millis(150);
-/// How long the answer to a heartbeat may take: a round trip between the farthest sites. A leader whose heartbeats are not answered
-/// has no lease, nor has anybody else.
+/// Heartbeat timeout: a round trip between the most distant sites. If heartbeats time out, neither the leader nor any
+/// other node has a lease.
 const ANSWER: Duration = Duration::from_millis(450);
 
 thread_local! {
-    /// What the next draw on this thread begins with; a simulation runs on one.
+    /// Seed for the next RNG on this thread. A simulation is single-threaded.
     static SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-/// Makes every later draw on this thread follow from `seed`.
+/// Derives all later RNGs on this thread from `seed`.
 pub(crate) fn seed(seed: u64) {
     SEED.set(Some(seed));
 }
 
-/// See the module.
+/// Tokio with a seedable RNG and a longer heartbeat timeout.
 #[derive(Debug)]
 pub(crate) struct Runtime(TokioRuntime);
 
@@ -57,7 +57,7 @@ impl AsyncRuntime for Runtime {
     }
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        // Raft gives a heartbeat no more time than until the next one is due.
+        // openraft uses the heartbeat interval as the heartbeat timeout.
         TokioRuntime::timeout(if duration == HEARTBEAT { ANSWER } else { duration }, future)
     }
 

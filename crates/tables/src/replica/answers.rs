@@ -1,4 +1,4 @@
-//! The answers already given, so that who asks again over an election is answered and not served twice.
+//! A cache of replies, so that a request retried across an election is not executed twice.
 
 use crate::command::RequestId;
 use crate::error::Error;
@@ -9,7 +9,7 @@ use placement::Outcome as ClusterOutcome;
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, VecDeque};
 
-/// How many are remembered: at the highest rate, several times as long as anybody asks again.
+/// Cache size. At the highest request rate, it covers the retry period several times.
 const REMEMBERED: usize = 10_000;
 /// The first byte of their keys.
 const PREFIX: u8 = b'q';
@@ -21,7 +21,7 @@ enum Stored {
     Cluster(ClusterOutcome),
 }
 
-/// The newest answers, the oldest first.
+/// The most recent replies, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
     /// The number of the first of the queue.
@@ -48,7 +48,7 @@ impl Answers {
         Ok(answers)
     }
 
-    /// What somebody was answered who asks again.
+    /// The cached reply to a request, if any.
     pub(crate) fn get(&self, id: RequestId) -> Option<Outcome> {
         self.given.get(&id).map(|stored| match stored {
             Stored::Revision(revision) => Outcome::revision(*revision),
@@ -60,7 +60,7 @@ impl Answers {
         let stored = match outcome {
             Outcome::Revision(applied) => Stored::Revision(applied.revision),
             Outcome::Cluster(outcome) => Stored::Cluster(outcome.clone()),
-            // Whoever asks again may have it done again, or the ledger knows it.
+            // Such a request is safe to repeat, or the ledger detects the duplicate.
             Outcome::Nothing | Outcome::Money(_) => return Ok(()),
         };
         let number = self.first + self.queue.len() as u64;

@@ -1,4 +1,4 @@
-//! Entries become state.
+//! Applies log entries to the state.
 
 use super::{APPLIED_KEY, CLUSTER_KEY, MEMBERS_KEY, Replica, State, imports, money};
 use crate::command::{Command, Made, RequestId, Rows};
@@ -22,14 +22,14 @@ pub(crate) enum Load {
 }
 
 impl Load {
-    /// Whether it is decided by what entries before it have written.
+    /// Whether applying it reads data that earlier entries wrote to the store.
     fn reads_the_store(&self) -> bool {
         let Self::Command(command) = self else { return false };
         matches!(command, Command::CommitStaged { .. }) || money::looks_at_payments(command)
     }
 }
 
-/// What one batch of entries does, besides the state.
+/// The side effects of one batch of entries.
 #[derive(Default)]
 struct Effects {
     batch: Batch,
@@ -50,7 +50,7 @@ impl Replica {
         let mut answers = Vec::with_capacity(entries.len());
         for (id, load) in entries {
             if load.reads_the_store() {
-                // What came in this very batch must be there to be read.
+                // Flush first, so that writes from this same batch can be read.
                 self.write(state, &mut effects)?;
             }
             if let Some(last) = state.applied.filter(|last| last.leader_id != id.leader_id) {
@@ -73,7 +73,7 @@ impl Replica {
         Ok(answers)
     }
 
-    /// Not synced: the log is, and it stands before this in the same write-ahead log.
+    /// Writes the batch without a sync: the Raft log is synced, and precedes it in the same write-ahead log.
     fn write(&self, state: &mut State, effects: &mut Effects) -> Result<(), Error> {
         let batch = &mut effects.batch;
         batch.put(Family::Cluster, APPLIED_KEY, store::encode(&state.applied)?);
@@ -132,8 +132,8 @@ impl Replica {
     }
 }
 
-/// Makes revisions one after the other, or none of them: not on other tables than those that they were decided on, nor if one is made
-/// already, since whoever asks again finds the answer then.
+/// Commits the revisions in order. Commits none if the base revision differs or one is already committed, in which case
+/// a retry finds the cached reply.
 fn commit(
     engine: &Engine,
     state: &mut State,

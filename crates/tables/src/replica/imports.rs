@@ -1,4 +1,4 @@
-//! Imports that are under way: their pieces lie beside the tables until they are committed or given up.
+//! Open imports, whose chunks are staged until committed or discarded.
 
 use crate::command::RequestId;
 use crate::error::Error;
@@ -21,15 +21,15 @@ pub(crate) struct Imports {
     open: BTreeMap<RequestId, Staging>,
 }
 
-/// One of them.
+/// One open import.
 #[derive(Debug, Default)]
 struct Staging {
-    /// The numbers of the pieces that are there. One may come twice, be it in the same batch, when its answer was lost.
+    /// The numbers of the staged chunks. After a lost reply a chunk may arrive twice, even within one batch.
     numbers: BTreeSet<u32>,
 }
 
 impl Staging {
-    /// Pieces that are there.
+    /// Number of staged chunks.
     fn pieces(&self) -> u32 {
         u32::try_from(self.numbers.len()).unwrap_or(u32::MAX)
     }
@@ -47,17 +47,17 @@ impl Imports {
         Ok(imports)
     }
 
-    /// Each open import, and how many pieces of it are there.
+    /// Each open import with its number of staged chunks.
     pub(super) fn list(&self) -> Vec<(RequestId, u32)> {
         self.open.iter().map(|(import, staging)| (*import, staging.pieces())).collect()
     }
 
-    /// How many pieces of an import are there.
+    /// Number of staged chunks of an import.
     pub(super) fn pieces(&self, import: RequestId) -> u32 {
         self.open.get(&import).map_or(0, Staging::pieces)
     }
 
-    /// Takes a piece; a piece that is there already is not counted again.
+    /// Stages a chunk. A duplicate is not counted again.
     pub(super) fn stage(&mut self, batch: &mut Batch, import: RequestId, piece: u32, body: &[u8]) -> bool {
         if !self.open.contains_key(&import) && self.open.len() >= OPEN {
             return false;
@@ -67,7 +67,7 @@ impl Imports {
         true
     }
 
-    /// Forgets an import and its pieces.
+    /// Deletes an import and its chunks.
     pub(super) fn close(&mut self, batch: &mut Batch, import: RequestId) {
         if self.open.remove(&import).is_some() {
             batch.delete_range(Family::Staged, key(import, 0), key(import, u32::MAX));
@@ -75,8 +75,8 @@ impl Imports {
     }
 }
 
-/// What of the first `pieces` of an import comes before its rows wherever it stands among them: the keys that are deleted, then the heads
-/// of plans and decks. Only for one of which all of them are there.
+/// The part of an import's first `pieces` chunks that must be applied first: deletions, then the header rows of plans
+/// and decks. All those chunks must be staged.
 pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<Change, Error> {
     let mut heads = Change::default();
     each::<Heads>(engine, import, pieces, |piece| {
@@ -91,7 +91,7 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
     Ok(heads)
 }
 
-/// The tables with an import in them, whose heads are known. The rows pass piece by piece: nowhere are there all of them.
+/// The tables with an import applied, given its `heads`. Rows are streamed chunk by chunk and never all held at once.
 pub(crate) fn filled(
     engine: &Engine,
     import: RequestId,
@@ -110,7 +110,7 @@ pub(crate) fn filled(
     Ok(tables)
 }
 
-/// Hands out the first `pieces` of an import in their order.
+/// Passes an import's first `pieces` chunks to `take`, in order.
 fn each<P: DeserializeOwned>(
     engine: &Engine,
     import: RequestId,
@@ -131,14 +131,14 @@ fn each<P: DeserializeOwned>(
     if joiner.is_done() { Ok(()) } else { Err(broken("its last part is missing".into())) }
 }
 
-/// A piece, of whose rows only heads are read.
+/// A chunk of which only plan and deck header rows are parsed.
 #[derive(Deserialize)]
 struct Heads {
     put: Vec<Head>,
     delete: Vec<RowKey>,
 }
 
-/// A [`Row`], of which only a head is read.
+/// A [`Row`] that is parsed only if it is a plan or deck header.
 #[derive(Deserialize)]
 enum Head {
     Account(IgnoredAny),

@@ -1,7 +1,7 @@
-//! The ledger of the accounts beside the rows: no revision and no document touches it.
+//! The account ledger, stored next to the rows but unaffected by revisions and documents.
 //!
-//! Each of its parts is one value under a key of its own, so that a booking writes what it changes. Payments are only on the disk: they are
-//! looked up by their references, and there may be many.
+//! Each part has its own key, so a posting writes only what it changes. Payments are kept only on disk, since they may
+//! be numerous and are looked up by reference.
 
 use super::{Replica, State};
 use crate::command::Command;
@@ -12,7 +12,7 @@ use ledger::{Around, Change, Kept, Key, Ledger, Payment};
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 
-/// What the keys begin with, before those of everything else in [`Family::Cluster`].
+/// Key prefix, which sorts before all other keys in [`Family::Cluster`].
 const PREFIX: &[u8] = b"$";
 /// The [mark](State::mark).
 const MARK_KEY: &[u8] = b"$m";
@@ -20,10 +20,10 @@ const MARK_KEY: &[u8] = b"$m";
 const PARTS: [&[u8]; 4] = [b"$b", b"$o", b"$s", b"$w"];
 const PAYMENTS: &[u8] = b"$p";
 
-/// The ledger as everybody reads it, and how often it has changed.
+/// The shared ledger and a counter of its changes.
 #[derive(Debug)]
 pub(crate) struct Money {
-    /// Written for the moment of a change: what stands in the log has happened, be it on this disk or not yet.
+    /// Updated as soon as an entry is applied: a committed change counts even before it is on this disk.
     ledger: RwLock<Ledger>,
     changes: watch::Sender<u64>,
 }
@@ -33,14 +33,14 @@ impl Money {
         Ok(Self { ledger: RwLock::new(read(engine)?), changes: watch::channel(0).0 })
     }
 
-    /// Reads it again, after the store was opened again or has another content.
+    /// Reloads the ledger after the store was reopened or replaced.
     pub(super) fn reload(&self, engine: &Engine) -> Result<(), Error> {
         *self.ledger.write() = read(engine)?;
         self.tell();
         Ok(())
     }
 
-    /// For a short look.
+    /// Read-locks the ledger. Hold it only briefly.
     pub(crate) fn read(&self) -> RwLockReadGuard<'_, Ledger> {
         self.ledger.read()
     }
@@ -49,7 +49,7 @@ impl Money {
         self.changes.subscribe()
     }
 
-    /// Says that it has changed.
+    /// Notifies watchers of a change.
     pub(super) fn tell(&self) {
         self.changes.send_modify(|changes| *changes += 1);
     }
@@ -71,19 +71,19 @@ fn read(engine: &Engine) -> Result<Ledger, Error> {
     Ok(ledger)
 }
 
-/// What tells two histories of the ledger apart: it follows from each entry that has changed it.
+/// Reads the hash that distinguishes ledger histories. It depends on every entry that changed the ledger.
 pub(super) fn read_mark(engine: &Engine) -> Result<u64, Error> {
     Ok(store::read(engine, Family::Cluster, MARK_KEY)?.unwrap_or(0))
 }
 
-/// Whether an entry is decided by payments that may have come with the same batch.
+/// Whether applying an entry reads payments, which may be in the same batch.
 pub(super) fn looks_at_payments(command: &Command) -> bool {
     let Command::Change { money: Some(change), .. } = command else { return false };
     matches!(**change, Change::Pay(_) | Change::Restore(_))
 }
 
 impl Replica {
-    /// Makes a change of the ledger. What it leaves is in the batch.
+    /// Applies a ledger change and adds its writes to the batch.
     pub(super) fn enter(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
         let payments: &[Payment] = match change {
             Change::Pay(payment) => std::slice::from_ref(payment),
@@ -117,7 +117,7 @@ impl Replica {
         Ok(Outcome::Money(outcome))
     }
 
-    /// The payments of an account, the newest first, at most so many; of all accounts without one.
+    /// Up to `limit` payments of one account or of all, newest first.
     pub(crate) fn payments(&self, account: Option<&str>, limit: usize) -> Result<Vec<Payment>, Error> {
         let from = account.map_or_else(|| PAYMENTS.to_vec(), |account| [PAYMENTS, account.as_bytes(), b"\0"].concat());
         let newest = |payments: &mut Vec<Payment>| {
@@ -133,7 +133,7 @@ impl Replica {
                 serde_json::from_slice(value).map_err(|error| self.engine.broken(format!("a payment: {error}")))?;
             payments.push(payment);
             if payments.len() > limit.saturating_mul(2) {
-                // There may be those of many years.
+                // There may be many years of payments.
                 newest(&mut payments);
             }
             Ok(true)
@@ -147,7 +147,7 @@ fn payment_of(engine: &Engine, payment: &Payment) -> Result<Option<Payment>, Err
     store::read(engine, Family::Cluster, &key_of(payment))
 }
 
-/// No name of an account has a NUL.
+/// The key of a payment. Account names never contain NUL.
 fn key_of(payment: &Payment) -> Vec<u8> {
     [PAYMENTS, payment.account.as_bytes(), b"\0", payment.reference.as_bytes()].concat()
 }

@@ -1,7 +1,8 @@
-//! The whole state as one stream of bytes, taken at one moment while writing goes on, and put in the place of another.
+//! Snapshots: the whole state as one byte stream, taken consistently while writes continue, and installed in place of
+//! another state.
 //!
-//! A record is a family, the lengths of key and value, key and value. What belongs to one node alone (log, vote,
-//! identity) is not in it.
+//! A record consists of the column family, the key and value lengths, the key and the value. Node-local data (log,
+//! vote, identity) is excluded.
 
 use super::{APPLIED_KEY, MEMBERS_KEY, Replica};
 use crate::error::Error;
@@ -11,12 +12,12 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// What travels.
+/// The column families in a snapshot.
 const FAMILIES: [Family; 5] = [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];
-/// A record longer than this is no record.
+/// Maximum length of a valid record.
 const LONGEST: u32 = 1 << 30;
 
-/// A snapshot that has come in whole.
+/// A completely received snapshot.
 #[derive(Debug)]
 pub(crate) enum Received {
     /// In a file, which is removed once it is installed.
@@ -25,7 +26,7 @@ pub(crate) enum Received {
     Bytes(Vec<u8>),
 }
 
-/// A snapshot that goes out.
+/// A snapshot to send.
 #[derive(Debug)]
 pub(crate) struct Taken {
     pub(crate) body: Received,
@@ -33,7 +34,7 @@ pub(crate) struct Taken {
     pub(crate) crc: u32,
     /// The last entry that is in it.
     pub(crate) applied: Option<Id>,
-    /// Who voted and listened then.
+    /// The Raft membership at that entry.
     pub(crate) members: Members,
 }
 
@@ -78,7 +79,7 @@ impl Replica {
         Ok((applied, members))
     }
 
-    /// Puts a snapshot in the place of everything, in one batch: a crash leaves the old state or the new one. Blocks.
+    /// Replaces the state with a snapshot in one batch, so a crash leaves either the old or the new state. Blocks.
     pub(crate) fn install_snapshot(&self, received: Received) -> Result<(), Error> {
         let mut batch = Batch::default();
         FAMILIES.into_iter().for_each(|family| batch.delete_all(family));
@@ -101,7 +102,7 @@ impl Replica {
         let broken = |what: String| self.engine.broken(format!("a snapshot: {what}"));
         let mut head = [0; 9];
         loop {
-            // The checksum was right, so an end in the middle is a fault of whoever wrote it.
+            // The checksum matched, so a truncated record is a bug in the sender.
             match from.read(&mut head[..1]) {
                 Ok(0) => return Ok(()),
                 Ok(_) => from.read_exact(&mut head[1..]).map_err(|error| broken(error.to_string()))?,
@@ -119,7 +120,7 @@ impl Replica {
     }
 }
 
-/// Removes a snapshot that is no longer needed; what stays behind goes at the next start.
+/// Deletes a snapshot file. Leftovers are deleted at the next start.
 pub(crate) fn remove(path: &Path) {
     if let Err(error) = std::fs::remove_file(path) {
         tracing::warn!(path = %path.display(), %error, "tables: a snapshot could not be removed");
@@ -135,7 +136,7 @@ fn record(to: &mut Summed<impl Write>, family: Family, key: &[u8], value: &[u8])
     to.write_all(value)
 }
 
-/// Counts and sums what passes.
+/// A writer that tracks the length and CRC of its output.
 struct Summed<W> {
     to: W,
     length: u64,

@@ -1,9 +1,9 @@
-//! What is written together, and where to: the same for a database and for maps in memory.
+//! Write batches and column families, for both RocksDB and in-memory storage.
 
 use crate::priority::give_way;
 use rocksdb::{DB, WriteBatch};
 
-/// What is kept apart. Its number is written into snapshots and never changes its meaning.
+/// A column family. Its number appears in snapshots and must never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum Family {
@@ -11,15 +11,15 @@ pub(crate) enum Family {
     Rows = 0,
     /// [`crate::RevisionInfo`] by revision.
     History = 1,
-    /// The rows of each change and of its inverse, in pieces.
+    /// The rows of each change and of its inverse, in chunks.
     Changes = 2,
     /// The format, the head, and what Raft and the identity need besides the log.
     Meta = 3,
     /// Raft's log by index.
     Log = 4,
-    /// The cluster's own tables, what Raft has applied, the answers already given.
+    /// The cluster state, Raft's applied state and cached replies.
     Cluster = 5,
-    /// Imports that are not committed, in pieces.
+    /// Chunks of uncommitted imports.
     Staged = 6,
 }
 
@@ -44,7 +44,7 @@ impl Family {
     }
 }
 
-/// Bytes of a batch that is flushed at once.
+/// Batch size in bytes above which a flush starts immediately.
 pub(super) const LARGE: usize = 8 << 20;
 
 /// Bytes of a change within a batch besides its key and value, at most: its kind, its family, and both lengths.
@@ -113,7 +113,7 @@ pub(super) fn handle(db: &DB, family: Family) -> &rocksdb::ColumnFamily {
 pub(super) fn rocks_batch(db: &DB, batch: Batch) -> WriteBatch {
     let mut written = WriteBatch::default();
     if batch.size > LARGE {
-        // It grows by doubling and moves each time; what was put and taken back has left it the room.
+        // Reserve capacity with a dummy put, to avoid copying on every doubling.
         written.put(b"", vec![0; batch.size + batch.ops.len() * HEADER]);
         written.clear();
     }
@@ -123,7 +123,7 @@ pub(super) fn rocks_batch(db: &DB, batch: Batch) -> WriteBatch {
             Op::Put(family, key, value) => written.put_cf(handle(db, family), key, value),
             Op::Delete(family, key) => written.delete_cf(handle(db, family), key),
             Op::DeleteRange(family, from, to) => {
-                // No key is as long and as high as this.
+                // This sorts after every real key.
                 let to = to.unwrap_or_else(|| vec![0xff; 64]);
                 written.delete_range_cf(handle(db, family), from, to);
             }

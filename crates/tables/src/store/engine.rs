@@ -1,6 +1,6 @@
-//! Keys and values in families: RocksDB in a folder, or maps in memory. A batch is there whole or not at all.
+//! A key-value store with column families and atomic batches: RocksDB in a directory, or maps in memory.
 //!
-//! Knows nothing of what is stored. After a write that failed nothing more is written before the engine is opened again.
+//! It does not interpret the data. After a failed write, it rejects writes until reopened.
 
 use super::batch::{Batch, Family, LARGE, Op, handle, rocks_batch};
 use super::folder::Folder;
@@ -13,19 +13,19 @@ use rocksdb::{DB, FlushOptions, IngestExternalFileOptions, ReadOptions, SstFileW
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Bytes that are worth files of their own.
+/// Size in bytes from which data is ingested as separate SST files.
 pub(super) const APART: usize = 16 << 20;
 
 /// A key and its value.
 type Pair = (Vec<u8>, Vec<u8>);
 
-/// A key and what its value becomes; nothing if it goes.
+/// A key and its new value; `None` deletes it.
 type Set = (Vec<u8>, Option<Vec<u8>>);
 
-/// Takes a key and its value, and says whether to go on.
+/// A scan callback, which returns whether to continue.
 type Take<'t> = &'t mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Error>;
 
-/// An open store, the only one on its folder.
+/// An open store, with exclusive use of its directory.
 pub(crate) struct Engine {
     dir: PathBuf,
     kind: Kind,
@@ -37,7 +37,7 @@ enum Kind {
     Memory(MemoryStore),
 }
 
-/// Both absent after it was closed; the database absent after a reopening that failed.
+/// `folder` and `db` are `None` after closing; `db` is also `None` after a failed reopen.
 #[derive(Default)]
 struct Disk {
     folder: Option<Folder>,
@@ -70,12 +70,12 @@ impl Engine {
         matches!(self.kind, Kind::Disk(_))
     }
 
-    /// Where snapshots may lie while they travel. Nowhere in memory.
+    /// The directory for snapshots in transit; `None` for in-memory storage.
     pub(crate) fn snapshot_dir(&self) -> Option<PathBuf> {
         self.blocks().then(|| self.dir.join(super::folder::SNAPSHOT))
     }
 
-    /// Closes and opens again, keeping the folder's lock.
+    /// Closes and reopens the store, keeping the directory lock.
     pub(crate) fn reopen(&self) -> Result<(), Error> {
         match &self.kind {
             Kind::Memory(shelf) => shelf.start()?,
@@ -96,7 +96,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Lets go of the folder. What is asked later fails until it is opened again.
+    /// Releases the directory. Later operations fail until it is reopened.
     pub(crate) fn close(&self) {
         if let Kind::Disk(disk) = &self.kind {
             let mut disk = disk.write();
@@ -142,9 +142,9 @@ impl Engine {
         Ok(())
     }
 
-    /// Writes a batch past the log and past what is in memory, each family into a file of its own, which the database takes in as it is:
-    /// for much that need not be there whole. It is on the disk when this returns, though what was written before and not synced
-    /// may not be; its ranges of deletions are not synced either, and go first. No key is in it twice.
+    /// Writes a large batch non-atomically, bypassing the WAL and memtables: each column family is ingested as an SST
+    /// file. The data is durable on return, though earlier unsynced writes may not be. Range deletions are written
+    /// first, unsynced. Keys must be unique.
     pub(super) fn write_apart(&self, batch: Batch) -> Result<(), Error> {
         match &self.kind {
             Kind::Memory(shelf) => shelf.lock().write_apart(&batch),
@@ -214,7 +214,7 @@ impl Engine {
         }
     }
 
-    /// Walks the keys from `from` on, as they were at one moment, until `take` says that it is enough.
+    /// Scans a consistent view of the keys from `from` until `take` returns `false`.
     pub(crate) fn scan(
         &self,
         family: Family,
@@ -257,8 +257,8 @@ impl Engine {
         }
     }
 
-    /// Walks several families as they all were at one moment, while others go on writing; `at_rest` is what keeps them from it until
-    /// then.
+    /// Scans one consistent snapshot of several column families while writes continue. `at_rest` is a guard that blocks
+    /// writers until the snapshot is taken.
     pub(crate) fn dump(
         &self,
         families: &[Family],
@@ -325,8 +325,8 @@ fn careful() -> ReadOptions {
     options
 }
 
-/// Moves a large change out of memory and out of the log, so that neither is read again at the next start. If this fails,
-/// the next write says so.
+/// Flushes a large change from the memtables and WAL, so that it is not replayed at the next start. The next write
+/// reports any failure.
 fn start_flush(db: &DB) {
     let mut options = FlushOptions::default();
     options.set_wait(false);

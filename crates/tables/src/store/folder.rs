@@ -1,7 +1,7 @@
-//! The folder: whose it is, who has it open, and how RocksDB stands in it.
+//! The store's directory: ownership, locking and RocksDB options.
 //!
-//! `lock` is held while the store is open; `db` is the database. A new database is made as `new` and renamed when it is
-//! whole, so that a start that is killed leaves nothing half made.
+//! `lock` is held while the store is open, and `db` is the database. A new database is created as `new` and renamed
+//! when complete, so an interrupted start leaves nothing half-created.
 
 use super::batch::{Family, rocks_batch};
 use super::{FORMAT, FORMAT_KEY, first_content, wal};
@@ -18,10 +18,10 @@ const ALONE: u32 = 1;
 const LOCK: &str = "lock";
 const DATABASE: &str = "db";
 const UNFINISHED: &str = "new";
-/// Snapshots on their way, and files that the database is to take in; what is left there by a crash is worth nothing.
+/// Snapshots in transit and files to ingest. Leftovers from a crash can be deleted.
 pub(super) const SNAPSHOT: &str = "snapshot";
 
-/// A folder that is ours as long as this lives.
+/// A directory that is locked until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Folder {
     pub(super) dir: PathBuf,
@@ -29,9 +29,9 @@ pub(crate) struct Folder {
 }
 
 impl Folder {
-    /// Makes the folder if need be, and takes it for this process.
+    /// Creates the directory if needed and locks it.
     pub(super) fn lock(dir: &Path) -> Result<Self, Error> {
-        // The rows hold secrets of partners: nobody else on the machine reads them.
+        // The rows contain partners' secrets, so other users must not read them.
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| file_error(dir, error))?;
         refuse_foreign(dir)?;
         let path = dir.join(LOCK);
@@ -44,7 +44,7 @@ impl Folder {
         }
     }
 
-    /// The database, made if there is none.
+    /// Opens the database, creating it if needed.
     pub(super) fn open_db(&self) -> Result<DB, Error> {
         let path = self.dir.join(DATABASE);
         if !path.try_exists().map_err(|error| file_error(&path, error))? {
@@ -79,7 +79,8 @@ impl Folder {
         Error::Broken { dir: self.dir.clone(), what: what.into() }
     }
 
-    /// RocksDB says of a file that is missing that it is corruption too, so what is left is the world around it.
+    /// Classifies an open error. RocksDB reports missing files as corruption, so I/O errors must come from the
+    /// environment.
     fn not_opened(&self, error: rocksdb::Error) -> Error {
         use rocksdb::ErrorKind::{Aborted, Busy, IOError};
         if matches!(error.kind(), IOError | Aborted | Busy) {
@@ -136,7 +137,7 @@ fn synced() -> WriteOptions {
     options
 }
 
-/// Refuses a folder in which something else lives, before anything is written to it.
+/// Rejects a directory with foreign content before anything is written to it.
 fn refuse_foreign(dir: &Path) -> Result<(), Error> {
     for entry in fs::read_dir(dir).map_err(|error| file_error(dir, error))? {
         let name = entry.map_err(|error| file_error(dir, error))?.file_name();
@@ -150,11 +151,11 @@ fn refuse_foreign(dir: &Path) -> Result<(), Error> {
 fn options() -> Options {
     let mut options = Options::default();
     options.set_paranoid_checks(true);
-    // What was never confirmed is cut off before (`wal.rs`); any other damage must be seen, not skipped.
+    // `wal.rs` has already truncated unacknowledged writes. Any other damage must be reported, not skipped.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_max_total_wal_size(64 << 20);
-    // A RocksDB with assertions, as Debian's, ends the whole process when it writes to its own log a second time after the
-    // disk was full. So it says there how it was opened and nothing later; what matters comes back as an error anyway.
+    // A RocksDB built with assertions, like Debian's, aborts on the second write to its info log after a full disk. So
+    // log only the header; important failures are returned as errors anyway.
     options.set_log_level(LogLevel::Header);
     options.set_stats_dump_period_sec(0);
     options.set_keep_log_file_num(1);
@@ -162,7 +163,7 @@ fn options() -> Options {
     options
 }
 
-/// What is staged is gone within seconds: not worth the time that it takes to make it smaller.
+/// Staged data is deleted within seconds and is not worth compressing.
 pub(super) fn family_options(name: &str) -> Options {
     let mut options = Options::default();
     if name == Family::Staged.name() {

@@ -1,7 +1,8 @@
-//! The rows of past changes, in pieces of bounded size: a change of a million rows is many small values, not one of 100 MB.
+//! The rows of past changes, in chunks of bounded size: a million rows become many small values instead of one of 100
+//! MB.
 //!
-//! The pieces of a large change are written ahead of its revision. Of a revision that is not there nobody reads them but who takes
-//! its rows back, and one that is made again after a crash begins without them.
+//! The chunks of a large change are written ahead of its revision. Those of an uncommitted revision are read only to
+//! roll it back, and are cleared when the revision is redone after a crash.
 
 use super::batch::{Batch, Family};
 use super::encode;
@@ -10,10 +11,10 @@ use crate::Error;
 use crate::history::Revision;
 use model::{Change, RowKey};
 
-/// Rows a piece, and its bytes but for the last row.
+/// Maximum rows per chunk, and maximum bytes excluding the last row.
 const PIECE: usize = 1024;
 const PIECE_BYTES: usize = 1 << 20;
-/// Bytes that go into the batch of their revision; what is more is written ahead. Less than a batch that is flushed.
+/// Maximum bytes in the revision's own batch; more is written ahead. Below the flush threshold.
 pub(super) const AHEAD: usize = 4 << 20;
 
 /// The direction of a change: part of its key on the disk.
@@ -25,19 +26,19 @@ pub(super) enum Way {
     Back = 1,
 }
 
-/// Writes one way of a change row by row.
+/// Writes one direction of a change, row by row.
 pub(super) struct Writer<'e> {
     engine: &'e Engine,
     revision: Revision,
     way: Way,
-    /// Of the next piece.
+    /// The number of the next chunk.
     number: u32,
-    /// Rows and keys of the next piece, as JSON.
+    /// Rows and keys of the next chunk, as JSON.
     put: Vec<u8>,
     delete: Vec<u8>,
     /// How many these are.
     rows: usize,
-    /// Pieces that are not written yet.
+    /// Chunks not yet written.
     pieces: Batch,
     is_ahead: bool,
 }
@@ -59,7 +60,7 @@ impl<'e> Writer<'e> {
         self.counted()
     }
 
-    /// What is not written yet: nothing if some is. That some is on the disk then.
+    /// Returns the unwritten chunks. If any were written ahead, writes the rest too and returns an empty batch.
     pub(super) fn finish(mut self) -> Result<Batch, Error> {
         self.end_piece()?;
         if self.is_ahead {
@@ -68,7 +69,7 @@ impl<'e> Writer<'e> {
         Ok(self.pieces)
     }
 
-    /// Pieces of a revision that was to be this one, and ended with a crash.
+    /// Deletes chunks left by a crashed attempt at this revision number.
     fn forget_others(&self) -> Result<(), Error> {
         let (start, mut others) = (start(self.revision, self.way), false);
         self.engine.scan(Family::Changes, &start, |key, _| {
@@ -76,7 +77,7 @@ impl<'e> Writer<'e> {
             Ok(false)
         })?;
         if !others {
-            // To delete nothing would be something that the pieces have to lie above.
+            // Avoid a needless range tombstone, above which the chunks would have to be ingested.
             return Ok(());
         }
         let mut batch = Batch::default();
@@ -118,14 +119,14 @@ fn push(list: &mut Vec<u8>, item: &[u8]) {
     list.extend_from_slice(item);
 }
 
-/// Deletes the pieces of one way.
+/// Deletes the chunks of one direction.
 pub(super) fn forget(batch: &mut Batch, revision: Revision, way: Way) {
     let mut end = start(revision, way);
     end.extend_from_slice(&[0xff; 5]);
     batch.delete_range(Family::Changes, start(revision, way), end);
 }
 
-/// One piece, if it is there.
+/// Reads one chunk, if it exists.
 pub(super) fn piece(engine: &Engine, revision: Revision, way: Way, number: u32) -> Result<Option<Change>, Error> {
     let stored = engine.get(Family::Changes, &key(revision, way, number))?;
     stored.map(|bytes| of_bytes(engine, revision, &bytes)).transpose()

@@ -1,5 +1,5 @@
-//! Reads the whole store, and believes nothing: every key must fit its row, every row must find its head, and there must be
-//! as many rows as the last revision left.
+//! Loads and verifies the whole store: every key must match its row, every route and rate must have its plan or deck,
+//! and the row count must match the last revision.
 
 use super::batch::Family;
 use super::engine::Engine;
@@ -37,7 +37,7 @@ pub(crate) fn load(engine: &Engine) -> Result<Loaded, Error> {
         return Err(engine.broken(format!("the history does not end with revision {}", head.revision)));
     }
     if let Some(newest) = history.back_mut() {
-        // A release that knew none may have made it.
+        // A release without digests may have written it.
         newest.digest = newest.digest.or(Some(sum.0));
     }
     Ok(Loaded { revision: head.revision, rows: found, sum, tables, history })
@@ -63,8 +63,8 @@ pub(crate) fn count(tables: &Tables) -> u64 {
     (rates + routes + rest.into_iter().sum::<usize>()) as u64
 }
 
-/// The rows, how many there are on the disk, since a row without its head would be left out of the tables in silence, and their sum,
-/// which is only made if it is not `known`.
+/// Returns the tables, the row count on disk, and the digest, which is computed only if not `known`. The count reveals
+/// orphaned rows, which would otherwise be dropped silently.
 fn rows(engine: &Engine, known: Option<Sum>) -> Result<(Tables, u64, Sum), Error> {
     let (mut tables, mut found, mut sum) = (Tables::default(), 0, Sum::default());
     engine.scan(Family::Rows, &[], |key, value| {

@@ -1,7 +1,7 @@
-//! A revision of any number of rows becomes rows of the store, in batches of bounded size.
+//! Writes a revision of any size to the store, in bounded batches.
 //!
-//! First its way back is written, then that it is being written, then its rows, and last, in one batch, that it is there. Whoever
-//! opens the store in between takes the rows back, and nobody has seen them; the log makes the revision again.
+//! The order is: the inverse change, a pending marker, the rows, and finally one batch that commits the revision. If
+//! the store is opened in between, the rows are rolled back unseen, and the log reapplies the revision.
 
 use super::batch::{Batch, Family};
 use super::engine::{APART, Engine};
@@ -14,8 +14,8 @@ use crate::history::{Revision, RevisionInfo};
 use model::Step;
 use routing::Touched;
 
-/// Writes what a revision changes in tables that have so many `rows` and this `sum`, and answers those that they have then. What is left
-/// for the batch is bounded, and nothing counts without it.
+/// Writes a revision's changes, given the previous row count and digest, and returns the new ones. A bounded remainder
+/// goes into `batch`, which commits the revision.
 pub(crate) fn put_revision(
     engine: &Engine,
     batch: &mut Batch,
@@ -35,7 +35,7 @@ pub(crate) fn put_revision(
     let mut counts = Counts::default();
     let mut there = Writer::new(engine, info.revision, Way::There);
     let back = Some(back.finish()?);
-    // What stands before it in the batch must not come after its rows.
+    // Earlier writes in the batch must not land after this revision's rows.
     let may_go = batch.is_empty();
     let mut ahead = Ahead { engine, revision: info.revision, may_go, back, rows: Batch::default() };
     difference.there(&mut |step| {
@@ -70,7 +70,7 @@ struct Ahead<'e> {
     revision: Revision,
     /// Whether they may be written before the batch is.
     may_go: bool,
-    /// The rest of the way back, as long as no row is written.
+    /// The unwritten part of the inverse change, until the first row is written.
     back: Option<Batch>,
     rows: Batch,
 }
@@ -82,7 +82,7 @@ impl Ahead<'_> {
         }
         if let Some(mut back) = self.back.take() {
             back.put(Family::Meta, PENDING_KEY, encode(&self.revision)?);
-            // Rows are on the disk as soon as they are written, so this must be.
+            // Rows are durable as soon as they are written, so this must be synced first.
             self.engine.write(back, true)?;
         }
         if self.rows.size() < APART {
@@ -91,7 +91,7 @@ impl Ahead<'_> {
         self.engine.write_apart(std::mem::take(&mut self.rows))
     }
 
-    /// Puts into the batch of the revision what is to be there with it.
+    /// Adds the remaining writes to the revision's batch.
     fn finish(self, batch: &mut Batch) -> Result<(), Error> {
         let Some(back) = self.back else {
             batch.delete(Family::Meta, PENDING_KEY);
@@ -103,7 +103,7 @@ impl Ahead<'_> {
     }
 }
 
-/// Takes the rows of a revision back that was not written to its end.
+/// Rolls back the rows of a partially written revision.
 pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
     let Some(revision) = read::<Revision>(engine, Family::Meta, PENDING_KEY)? else { return Ok(()) };
     tracing::info!(revision, "tables: rolling back the partly written revision; it is reapplied from the Raft log");
@@ -116,7 +116,7 @@ pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
             batch.put(Family::Rows, row.key().to_bytes(), encode(row)?);
         }
         if batch.size() >= AHEAD {
-            // What is taken back twice is as it was: it may end here too.
+            // Rollback is idempotent, so a crash here is harmless.
             engine.write(std::mem::take(&mut batch), false)?;
         }
     }

@@ -1,5 +1,5 @@
-//! A store in memory, without a thread of its own, that outlives the node on it: for simulations. As a disk does, it loses
-//! with its machine what was not synced.
+//! An in-memory store for simulations, which has no thread and outlives its node. Like a disk, it loses unsynced writes
+//! in a crash.
 
 use super::batch::{Batch, Family, Op};
 use super::first_content;
@@ -8,7 +8,7 @@ use parking_lot::{Mutex, MutexGuard};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What stays of a node in memory while it is down. A clone is the same shelf; one node at a time may run on it.
+/// A node's simulated disk, which persists while the node is down. Clones share it; only one node at a time may use it.
 #[derive(Clone, Default)]
 pub struct MemoryStore(Arc<Mutex<Content>>);
 
@@ -26,7 +26,7 @@ pub(super) struct Content {
 struct Maps([BTreeMap<Vec<u8>, Vec<u8>>; Family::ALL.len()]);
 
 impl MemoryStore {
-    /// The shelf of a machine that starts: what was never synced is gone, and an empty one gets its first content.
+    /// Simulates a boot: drops unsynced writes and initialises an empty store.
     pub(super) fn start(&self) -> Result<(), Error> {
         let mut content = self.lock();
         content.unsynced.clear();
@@ -37,7 +37,7 @@ impl MemoryStore {
         Ok(())
     }
 
-    /// An image of the machine as it would start now. It does not change with the shelf.
+    /// An independent image of the synced state.
     #[must_use]
     pub fn image(&self) -> Self {
         let synced = self.lock().synced.clone();
@@ -58,11 +58,11 @@ impl Content {
         }
     }
 
-    /// On the disk at once, whatever becomes of what was written before it.
+    /// Writes durably, regardless of earlier unsynced writes.
     pub(super) fn write_apart(&mut self, batch: &Batch) {
         self.now.apply(batch.clone());
         self.synced.apply(batch.clone());
-        // Once more behind what was before it.
+        // Replay it again after the earlier unsynced writes.
         self.unsynced.push(batch.clone());
     }
 

@@ -1,11 +1,11 @@
-//! The write-ahead log, as it lies on the disk after a machine or its disk has failed: looked through before RocksDB reads it.
+//! Checks the write-ahead log after a machine or disk failure, before RocksDB reads it.
 //!
-//! What was not forced to the disk may be there in part: a later page without an earlier one. RocksDB calls a log with such a hole damaged,
-//! or passes over the hole in silence where that is all zeros. So each write says its number, and up to which one all was on the disk by then.
-//! A hole behind that is none: nobody was told of anything that stood there, and the log ends before it. One in front of it is damage, which is
-//! never repaired by guessing.
+//! Unsynced data may be partly present: a later page without an earlier one. RocksDB reports such a hole as corruption,
+//! or silently skips it if it is all zeros. So each write carries a mark with its number and the last number synced. A
+//! hole after that point is harmless, since nothing in it was acknowledged, and the log is truncated there. A hole
+//! before it is damage and is never repaired.
 //!
-//! Knows how RocksDB frames its records (`db/log_format.h`), and nothing of what is in them but that mark.
+//! This module knows RocksDB's record framing (`db/log_format.h`), and of the contents only the mark.
 
 use super::batch::{Family, handle};
 use crc::{CRC_32_ISCSI, Crc, Table};
@@ -18,33 +18,33 @@ use std::path::{Path, PathBuf};
 const KEY: &[u8] = b"mark";
 /// Three numbers of eight bytes.
 const LENGTH: usize = 24;
-/// No record's head or content lies on both sides of such a border.
+/// The WAL block size. No fragment crosses a block boundary.
 const BLOCK: usize = 32 << 10;
-/// Checksum, length and kind of a piece of a record.
+/// Size of a fragment header: checksum, length and type.
 const HEAD: usize = 7;
-/// What RocksDB adds to a checksum that is stored beside what it is of.
+/// RocksDB's mask for stored checksums.
 const MASK: u32 = 0xa282_ead8;
 
 /// Sixteen bytes at a time: a log may have 64 MB, and the start waits for them.
 static CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
-/// What a write says of itself and of those before it.
+/// The marker appended to every write.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Mark {
-    /// Which opening of the database it is of: later ones have higher numbers.
+    /// Identifies the opening of the database. Later openings have higher numbers.
     life: u64,
     number: u64,
-    /// All up to this one were on the disk when it was written.
+    /// All writes up to this number were durable when this one was written.
     synced: u64,
 }
 
 impl Mark {
-    /// Before the first write to a database that was just opened. Whatever was in its log then is in files of their own.
+    /// The initial mark of a freshly opened database, whose previous WAL has been flushed to SST files.
     pub(super) fn new(db: &DB) -> Self {
         Self { life: db.latest_sequence_number(), ..Self::default() }
     }
 
-    /// Puts the mark of the next write behind all else that is in it.
+    /// Appends the next mark to the end of a batch.
     pub(super) fn put(&mut self, db: &DB, batch: &mut WriteBatch) {
         self.number += 1;
         let numbers = [self.life, self.number, self.synced].map(u64::to_be_bytes);
@@ -56,7 +56,8 @@ impl Mark {
         self.synced = self.number;
     }
 
-    /// Of the changes of a write. RocksDB has a kind, a family of one byte, and lengths before key and value.
+    /// Parses the mark at the end of a write batch. RocksDB encodes a type, a one-byte column family, and
+    /// length-prefixed key and value.
     fn of(changes: &[u8]) -> Option<Self> {
         let (rest, value) = changes.split_last_chunk::<LENGTH>()?;
         rest.strip_suffix(&[LENGTH as u8])?.strip_suffix(KEY)?.strip_suffix(&[KEY.len() as u8])?;
@@ -77,9 +78,9 @@ enum Found {
     Unknown,
 }
 
-/// Where the log ends if what follows is not to count.
+/// The point at which to truncate the log.
 struct End {
-    /// The last write that is whole; none is if its number is 0.
+    /// The last intact write; number 0 means none.
     last: Mark,
     file: usize,
     byte: usize,
@@ -87,12 +88,13 @@ struct End {
     is_broken: bool,
 }
 
-/// Ends the log before the first hole, if nothing was lost in it that was on the disk before. Answers what else is wrong.
+/// Truncates the log at the first hole, provided no synced write is lost. Otherwise returns a description of the
+/// damage.
 ///
-/// Where RocksDB itself finds fault with a log, as with one of a release that made no marks, it is left to say so.
+/// Logs that cannot be checked, such as those of a release without marks, are left to RocksDB.
 ///
 /// # Errors
-/// A file cannot be read or shortened.
+/// A file cannot be read or truncated.
 pub(super) fn mend(database: &Path) -> io::Result<Option<String>> {
     let files = files(database)?;
     let mut end = End { last: Mark::default(), file: 0, byte: 0, is_broken: false };
@@ -104,8 +106,8 @@ pub(super) fn mend(database: &Path) -> io::Result<Option<String>> {
                 Found::Damage => end.is_broken = true,
                 Found::Record(byte, Some(mark)) => {
                     let is_next = mark.life == end.last.life && mark.number == end.last.number + 1;
-                    // A file may begin anywhere: RocksDB deletes others as soon as all that is in them is in the tables. Behind damage it has
-                    // to be that of a later opening, which has found the end of the log before.
+                    // A file may start at any number, since RocksDB deletes files once they are flushed. After damage
+                    // it must belong to a later opening, which already found the end of the log.
                     let begins = is_first && (!end.is_broken || mark.number == 1);
                     if begins || is_next && !end.is_broken {
                         (end, is_first) = (End { last: mark, file, byte, is_broken: false }, false);
@@ -162,13 +164,13 @@ fn files(database: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
-/// The records of a file. Behind something that cannot be read it goes on with the next block.
+/// The records of a file. After damage, reading resumes at the next block.
 fn read(bytes: &[u8]) -> Vec<Found> {
     let (mut found, mut begun, mut at) = (Vec::new(), None::<Vec<u8>>, 0);
     while at < bytes.len() {
         let block = &bytes[at..bytes.len().min(at - at % BLOCK + BLOCK)];
         if block.len() < HEAD {
-            // What a block has left for no head is zeros. Elsewhere the file ends in the middle of one.
+            // A block remainder too short for a header is zero padding. Anywhere else, the file ends within a header.
             if (at + block.len()).is_multiple_of(BLOCK) {
                 at += block.len();
                 continue;
@@ -208,11 +210,11 @@ fn read(bytes: &[u8]) -> Vec<Found> {
     found
 }
 
-/// The kind of the piece with which a block begins, and what is in it.
+/// The type and payload of the fragment at the start of `block`.
 fn piece(block: &[u8]) -> Option<(u8, &[u8])> {
     let (sum, rest) = block.split_first_chunk()?;
     let (length, rest) = rest.split_first_chunk()?;
-    // The checksum is of the kind too. Zeros are no piece, though their length fits.
+    // The checksum covers the type too. Zeros are not a fragment, even though their length is valid.
     let kind = *rest.first().filter(|kind| **kind != 0)?;
     let summed = rest.get(..=usize::from(u16::from_le_bytes(*length)))?;
     let masked = CASTAGNOLI.checksum(summed).rotate_right(15).wrapping_add(MASK);
