@@ -1,5 +1,4 @@
-//! What accounts need of the node that leads the tables: that their opening balances are booked, and that the operator hears of it when one
-//! runs low.
+//! The Raft leader's account duties: posting opening balances and sending low-balance alerts.
 
 mod hook;
 
@@ -14,18 +13,19 @@ use std::time::Duration;
 use tables::Handle;
 use tokio::time::Instant;
 
-/// How often it is looked whether accounts are to be opened.
+/// Interval of the check for accounts to open.
 const EVERY: Duration = Duration::from_secs(1);
-/// How often it is looked whether one runs low: all nodes are asked for that.
+/// Interval of the low-balance check, which queries all nodes.
 const LOOK: Duration = Duration::from_secs(5);
-/// An account that was below its threshold is above it after this: what a call has cost that has just ended is in no book for a moment.
+/// How long an account must stay above its threshold to count as recovered, since a just-ended call's cost is briefly
+/// counted nowhere.
 const SURE: Duration = Duration::from_secs(15);
-/// When a web hook is tried again that has failed.
+/// Retry delay of a failed webhook.
 const AGAIN: Duration = Duration::from_secs(60);
-/// Accounts with metrics of their own: first those whose calls can be refused for money.
+/// Maximum accounts with their own metrics. Those with credit control come first.
 pub(crate) const MEASURED: usize = 10_000;
 
-/// Goes on until the node ends. Accounts are opened whatever a web hook does meanwhile: their calls wait for that.
+/// Runs until the node stops. Opening accounts is independent of webhooks, because calls wait for it.
 pub(crate) async fn watch(tables: Handle, board: Arc<Board>) {
     tokio::join!(open(&tables), warn(&tables, &board));
 }
@@ -49,7 +49,7 @@ async fn warn(tables: &Handle, board: &Board) {
         ticks.tick().await;
         match is_ours(tables) {
             true => warnings.send(tables, board).await,
-            // What it has seen before it leads again is too old.
+            // This state would be stale by the time the node leads again.
             false => warnings = Warnings::default(),
         }
     }
@@ -60,34 +60,34 @@ fn is_ours(tables: &Handle) -> bool {
     leads && tables.keeps_ledger().is_ok()
 }
 
-/// An account of which somebody is to be told when it has too little, or was told.
+/// An account with a low-balance alert configured or active.
 struct Watched {
     account: Arc<Account>,
-    /// By its book.
+    /// The posted balance.
     balance: Money,
     threshold: Option<Money>,
-    /// The threshold that was told of, while it is below.
+    /// The threshold of the active alert.
     told: Option<Money>,
 }
 
-/// What was told, and what could not be.
+/// The state of low-balance alerts.
 #[derive(Default)]
 struct Warnings {
     failed: BTreeMap<Name, Instant>,
-    /// Since when accounts are above their thresholds that were below.
+    /// Since when each alerted account has been above its threshold.
     risen: BTreeMap<Name, Instant>,
 }
 
 impl Warnings {
-    /// Tells of each account once when it falls below its threshold. Should this node die before the ledger knows that it was told, the next
-    /// leader tells it again.
+    /// Alerts once per account when it falls below its threshold. If this node fails before the ledger records the
+    /// alert, the next leader sends it again.
     async fn send(&mut self, tables: &Handle, board: &Board) {
         let watched = watched(tables);
         if watched.is_empty() {
             return;
         }
         let names: Vec<Name> = watched.iter().map(|one| one.account.name.clone()).collect();
-        // After the books: a call that ends between the two is in neither of them, and never in both.
+        // Read after the ledger, so that a call ending in between is missed rather than counted twice.
         let unbilled = board.unbilled(&names).await;
         self.failed.retain(|_, at| at.elapsed() < AGAIN);
         for Watched { account, balance, threshold, told } in watched {
@@ -106,13 +106,13 @@ impl Warnings {
             let told = Change::Warned { account: account.name.clone(), below };
             if let Err(error) = tables.change_ledger(told).await {
                 tracing::debug!(%error, "ledger: failed to record that a low-balance warning was sent; retrying");
-                // Else it would be told again with each look.
+                // Otherwise every check would repeat the alert.
                 self.failed.insert(account.name.clone(), Instant::now());
             }
         }
     }
 
-    /// Whether it is news, and certain, that an account is below this threshold, or below none any more.
+    /// Whether an account has newly fallen below this threshold, or has definitely recovered.
     fn is_due(&mut self, account: &Name, below: Option<Money>, told: Option<Money>, now: Instant) -> bool {
         if below.is_some() || told.is_none() {
             self.risen.remove(account);
@@ -133,7 +133,7 @@ fn watched(tables: &Handle) -> Vec<Watched> {
     view.tables().accounts().values().filter_map(watched).collect()
 }
 
-/// The money of accounts, told by the node that leads the tables: all nodes have the same.
+/// Account balance metrics. Only the leader reports them, since all nodes have the same values.
 pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
     let leads = tables.leadership().borrow().me;
     if !leads {

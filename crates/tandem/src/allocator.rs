@@ -1,15 +1,15 @@
-//! mimalloc for what is small, asked for aligned memory only where that says more than it promises anyway; the system's allocator for
-//! what is large.
+//! The global allocator: mimalloc for small blocks, requesting alignment only beyond its default, and the system
+//! allocator for large ones.
 //!
-//! The crate's own front asks for an alignment each time. mimalloc then takes a slower way for whatever is larger than a kilobyte
-//! or meets a full page, gives out more than was asked for, and frees what shares a page with it more slowly.
+//! The mimalloc crate's own wrapper always requests an alignment. mimalloc then takes a slower path for blocks over a
+//! kilobyte or on a full page, over-allocates, and frees other blocks on that page more slowly.
 //!
-//! It also asks for huge pages. They make calls cheaper, since all of a call is small and the memory that one leaves is taken by the
-//! next. But a thread that touches a new one waits until the kernel has cleared two megabytes, or has moved others out of the way to
-//! find them: tens of milliseconds while a million rates were imported. What is large comes and goes with such work.
+//! mimalloc also requests huge pages. They make calls cheaper, since a call's allocations are small and reused by the
+//! next call. But a thread that touches a new huge page waits while the kernel zeroes 2 MB or compacts memory: tens of
+//! milliseconds during an import of a million rates. Large blocks mostly come from such work.
 //!
-//! By itself mimalloc gives back each small page that was free for a second, and a huge one is broken up for that. With half of them gone
-//! each call takes 2 to 3 % more of the processor, so only whole ones go back ([`keep_huge_pages`]).
+//! By default mimalloc returns each small page that has been free for a second, which splits a huge page. With half of
+//! them split, each call takes 2 to 3 % more CPU, so only whole huge pages are returned ([`keep_huge_pages`]).
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
@@ -19,31 +19,31 @@ use libmimalloc_sys::{
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_long};
 
-/// What mimalloc gives at least to blocks of this size and more (`MI_MAX_ALIGN_SIZE`); smaller ones have half of it.
+/// mimalloc's minimum alignment for blocks of at least this size (`MI_MAX_ALIGN_SIZE`). Smaller ones get half.
 const ALIGNED: usize = 16;
 
-/// Blocks of this size and more are the system's.
+/// Blocks of at least this size use the system allocator.
 const LARGE: usize = 32 << 10;
 
-/// `mi_option_allow_thp` by its place in `mimalloc.h`; the crate names only older options.
+/// The index of `mi_option_allow_thp` in `mimalloc.h`; the crate names only older options.
 const HUGE_PAGES: c_int = 43;
-/// They are asked for, and memory goes back in no smaller pieces.
+/// Option value: use huge pages, and return memory in no smaller units.
 const WHOLE: c_long = 2;
 
 unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
 }
 
-/// Gives memory back in whole huge pages from now on. What the environment says (`MIMALLOC_ALLOW_THP`) counts more.
+/// Makes mimalloc return memory only in whole huge pages. `MIMALLOC_ALLOW_THP` overrides this.
 pub(crate) fn keep_huge_pages() {
-    // SAFETY: mimalloc checks the place, and reads the value when it next gives memory back.
+    // SAFETY: mimalloc checks the option index, and reads the value when it next returns memory.
     unsafe { mi_option_set_default(HUGE_PAGES, WHOLE) }
 }
 
-/// See the module.
+/// Dispatches to mimalloc or the system allocator by block size.
 pub(crate) struct Allocator;
 
-/// Whether plain memory of this layout is aligned as it asks.
+/// Whether a default allocation satisfies this layout's alignment.
 const fn is_plain(layout: Layout) -> bool {
     layout.align() <= ALIGNED && layout.align() <= layout.size()
 }
@@ -52,11 +52,11 @@ const fn is_large(size: usize) -> bool {
     size >= LARGE
 }
 
-// SAFETY: each block has at least the size and alignment of its layout, and goes back to where one of its size comes from.
+// SAFETY: each block has at least its layout's size and alignment, and is freed by the allocator that serves its size.
 unsafe impl GlobalAlloc for Allocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         if is_large(layout.size()) {
-            // SAFETY: as the trait asks.
+            // SAFETY: the caller upholds the trait's contract.
             return unsafe { System.alloc(layout) };
         }
         // SAFETY: mimalloc takes any size, and an alignment that is a power of two, as a layout's is.
@@ -68,7 +68,7 @@ unsafe impl GlobalAlloc for Allocator {
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
         if is_large(layout.size()) {
-            // SAFETY: as the trait asks.
+            // SAFETY: the caller upholds the trait's contract.
             return unsafe { System.alloc_zeroed(layout) };
         }
         // SAFETY: as above.
@@ -80,20 +80,21 @@ unsafe impl GlobalAlloc for Allocator {
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         if is_large(layout.size()) {
-            // SAFETY: a block of this size is the system's.
+            // SAFETY: a block of this size came from the system allocator.
             return unsafe { System.dealloc(block, layout) };
         }
-        // SAFETY: the block is of this allocator, as the trait asks.
+        // SAFETY: by the trait's contract, the block came from this allocator.
         unsafe { mi_free(block.cast()) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         if is_large(layout.size()) && is_large(size) {
-            // SAFETY: a block of both sizes is the system's.
+            // SAFETY: both sizes belong to the system allocator.
             return unsafe { System.realloc(block, layout, size) };
         }
         if is_large(layout.size()) != is_large(size) {
-            // SAFETY: the caller promises that the size is valid with this alignment; what both have room for is moved.
+            // SAFETY: the caller guarantees that the size is valid for this alignment, and only the smaller of the two
+            // sizes is copied.
             return unsafe {
                 let moved = self.alloc(Layout::from_size_align_unchecked(size, layout.align()));
                 if !moved.is_null() {
@@ -103,7 +104,7 @@ unsafe impl GlobalAlloc for Allocator {
                 moved
             };
         }
-        // SAFETY: the block is of this allocator; what is small after it was large asks for its alignment again.
+        // SAFETY: the block came from this allocator. A block that shrinks below its alignment requests it explicitly.
         let block = unsafe {
             if is_plain(layout) && layout.align() <= size {
                 mi_realloc(block.cast(), size)

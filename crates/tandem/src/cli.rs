@@ -233,7 +233,7 @@ pub(crate) fn parse() -> Result<Cli, clap::Error> {
 /// Runs a command.
 ///
 /// # Errors
-/// What was wrong with the input, to be printed on one line.
+/// A one-line description of the invalid input.
 pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match cli.command {
         Command::Node(arguments) => node_command::run(arguments),

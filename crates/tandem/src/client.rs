@@ -1,4 +1,4 @@
-//! The commands that ask a running node, over its HTTP API.
+//! The client commands, which use a running node's HTTP API.
 
 pub(crate) mod accounts;
 pub(crate) mod backup;
@@ -26,13 +26,13 @@ use serde_json::Value;
 use std::time::Duration;
 pub(crate) use trust::{Authorities, config as trusted};
 
-/// How long an import may take: as long as the node lets it.
+/// Upload timeout, matching the node's limit for imports.
 const UPLOAD: Duration = Duration::from_secs(920);
 
-/// From how many bytes on it is asked first whether a body may come.
+/// Body size from which `Expect: 100-continue` is sent.
 const LARGE: usize = 1 << 20;
 
-/// One node, and how its answers are printed.
+/// An API client for one node, with the output format.
 pub(crate) struct Client {
     agent: ureq::Agent,
     base: String,
@@ -42,16 +42,16 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// For the node at `base`, such as `http://127.0.0.1:8060`. With `https://` its certificate must be of one of these authorities, or
-    /// of those that the system trusts.
+    /// A client for the node at `base`, such as `http://127.0.0.1:8060`. With `https://`, the certificate must be
+    /// signed by one of these CAs, or else by a system CA.
     #[must_use]
     pub(crate) fn new(base: &str, authorities: Option<&Authorities>, token: Option<&str>, json: bool) -> Self {
-        // One out of a file or a secret may end with its line.
+        // A token from a file or secret may have a trailing newline.
         let token = token.map(|token| token.trim().to_owned());
         Self { token, json, ..Self::reach(base, authorities, Duration::from_secs(600)) }
     }
 
-    /// Without a token, for short looks: gives up after `patience`.
+    /// A client without a token for quick queries, with timeout `patience`.
     #[must_use]
     pub(crate) fn with_patience(base: &str, patience: Duration) -> Self {
         Self::reach(base, None, patience)
@@ -62,7 +62,7 @@ impl Client {
             .http_status_as_error(false)
             .timeout_connect(Some(patience.min(Duration::from_secs(5))))
             .timeout_global(Some(patience))
-            // A proxy of the environment is for web sites: it would be handed the token and the tables.
+            // Ignore proxies from the environment, which would see the token and the tables.
             .proxy(None);
         let config =
             if base.starts_with("https:") { config.tls_config(trust::config(authorities)) } else { config }.build();
@@ -82,10 +82,10 @@ impl Client {
         self.read(request.call())
     }
 
-    /// Reads a resource that is text, and one of the headers beside it; empty if that is not there.
+    /// Reads a text resource and one response header, which is empty if absent.
     ///
     /// # Errors
-    /// The node cannot be reached or refuses.
+    /// The node is unreachable or rejects the request.
     pub(crate) fn get_text(&self, path: &str, header: &str) -> anyhow::Result<(String, String)> {
         let mut request = self.agent.get(self.url(path));
         if let Some(token) = &self.token {
@@ -115,9 +115,9 @@ impl Client {
         let text = body.to_string();
         let mut request = request.header("content-type", "application/json");
         if text.len() >= LARGE {
-            // What the node refuses by its length alone need not be sent.
+            // Avoid sending a body that the node rejects by its length alone.
             request = request.header("expect", "100-continue");
-            // Nor is the answer to a long one given up before the node gives it up.
+            // For a large body, do not time out before the node does.
             request = request.config().timeout_global(Some(UPLOAD)).build();
         }
         self.read(request.send(text))
@@ -137,10 +137,10 @@ impl Client {
         if response.status().is_success() { Ok(()) } else { Err(refusal(response.status().as_u16(), &text)) }
     }
 
-    /// Reads a resource that may be large, piece by piece.
+    /// Streams a potentially large resource.
     ///
     /// # Errors
-    /// The node cannot be reached or refuses.
+    /// The node is unreachable or rejects the request.
     pub(crate) fn download(&self, path: &str) -> anyhow::Result<impl std::io::Read + use<>> {
         let mut request = self.agent.get(self.url(path));
         if let Some(token) = &self.token {
@@ -155,10 +155,10 @@ impl Client {
         Ok(response.into_body().into_with_config().limit(u64::MAX).reader())
     }
 
-    /// Sends a file of this type with POST as it is read; a refusal that needs no look into it comes before it is sent.
+    /// Streams a file of this content type with POST. A rejection based on the headers arrives before the body is sent.
     ///
     /// # Errors
-    /// The file cannot be read, the node cannot be reached or refuses.
+    /// The file cannot be read, or the node is unreachable or rejects the request.
     pub(crate) fn upload(&self, path: &str, kind: &str, mut file: impl std::io::Read) -> anyhow::Result<Value> {
         let request = self.agent.post(self.url(path)).header("content-type", kind).header("expect", "100-continue");
         let request = match &self.token {
@@ -188,7 +188,7 @@ impl Client {
     }
 }
 
-/// A node's answer that is no success, a line for each problem.
+/// An error response from a node, one line per problem.
 #[derive(Debug)]
 struct Refused {
     status: u16,
@@ -203,17 +203,17 @@ impl std::fmt::Display for Refused {
 
 impl std::error::Error for Refused {}
 
-/// Whether a node said that it could not, as without a quorum, and not that the input was wrong.
+/// Whether the error is a 5xx, such as no quorum, rather than invalid input.
 pub(crate) fn is_fault_of_node(error: &anyhow::Error) -> bool {
     error.chain().filter_map(|cause| cause.downcast_ref::<Refused>()).any(|refused| refused.status >= 500)
 }
 
-/// Whether a node said that there is no such thing.
+/// Whether the error is a 404.
 pub(crate) fn is_unknown(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == 404)
 }
 
-/// What the node said was wrong: `error`, `where` and `mend` of its JSON.
+/// Builds an error from the `error`, `where` and `mend` fields of a JSON response.
 fn refusal(status: u16, text: &str) -> anyhow::Error {
     let text = match serde_json::from_str::<Value>(text) {
         Ok(value) => {
@@ -222,7 +222,7 @@ fn refusal(status: u16, text: &str) -> anyhow::Error {
         }
         Err(_) => format!("the node answered {status}"),
     };
-    // The node says it to programs.
+    // The node's message is worded for API clients, so add a CLI hint.
     let text = if status == 401 { format!("{text}; pass a token with --token or TANDEM_TOKEN") } else { text };
     Refused { status, text }.into()
 }
@@ -242,7 +242,7 @@ fn problem(value: &Value) -> String {
     line
 }
 
-/// Writes a query value (RFC 3986 §2.1).
+/// Percent-encodes a query value (RFC 3986 §2.1).
 #[must_use]
 pub(crate) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
@@ -273,7 +273,7 @@ pub(crate) fn rows(value: Value, name: &str) -> anyhow::Result<Vec<Value>> {
     }
 }
 
-/// Who asks, as the history of the tables shows it.
+/// The author name for the revision history.
 pub(crate) fn who() -> String {
     // Cron and containers set one of them, if any.
     let named =

@@ -1,4 +1,5 @@
-//! node.toml: what is true of one machine. Read and checked whole before a port is bound; unknown keys are refused.
+//! node.toml: the configuration of one machine. It is fully validated before any port is bound, and unknown keys are
+//! rejected.
 
 mod clashes;
 mod cluster;
@@ -39,7 +40,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use toml::de::DeTable;
 
-/// The most bytes of a node.toml: whatever is larger was named by mistake.
+/// Maximum size of node.toml. A larger file was given by mistake.
 const MOST: u64 = 1 << 20;
 
 /// The whole file.
@@ -65,34 +66,34 @@ pub(crate) struct Config {
     pub otlp: Option<Otlp>,
 }
 
-/// What is wrong with a file, where, and how to mend it.
+/// A configuration error with its location and a hint.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Problem {
     /// The file.
     pub path: PathBuf,
     /// The line, if one is to blame.
     pub line: Option<usize>,
-    /// What is wrong, and how to mend it.
+    /// The error and a hint.
     pub what: String,
-    /// What else is wrong with it.
+    /// Further errors in the file.
     pub more: Vec<Self>,
 }
 
 impl Problem {
-    /// Of one key, written `section.key`.
+    /// An error for one key, written `section.key`.
     fn of_key(path: &Path, text: &str, key: &str, what: &str) -> Self {
         let (section, name) = key.rsplit_once('.').unwrap_or((key, ""));
         let what = format!("[{section}] {name}: {what}");
         Self { path: path.to_owned(), line: line_of_key(text, key), what, more: Vec::new() }
     }
 
-    /// What others have found wrong with the value of a key.
+    /// An error that another component found in a key's value.
     pub(crate) fn found(path: &Path, key: &str, what: String) -> Self {
         let line = read(path).ok().and_then(|text| line_of_key(&text, key));
         Self { path: path.to_owned(), line, what, more: Vec::new() }
     }
 
-    /// The first one, with the others.
+    /// Combines errors into one, ordered by line.
     fn first(mut all: Vec<Self>) -> Option<Self> {
         if all.is_empty() {
             return None;
@@ -124,10 +125,10 @@ impl Config {
         Self::parse(path, &read(path)?)
     }
 
-    /// Reads and checks text.
+    /// Parses and validates text.
     ///
     /// # Errors
-    /// Everything that is wrong with its sections; of a text that is no TOML the first line that is none.
+    /// All errors in its sections, or the first syntax error if it is not valid TOML.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, Problem> {
         let told = |(at, what): (usize, String)| Problem {
             path: path.to_owned(),
@@ -200,7 +201,7 @@ impl Config {
         all.chain(self.media.addresses()).collect()
     }
 
-    /// What the file asks for and cannot be done: said at start, never silently.
+    /// Startup warnings about settings that cannot take effect.
     #[must_use]
     pub(crate) fn not_yet(&self) -> Vec<String> {
         let has_certificate = self.sip.tls.table().is_some();
@@ -214,10 +215,10 @@ impl Config {
     }
 }
 
-/// The text of the file, however it was saved.
+/// Reads the file in any encoding.
 ///
 /// # Errors
-/// It cannot be read.
+/// The file cannot be read.
 pub(crate) fn read(path: &Path) -> Result<String, Problem> {
     toml_input::text(path, MOST).map_err(|what| Problem { path: path.to_owned(), line: None, what, more: Vec::new() })
 }
@@ -226,7 +227,7 @@ fn line_of(text: &str, offset: usize) -> usize {
     text.as_bytes().iter().take(offset).filter(|b| **b == b'\n').count() + 1
 }
 
-/// The line of `section.key`, for what is found after parsing.
+/// The line of `section.key`, for errors found after parsing.
 fn line_of_key(text: &str, path: &str) -> Option<usize> {
     let (section, key) = path.rsplit_once('.')?;
     let mut inside = false;

@@ -1,5 +1,5 @@
-//! `tandem demo`: three sites as three processes, tables applied at one of them, partners that call into all three with
-//! real audio, a live view, and a report that says whether everything held.
+//! `tandem demo`: runs three sites as three processes, applies tables at one, places calls with real audio through all
+//! three, and shows a live view and a pass/fail report.
 
 mod partners;
 mod promises;
@@ -35,11 +35,11 @@ const VICTIM: usize = 1;
 /// How often the view is drawn.
 const FRAME: Duration = Duration::from_millis(500);
 
-/// Runs it. Exit code 0 only if the sites became one switch and every call did what it was meant to, with clean audio
-/// and its record.
+/// Runs the demo. Exits with 0 only if the sites formed one cluster and every call had its expected outcome, clean
+/// audio and a CDR.
 ///
 /// # Errors
-/// A node does not start, for instance because a port is taken.
+/// A node fails to start, for example because a port is in use.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     told::listen()?;
     match show(arguments) {
@@ -92,7 +92,7 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(if held { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// The calls of everyday in a few lines; what counts is checked by the promises below them.
+/// Summarises the regular calls. The checks printed below decide the result.
 fn summary(report: &load::Report) -> Vec<String> {
     let load::Report { offered, answered, failed, elapsed_seconds, .. } = report;
     let refused = report.busy + report.cancelled + report.not_answered;
@@ -125,7 +125,7 @@ fn shown(promise: &Promise) -> String {
     format!("  {}  {}", if promise.held { "held  " } else { "BROKEN" }, promise.text)
 }
 
-/// The calls: those of everyday, and amid them more at once for the small carrier than it has channels.
+/// Places the regular calls and, midway, a burst that exceeds the small carrier's channels.
 fn perform(stage: &mut Stage, calls: u64, visible: Duration) -> anyhow::Result<Facts> {
     let began = Instant::now();
     let entrances = stage.entrances();
@@ -149,7 +149,7 @@ fn perform(stage: &mut Stage, calls: u64, visible: Duration) -> anyhow::Result<F
         view.draw(&Scene::of(&stage.names(), &answers, began.elapsed(), usual.snapshot(), burst, death.clone()));
     }
     view.close();
-    // The records of the calls that had ended there are still on its disk.
+    // Restart the killed node, since the CDRs of calls that ended there are still on its disk.
     let back = match stage.restart(VICTIM)? {
         Ok(back) => back,
         Err(missing) => anyhow::bail!("the site that was killed did not come back: {missing}"),

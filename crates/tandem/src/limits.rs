@@ -1,8 +1,8 @@
-//! What the binary needs of the system beside files and sockets: limits of the process, and signals.
+//! Process limits, signals and exit.
 
 #![allow(unsafe_code, reason = "getrlimit, setrlimit, kill and _exit have no safe wrapper among our dependencies")]
 
-/// Raises the soft limit of open files to the hard one; answers what it is then.
+/// Raises the soft limit of open files to the hard limit, and returns the resulting limit.
 pub(crate) fn raise_open_files() -> u64 {
     let mut limit = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
     // SAFETY: both calls read or write only the struct that they are given.
@@ -17,14 +17,14 @@ pub(crate) fn raise_open_files() -> u64 {
     limit.rlim_cur
 }
 
-/// Ends the process at once. exit(3) would let RocksDB wait for its threads, for ever where one of them still has a store open; what is
-/// stored outlives worse.
+/// Exits immediately. With exit(3), RocksDB would wait for its threads, forever if one still has a store open. The
+/// stored data is crash-safe.
 pub(crate) fn leave(code: u8) -> ! {
     // SAFETY: it takes no pointer, and nothing of this process runs after it.
     unsafe { libc::_exit(code.into()) }
 }
 
-/// Asks a process of ours to end in order (SIGTERM).
+/// Sends SIGTERM to one of our processes.
 pub(crate) fn terminate(pid: u32) {
     let Ok(pid) = libc::pid_t::try_from(pid) else { return };
     // SAFETY: kill takes no pointer; the process is a child of ours that has not been waited for.

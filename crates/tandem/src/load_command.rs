@@ -1,4 +1,4 @@
-//! `tandem load`: calls and audio at a rate, for benchmarks and acceptance tests of a deployment.
+//! `tandem load`: generates calls and audio at a given rate, for benchmarks and acceptance tests of a deployment.
 
 use crate::logging::say;
 use anyhow::bail;
@@ -81,10 +81,10 @@ enum Side {
     Callee,
 }
 
-/// Runs, prints the report, and exits with 1 unless every call did what it was meant to.
+/// Runs the load and prints the report. Exits with 1 unless every call had its expected outcome.
 ///
 /// # Errors
-/// The arguments contradict each other, or an address cannot be bound.
+/// The arguments conflict, or an address cannot be bound.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     crate::limits::raise_open_files();
     let options = options(arguments)?;

@@ -1,4 +1,4 @@
-//! Logs go to standard error; what a command answers goes to standard output.
+//! Logs go to standard error, and command output to standard output.
 
 mod by_line;
 mod writer;
@@ -23,11 +23,12 @@ pub(crate) enum Format {
     Json,
 }
 
-/// What is logged unless `TANDEM_LOG` says otherwise.
+/// The default for `TANDEM_LOG`.
 const USUAL: &str = "info";
 
-/// Libraries that say no more than this, unless they are named. ractor opens a span around every poll of every actor, which nothing here
-/// reads. openraft tells of a peer that is away several times a second; the mesh says so once. stun_types and rtc_dtls warn of whatever strangers send.
+/// Maximum log levels of libraries, unless they are named explicitly. ractor opens an unused span around every actor
+/// poll. openraft reports an unreachable peer several times per second, which the mesh logs once. stun_types and
+/// rtc_dtls warn about any packet from unknown senders.
 const LIBRARIES: [(&str, LevelFilter); 5] = [
     ("ractor", LevelFilter::WARN),
     ("hickory_resolver", LevelFilter::WARN),
@@ -36,10 +37,11 @@ const LIBRARIES: [(&str, LevelFilter); 5] = [
     ("rtc_dtls", LevelFilter::ERROR),
 ];
 
-/// How long the last word of a command may take.
+/// Timeout for writing a command's final message.
 const LAST_WORD: Duration = Duration::from_secs(5);
 
-/// Starts logging at `TANDEM_LOG`, or INFO, until what it answers is dropped. Numbers and addresses of calls appear at DEBUG only.
+/// Starts logging at `TANDEM_LOG`, or INFO, until the returned guard is dropped. Phone numbers and addresses of calls
+/// appear only at DEBUG.
 pub(crate) fn start(format: Format) -> Log {
     let (writer, log) = writer::start();
     let wanted = std::env::var("TANDEM_LOG").ok().filter(|wanted| !wanted.trim().is_empty());
@@ -56,7 +58,7 @@ pub(crate) fn start(format: Format) -> Log {
     log
 }
 
-/// The usual hook writes to standard error by itself, and waits there.
+/// Logs a panic. The default hook writes directly to standard error and may block.
 fn panicked(panic: &PanicHookInfo<'_>) {
     let thread = std::thread::current();
     let (thread, said) = (thread.name().unwrap_or_default(), panic.payload_as_str().unwrap_or_default());
@@ -70,7 +72,7 @@ fn panicked(panic: &PanicHookInfo<'_>) {
     }
 }
 
-/// Only a second start in one process can fail, and then the first one logs.
+/// Installs the subscriber. Only a second call in one process can fail, and then the first subscriber stays.
 fn install(subscriber: impl Subscriber + Send + Sync, by_line: bool) {
     if !by_line {
         return drop(subscriber.try_init());
@@ -80,8 +82,8 @@ fn install(subscriber: impl Subscriber + Send + Sync, by_line: bool) {
     }
 }
 
-/// What is logged, and whether the span of a call may be made for each line alone. The usual directives go by target and level; those that
-/// name spans or fields need a filter that looks at every span as it is entered and left, and so the spans.
+/// Builds the filter, and returns whether call spans may be created lazily per log line. That works for directives by
+/// target and level. Directives that name spans or fields need a filter that sees every span entered and exited.
 fn filter(wanted: &str) -> (Box<dyn Layer<Registry> + Send + Sync>, bool) {
     let directives = directives(wanted);
     match (directives.parse::<Targets>(), EnvFilter::try_new(&directives)) {
@@ -91,28 +93,29 @@ fn filter(wanted: &str) -> (Box<dyn Layer<Registry> + Send + Sync>, bool) {
     }
 }
 
-/// What is wanted, where a level that names nobody is for Tandem: of two directives for one library the later one counts.
+/// Prepends the library limits, so that a bare level applies to Tandem. Of two directives for one library, the later
+/// wins.
 fn directives(wanted: &str) -> String {
     let general = wanted.split(',').filter_map(|part| part.trim().parse::<LevelFilter>().ok()).next_back();
     let quieter = LIBRARIES.iter().filter(|(_, level)| general.is_some_and(|general| *level < general));
     quieter.map(|(library, level)| format!("{library}={level},")).collect::<String>() + wanted
 }
 
-/// One line on standard error. A reader that stands still does not keep the process from its end.
+/// Prints an error to standard error. A stalled reader cannot keep the process from exiting.
 pub(crate) fn complain(error: &anyhow::Error) {
     let lines: String = chain(error).lines().map(|line| format!("tandem: {}\n", printable(line))).collect();
     writer::within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), lines.as_bytes())));
 }
 
-/// Something to know that is neither an answer nor an error.
+/// Prints a note to standard error.
 pub(crate) fn remark(line: &str) {
     let line = format!("tandem: {}\n", printable(line));
     writer::within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
 }
 
-/// An error with its causes, from the outside in. Many say their cause themselves; it is not said twice.
+/// Formats an error with its causes, outermost first, skipping causes that a message already includes.
 fn chain(error: &anyhow::Error) -> String {
-    // What an actor says of its start is the library's; the cause within is ours.
+    // Skip the actor library's startup wrapper; the inner cause is ours.
     let is_ours = |(cause, _): &(String, String)| !cause.contains("panicked during startup");
     let plain = |cause: &(dyn std::error::Error + 'static)| {
         (cause.to_string(), cause.downcast_ref().map_or_else(|| cause.to_string(), why))
@@ -126,7 +129,7 @@ fn chain(error: &anyhow::Error) -> String {
     })
 }
 
-/// A line of an answer. A reader that has gone away is no error of ours.
+/// Prints a line of output, ignoring a closed pipe.
 pub(crate) fn say(line: &str) {
     say_styled(&printable(line));
 }

@@ -1,14 +1,14 @@
-//! What the machine of a node has left: the space of its disk, and the life of its certificates.
+//! Host metrics: free disk space and certificate expiry.
 
 use console::Sample;
 use parking_lot::Mutex;
 use std::path::{Path, PathBuf};
 use x509_parser::pem::Pem;
 
-/// See the module.
+/// The source of disk and certificate metrics.
 pub(crate) struct Machine {
     data_dir: PathBuf,
-    /// Each file, and when the first certificate in it ends.
+    /// Each file with its earliest certificate expiry.
     certificates: Mutex<Vec<(PathBuf, i64)>>,
 }
 
@@ -18,7 +18,7 @@ impl Machine {
         Self { data_dir: data_dir.to_owned(), certificates: Mutex::default() }
     }
 
-    /// The node has just read these files of certificates, and goes by them until it reads them again.
+    /// Records the expiry of certificate files that the node has just loaded and uses until the next reload.
     pub(crate) fn has_read(&self, files: &[PathBuf]) {
         for path in files {
             let ends = std::fs::read(path).ok().and_then(|pem| end_of(&pem));
@@ -28,12 +28,12 @@ impl Machine {
         }
     }
 
-    /// The figures of now. A disk that does not answer is left out.
+    /// The current samples. Disk metrics are omitted if they cannot be read.
     pub(crate) fn samples(&self) -> Vec<Sample> {
         let mut all = Vec::new();
         let path = self.data_dir.to_string_lossy();
         if let Ok(disk) = rustix::fs::statvfs(&self.data_dir) {
-            // What is kept back for root is not free to the node, and not part of what it can fill.
+            // Blocks reserved for root count neither as free nor towards the size.
             let (free, kept) = (disk.f_bavail, disk.f_bfree.saturating_sub(disk.f_bavail));
             let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize) as f64;
             let labels = [("path", &*path)];
@@ -48,7 +48,7 @@ impl Machine {
     }
 }
 
-/// When the first certificate of a PEM file ends, in seconds since 1970.
+/// The earliest certificate expiry in a PEM file, in Unix seconds.
 fn end_of(pem: &[u8]) -> Option<i64> {
     let blocks = Pem::iter_from_buffer(pem).filter_map(Result::ok);
     blocks.filter_map(|block| Some(block.parse_x509().ok()?.validity().not_after.timestamp())).min()

@@ -1,7 +1,7 @@
-//! The one binary: a node, its demo, its clients and the load generator.
+//! The `tandem` binary: node, demo, client commands and load generator.
 //!
-//! Exit codes: 0 done; 1 it ran and what it promised did not hold, or something stands in the way that may pass, such as a taken
-//! port; 2 wrong input, with one line on what, where and how to mend it.
+//! Exit codes: 0 success; 1 a check failed or a possibly transient error occurred, such as a port in use; 2 invalid
+//! input, with one line giving the error, its location and a hint.
 
 mod accounts;
 mod allocator;
@@ -24,7 +24,7 @@ mod workbook;
 
 use std::process::ExitCode;
 
-/// A call allocates from many threads and frees on others; glibc's arenas keep what it freed.
+/// Calls allocate and free on different threads, and glibc's arenas would retain the freed memory.
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
@@ -42,7 +42,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Says what went wrong; answers the exit code.
+/// Prints the error and returns the exit code.
 fn failed(error: &anyhow::Error) -> u8 {
     logging::complain(error);
     let passes = client::is_fault_of_node(error) || node_command::may_pass(error);

@@ -36,16 +36,16 @@ pub(crate) struct Arguments {
     log: logging::Format,
 }
 
-/// How long calls may take to clear when the process is told to end.
+/// How long calls may take to clear at shutdown.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// How long a node listens who still sends to the media ports of the process before it: three packets of the usual length.
+/// How long a starting node listens for stray RTP sent to the previous process's ports: three typical packet intervals.
 const STRAYS: Duration = Duration::from_millis(60);
 
-/// Runs until SIGTERM or Ctrl-C, and then until its calls are elsewhere or over, for `[node] drain_seconds` at the most. Exit code 1
-/// if the node gave up by itself.
+/// Runs until SIGTERM or Ctrl-C, then until its calls have moved or ended, for at most `[node] drain_seconds`. Exits
+/// with 1 if the node itself failed.
 ///
 /// # Errors
-/// The file is wrong, a port is taken, a store is broken, the cluster refuses the node.
+/// The file is invalid, a port is in use, a store is damaged, or the cluster rejects the node.
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let config = Config::load(&arguments.config)?;
     config.find_files(&arguments.config)?;
@@ -56,23 +56,23 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         return check(&arguments.config, &config, &warnings);
     }
     allocator::keep_huge_pages();
-    // Dropped last: what the end of everything else has to say is written as well.
+    // Dropped last, so that all shutdown messages are written.
     let log = logging::start(arguments.log);
     warnings.iter().for_each(|line| tracing::warn!("{line}"));
     check_files(&config);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("tandem").build()?;
     let ended = runtime.block_on(serve(&arguments.config, &config, http));
-    // A thread that waits for a disk or a network keeps nobody.
+    // A thread blocked on disk or network must not delay the exit.
     runtime.shutdown_timeout(PATIENCE);
     drop(log);
     limits::leave(ended.unwrap_or_else(|error| crate::failed(&error)))
 }
 
-/// What a node starts with all the same, though its operator can hardly mean it.
+/// Warnings about settings that are valid but probably unintended.
 fn warnings(path: &Path, config: &Config) -> Vec<String> {
     let mut all: Vec<String> = config.not_yet().iter().map(|line| format!("{}: {line}", path.display())).collect();
     all.extend(config.doubts(path).iter().map(ToString::to_string));
-    // Behind one public address there is one place: see [`relay::Options::advertise`].
+    // Only one local address can be used behind one public address; see [`relay::Options::advertise`].
     let unused = media(config).unused().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if !unused.is_empty() {
         let why = "the same address would be advertised for all; give `advertise` one for each";
@@ -81,7 +81,7 @@ fn warnings(path: &Path, config: &Config) -> Vec<String> {
     all
 }
 
-/// Finds what a start would, and ends as it would. Nothing is bound or written.
+/// Performs the startup checks with the same exit code, without binding or writing anything.
 fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<ExitCode> {
     // Reads the certificates as well.
     let mesh = options(config).with_context(|| path.display().to_string())?.mesh;
@@ -115,7 +115,7 @@ pub(crate) fn tokens(config: &Config) -> Vec<console::Token> {
     config.http.tokens.iter().map(token).collect()
 }
 
-/// A relay without descriptors refuses calls long after the start, so it is said now.
+/// Warns at startup about a low descriptor limit, which would otherwise show only later as rejected calls.
 fn check_files(config: &Config) {
     let allowed = limits::raise_open_files();
     let needed = media(config).descriptors() + 1_000;
@@ -206,7 +206,7 @@ fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, me
     })
 }
 
-/// The recorder of metrics; one that counts nothing where `TANDEM_METRICS` is `off`, as the benchmark wants it.
+/// The metrics recorder; a no-op one if `TANDEM_METRICS` is `off`, as in the benchmark.
 fn recorder(node: &str, site: &str) -> anyhow::Result<Recorder> {
     if std::env::var("TANDEM_METRICS").is_ok_and(|wanted| wanted == "off") {
         tracing::warn!("TANDEM_METRICS=off: this node records no metrics, so its alerts do not work");
@@ -216,12 +216,13 @@ fn recorder(node: &str, site: &str) -> anyhow::Result<Recorder> {
 }
 
 async fn serve(file: &Path, config: &Config, http: console::Options) -> anyhow::Result<u8> {
-    // First of all: as process 1 of a container, this one gets no signal for which it has no handler (pid_namespaces(7)).
+    // Install handlers first: as PID 1 in a container, the process gets no signal that it has no handler for
+    // (pid_namespaces(7)).
     let (mut signals, hangup) = (Signals::new()?, Hangup::new()?);
     let recorder = recorder(&config.node.name, &config.node.site)?;
     let (listener, options) = (Listener::bind(&http).await?, options(config)?);
     let machine = Arc::new(Machine::new(&config.node.data_dir));
-    // Also while the node waits for its cluster: it may wait because its certificate has ended.
+    // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
     let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
     let renewing = tokio::spawn(renewal.run(hangup));
@@ -258,7 +259,7 @@ async fn serve(file: &Path, config: &Config, http: console::Options) -> anyhow::
     Ok(0)
 }
 
-/// Returns when the node is to be stopped: its calls are elsewhere or over, or have had their time. Something, if it gave up by itself.
+/// Waits for a signal, then for the drain to finish or time out. Returns `Some` if the node itself failed.
 async fn until_told(node: &mut Node, signals: &mut Signals, drain_seconds: &AtomicU32) -> Option<anyhow::Result<u8>> {
     tokio::select! {
         why = node.failed() => return Some(gave_up(why)),
@@ -279,9 +280,8 @@ async fn until_told(node: &mut Node, signals: &mut Signals, drain_seconds: &Atom
     None
 }
 
-/// Whether what keeps a node from starting may be gone at the next try, though nothing of its file changes: a process that still
-/// holds the port or the folder, an address or a disk that is not there yet, a clock that is not set, a certificate
-/// that somebody is about to replace.
+/// Whether a startup error may be transient: another process still holds the port or directory, an address or disk is
+/// not there yet, the clock is not set, or a certificate is about to be replaced.
 pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
     let of_node = |cause: &(dyn std::error::Error + 'static)| {
         cause.is::<switch::Error>() || cause.is::<mesh::Error>() || cause.is::<console::Error>()
@@ -305,7 +305,8 @@ fn passes(error: &std::io::Error) -> bool {
     busy || away || full || error.raw_os_error().is_some_and(|code| code == libc::EMFILE || code == libc::ENFILE)
 }
 
-/// The node ended by itself: the exit code. A reason ends the process as wrong input does, for starting it anew would change nothing.
+/// The exit code after the node stopped by itself. A specific error exits like invalid input, since a restart would not
+/// help.
 fn gave_up(why: Option<switch::Error>) -> anyhow::Result<u8> {
     if let Some(error) = why {
         return Err(error).context("the node cannot become an active member of the cluster");
@@ -314,7 +315,7 @@ fn gave_up(why: Option<switch::Error>) -> anyhow::Result<u8> {
     Ok(1)
 }
 
-/// What tells the process to end: SIGTERM, or Ctrl-C.
+/// The shutdown signals: SIGTERM and Ctrl-C.
 struct Signals {
     terminate: Signal,
     interrupt: Signal,

@@ -1,6 +1,6 @@
-//! What a running node takes from its files again: certificates as soon as they are new, node.toml when it is told to (SIGHUP).
+//! Runtime reload: certificates when their files change, and node.toml on SIGHUP.
 //!
-//! Nothing is taken of a file that is wrong, and nothing of the node stops for one that is right. What only a start can change is named.
+//! An invalid file is ignored entirely, and a valid one interrupts nothing. Changes that need a restart are logged.
 
 use crate::config::{self, Config, Problem};
 use crate::limits;
@@ -15,17 +15,18 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use toml::{Table, Value};
 
-/// Certificates are looked at this often. New ones are taken when they look the same twice, for a key is written after its certificate.
+/// Certificate polling interval. New files are loaded once unchanged for two polls, because a key is written after its
+/// certificate.
 const LOOK: Duration = Duration::from_secs(5);
-/// How long the end of a terminal takes to be seen.
+/// Delay until a closed terminal is detectable.
 const LAST_LIGHT: Duration = Duration::from_millis(200);
-/// Keys of node.toml that a running node takes.
+/// Keys of node.toml that can be reloaded.
 const TAKEN: [&str; 2] = ["http.tokens", "node.drain_seconds"];
 
-/// See the module.
+/// Reloads certificates and node.toml.
 pub(crate) struct Renewal {
     path: PathBuf,
-    /// node.toml as the node goes by it.
+    /// The node.toml values in effect.
     table: Table,
     access: console::Access,
     certificates: Vec<Certificates>,
@@ -33,21 +34,22 @@ pub(crate) struct Renewal {
     drain_seconds: Arc<AtomicU32>,
 }
 
-/// Files that belong together, and how they are taken.
+/// A set of related certificate files, and the function that reloads them.
 struct Certificates {
     /// Those that hold certificates first, the key last.
     files: Vec<PathBuf>,
-    /// Authorities of others, which are read with them. Of a bundle like the system's some have always ended, and nobody here can renew one.
+    /// Peers' CA files, loaded with them. Their expiry is not reported: bundles always contain expired CAs, which the
+    /// operator cannot renew.
     partners: Vec<PathBuf>,
     renew: Box<dyn Fn() -> anyhow::Result<()> + Send>,
-    /// As they were when they were taken, and at the last look.
+    /// File stamps at the last load and at the last poll.
     taken: Marks,
     seen: Marks,
-    /// What was wrong with them, as it was told.
+    /// The last error logged.
     told: Option<String>,
 }
 
-/// What tells a file from the one that was there before: when it was written, its length, and which file it is.
+/// Per-file stamps for change detection: modification time, size and inode.
 type Marks = Vec<Option<(i64, i64, u64, u64)>>;
 
 impl Certificates {
@@ -61,12 +63,13 @@ impl Certificates {
         Self { files, partners, renew: Box::new(renew), taken: seen.clone(), seen, told: None }
     }
 
-    /// Has it told when they end.
+    /// Updates the expiry metrics.
     fn tell(&self, machine: &Machine) {
         machine.has_read(&self.files);
     }
 
-    /// Takes them if they are new. `whole`: whoever has written them says that he is done. Answers whether they were taken.
+    /// Reloads the files if they have changed, and returns whether it did. `whole` means that the operator has
+    /// signalled that they are complete.
     fn look(&mut self, whole: bool) -> bool {
         let now = marks(self.files.iter().chain(&self.partners));
         let rests = std::mem::replace(&mut self.seen, now.clone()) == now;
@@ -131,7 +134,7 @@ impl Renewal {
         Ok(Self { path: path.to_owned(), table, access, certificates, machine, drain_seconds })
     }
 
-    /// `[node] drain_seconds`, as it is at the moment.
+    /// The current `[node] drain_seconds`.
     pub(crate) fn drain_seconds(&self) -> Arc<AtomicU32> {
         Arc::clone(&self.drain_seconds)
     }
@@ -151,7 +154,7 @@ impl Renewal {
                     return limits::terminate(std::process::id());
                 }
             }
-            // Files may be on a disk that hangs.
+            // Reading files may block on a stalled disk.
             let looking = tokio::task::spawn_blocking(move || {
                 if is_told {
                     self.read_again();
@@ -161,7 +164,7 @@ impl Renewal {
             });
             match looking.await {
                 Ok(renewal) => self = renewal,
-                // The process ends.
+                // The process is exiting.
                 Err(error) if error.is_cancelled() => return,
                 Err(error) => {
                     return tracing::error!(%error, "the certificate watcher stopped; changed certificates are no longer loaded");
@@ -178,7 +181,7 @@ impl Renewal {
         }
     }
 
-    /// Takes what node.toml has new, or says what is wrong with it.
+    /// Reloads node.toml, or logs its errors.
     fn read_again(&mut self) {
         let read = config::read(&self.path).and_then(|text| Ok((Config::parse(&self.path, &text)?, text)));
         let (config, text) = match read {
@@ -198,7 +201,7 @@ impl Renewal {
     }
 }
 
-/// Takes from a new node.toml what a running node can take. Answers the keys that were taken, and those that wait for a start.
+/// Applies the reloadable keys of a new node.toml. Returns the keys applied and those that need a restart.
 fn take(table: &mut Table, new: &Table) -> (Vec<String>, Vec<String>) {
     let (mut taken, mut left) = (Vec::new(), Vec::new());
     let sections = table.keys().chain(new.keys().filter(|name| !table.contains_key(*name)));
@@ -225,18 +228,18 @@ fn take(table: &mut Table, new: &Table) -> (Vec<String>, Vec<String>) {
     (taken, left)
 }
 
-/// The signal that tells a node to read its file again.
+/// The reload signal, SIGHUP.
 pub(crate) struct Hangup {
     signal: Signal,
-    /// A terminal that is closed tells its programs by the same signal, and they end, unless they were started to outlive it (nohup(1)).
+    /// Closing a terminal also sends SIGHUP. The node then exits, unless it was started with nohup(1).
     had_terminal: bool,
 }
 
 impl Hangup {
-    /// From now on the signal does not end the process by itself.
+    /// Installs the handler, so that SIGHUP no longer terminates the process.
     ///
     /// # Errors
-    /// What the system said.
+    /// The handler cannot be installed.
     pub(crate) fn new() -> std::io::Result<Self> {
         let had_terminal = has_terminal() && !is_ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
         Ok(Self { signal: signal(SignalKind::hangup())?, had_terminal })
@@ -249,7 +252,7 @@ fn is_ignored(status: &str) -> bool {
     mask.and_then(|mask| u64::from_str_radix(mask, 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }
 
-/// Whether somebody may sit before it.
+/// Whether the process has a controlling terminal.
 fn has_terminal() -> bool {
     fs::File::open("/dev/tty").is_ok()
 }

@@ -1,5 +1,4 @@
-//! What the console asks of everything alive, answered for the whole cluster: from this node, and from all others that
-//! answer. Nothing here decides anything of a call.
+//! The API's backend for live state, aggregated from this node and all others that respond. It makes no call decisions.
 
 mod cluster;
 mod explain;
@@ -32,7 +31,7 @@ use switch::Node;
 use switch::Parts;
 use tokio::time::Instant;
 
-/// The live side of the cluster, as this node finds it.
+/// The cluster's live state, as seen from this node.
 pub(crate) struct Board {
     parts: Arc<Parts>,
     local: Arc<Local>,
@@ -41,14 +40,14 @@ pub(crate) struct Board {
 }
 
 impl Board {
-    /// Of a running node, which from now on answers others as well.
+    /// Creates the backend for a running node, which from now on also answers other nodes' queries.
     pub(crate) fn new(node: &Node, machine: Arc<Machine>) -> Self {
         let (parts, local) = (Arc::clone(node.parts()), Arc::new(Local::new(node)));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
         Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine }
     }
 
-    /// The same where each node is asked something else.
+    /// Like `gather`, but with a separate query per node, and results keyed by node name.
     async fn gather_by_name<T>(
         &self,
         limit: usize,
@@ -62,7 +61,7 @@ impl Board {
         Ok(Heard { told: told.into_iter().map(|(node, page)| (name(node), page)).collect(), missing })
     }
 
-    /// Pages of this node, first, and of all others.
+    /// Collects pages from all nodes, this node's first.
     async fn gather<T>(
         &self,
         limit: usize,
@@ -99,7 +98,7 @@ impl Board {
             read(told).ok_or_else(|| "sent an unexpected response".to_owned())
         };
         let own_question = |after, limit| question(&self.local.name, after, limit);
-        // This node needs no patience with itself.
+        // Local queries need no timeout.
         let patient = Instant::now() + Duration::from_secs(3600);
         match pages(limit, patient, own_question, here).await {
             (page, None) => Ok(page),
@@ -107,14 +106,14 @@ impl Board {
         }
     }
 
-    /// Nodes that are missing, each with its number.
+    /// Pairs unresponsive nodes with their IDs.
     fn numbered(&self, missing: Vec<api::Missing>) -> Vec<(NodeId, api::Missing)> {
         let replicated = self.parts.cluster.replicated();
         let number = |one: &api::Missing| replicated.member_named(&one.node).map(|member| member.id);
         missing.into_iter().filter_map(|one| Some((number(&one)?, one))).collect()
     }
 
-    /// The call is at no node that answers.
+    /// Handles a call that no responding node has.
     fn not_found(&self, id: &str, silent: Vec<(NodeId, api::Missing)>) -> Result<(), Problem> {
         let Some(name) = parse(id) else { return Ok(()) };
         let replicated = self.parts.cluster.replicated();
@@ -123,7 +122,7 @@ impl Board {
     }
 }
 
-/// That nobody has a call is certain only if those that could have it answer.
+/// "Not found" is certain only if every node that could have the call responded.
 fn certain(id: &str, holders: &[NodeId], silent: Vec<(NodeId, api::Missing)>) -> Result<(), Problem> {
     match silent.into_iter().find(|(node, _)| holders.contains(node)) {
         Some((_, api::Missing { node, why, .. })) => {
@@ -191,7 +190,7 @@ impl ControlPlane for Board {
     fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>> {
         Box::pin(async move {
             let api::CallQuery { id, messages } = asked;
-            // A call that has moved is told in parts, by every node that has had it.
+            // A call that has moved has a part on every node that served it.
             let read = |told| if let Told::Call { call } = told { Some(call) } else { None };
             let question = Question::Call { id: id.clone(), messages };
             let (own, others) = tokio::join!(self.local.call(&id, messages), self.peers.ask(&question, read));
@@ -275,7 +274,7 @@ impl ControlPlane for Board {
     }
 }
 
-/// Gauges that nobody updates when they change: once a second.
+/// Updates, once per second, the gauges that are not updated on change.
 pub(crate) async fn publish(parts: Arc<Parts>) {
     let mut ticks = tokio::time::interval(Duration::from_secs(1));
     loop {

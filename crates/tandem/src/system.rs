@@ -1,8 +1,8 @@
-//! What the operating system refuses, in words that lead on.
+//! Actionable messages for operating system errors.
 
 use std::io::{Error, ErrorKind};
 
-/// Why it refuses, and what to do about it. Errors of our own say it themselves.
+/// Explains an OS error with a hint. Other errors keep their own message.
 pub(crate) fn why(error: &Error) -> String {
     let text = error.to_string();
     if error.raw_os_error().is_none() {
@@ -16,7 +16,7 @@ pub(crate) fn why(error: &Error) -> String {
         () if is(ErrorKind::NotADirectory) => "a part of the path is a file; correct it",
         () if is(ErrorKind::AddrInUse) => "another program listens there; stop it, or write another port",
         () if is(ErrorKind::AddrNotAvailable) => "this machine has no such address; write one that `ip address` shows",
-        // Without the number of the error, which says the same.
+        // Omit the redundant error number.
         () => text.split(" (os error").next().unwrap_or(&text),
     };
     known.to_owned()

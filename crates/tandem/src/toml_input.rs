@@ -1,5 +1,5 @@
-//! Files of TOML as editors save them: of any usual encoding and with the line ends of any system. Read piece by piece, so that whatever was
-//! named by mistake costs nothing.
+//! Reads TOML files in any common encoding and with any line endings. Files are streamed, so that naming a wrong file
+//! is cheap.
 
 use crate::system::why;
 use sheets::End;
@@ -22,10 +22,10 @@ pub(crate) fn text(path: &Path, most: u64) -> Result<String, String> {
     Ok(text)
 }
 
-/// Hands over the text of a file as it is read.
+/// Passes the file's text to `take` as it is read.
 ///
 /// # Errors
-/// As [`text`], or what the taker says: then nothing more is read.
+/// As [`text`], or the error from `take`, which stops the reading.
 pub(crate) fn each(path: &Path, most: u64, mut take: impl FnMut(&str) -> Result<(), String>) -> Result<(), String> {
     let size = std::fs::metadata(path).map_or(0, |file| if file.is_file() { file.len() } else { 0 });
     if size > most {

@@ -1,8 +1,8 @@
-//! `tandem top`: the cluster live on a terminal: its nodes, its trunks with what goes over them, and down to one trunk, its calls
-//! and the ladder of one of them.
+//! `tandem top`: a live terminal view of the cluster's nodes and trunks, with drill-down to a trunk, its calls and a
+//! call's SIP trace.
 //!
-//! It asks one node, which asks all others. What it shows follows from what that node said and from the keys ([`view`]); how it looks
-//! is [`draw`]; neither knows of a terminal or of HTTP.
+//! It queries one node, which queries the others. [`view`] derives the state from responses and keys, and [`draw`]
+//! renders it. Neither depends on the terminal or HTTP.
 
 mod ask;
 mod draw;
@@ -37,15 +37,15 @@ pub(crate) struct Arguments {
     reach: ClientArgs,
 }
 
-/// How soon a key is heard and an answer shown.
+/// Polling interval for keys and responses.
 const LOOK: Duration = Duration::from_millis(100);
-/// Between the two looks of a single frame, from which its rates follow.
+/// Interval between the two samples from which `--once` computes rates.
 const BETWEEN: Duration = Duration::from_secs(1);
 
 /// Runs until `q` is pressed.
 ///
 /// # Errors
-/// The node does not answer the first look, or standard output is no terminal.
+/// The first query fails, or standard output is not a terminal.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let client = arguments.reach.client();
     let mut view = View::default();
@@ -116,7 +116,7 @@ fn frame(view: &View, columns: u16) -> Vec<String> {
     let mut buffer = Buffer::empty(area);
     draw::draw(view, Instant::now(), area, &mut buffer);
     let mut lines = text(&buffer);
-    // Nobody presses a key here.
+    // Drop the key hints, which do not apply here.
     if view.is_well() {
         lines.pop();
     }

@@ -1,31 +1,31 @@
-//! Ends the process when its runtime stands still while the machine does not: what hangs is worth less than a node that its
-//! supervisor starts again, whose calls others have taken meanwhile.
+//! Aborts the process if its runtime stalls while the machine is running. A restart by the supervisor is better than a
+//! hung node, whose calls have been taken over anyway.
 //!
-//! It decides by its own thread's time, so a process that was stopped or a machine that stood still accuses nobody.
+//! It counts only time during which its own thread runs, so a stopped process or paused machine does not trigger it.
 
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// The runtime may stand still for so long. The others have given the node up long before, and no load makes it wait like this.
+/// Maximum stall. The other nodes have long given up on this one by then, and no load causes such a delay.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
-/// Looks in this time.
+/// Number of checks within [`LIMIT`].
 const LOOKS: u32 = 40;
-/// What is last said may take so long.
+/// Timeout for the final log message.
 const LAST_WORDS: Duration = Duration::from_secs(2);
 
-/// How the runtime shows that it goes on: a task of it moves this several times in each look.
+/// A heartbeat counter that a runtime task increments several times per check.
 #[derive(Clone, Default)]
 struct Beat(Arc<AtomicU64>);
 
-/// What one look after the other comes to.
+/// The watchdog's state between checks.
 struct Watch {
     limit: Duration,
     seen: u64,
-    /// When the thread last looked.
+    /// The time of the last check.
     looked: Instant,
-    /// For how long the beat has not moved, as far as this thread was awake.
+    /// How long the heartbeat has not advanced while this thread was running.
     still: Duration,
 }
 
@@ -38,7 +38,8 @@ impl Watch {
         self.limit / LOOKS
     }
 
-    /// Whether the beat has stood still for too long. A look that comes late counts as one: this thread slept as well.
+    /// Whether the heartbeat has stalled for too long. The time added by a late check is capped, since this thread was
+    /// paused too.
     fn is_over(&mut self, now: Instant, beat: u64) -> bool {
         let since = now.saturating_duration_since(self.looked).min(self.pause() * 2);
         self.looked = now;
@@ -62,7 +63,7 @@ pub(crate) fn start() -> std::io::Result<()> {
             );
             crate::logging::flush();
         });
-        // Whatever holds everything else up may hold the log up as well.
+        // The cause of the stall may block the log too.
         let deadline = Instant::now() + LAST_WORDS;
         while !said.is_finished() && Instant::now() < deadline {
             std::thread::sleep(LAST_WORDS / 100);
@@ -84,7 +85,7 @@ fn watch(limit: Duration, end: impl FnOnce() + Send + 'static) -> std::io::Resul
     std::thread::Builder::new().name("watchdog".into()).spawn(move || {
         loop {
             std::thread::sleep(pause);
-            // A runtime that has ended has dropped its tasks, and nobody is left to be watched.
+            // The runtime has shut down and dropped the heartbeat task.
             if Arc::strong_count(&beat.0) == 1 {
                 return;
             }

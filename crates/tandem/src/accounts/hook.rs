@@ -1,4 +1,4 @@
-//! The web hook of an account: one POST to the address that the operator has set, and nowhere else.
+//! An account's webhook: one POST, only to the URL that the operator configured.
 
 use crate::client::trusted;
 use console::show_time;
@@ -8,10 +8,10 @@ use model::Account;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How long whoever is told may take.
+/// The webhook timeout.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// What is told.
+/// The webhook payload.
 pub(super) fn body(account: &Account, balance: Money, below: Money) -> Value {
     json!({
         "event": "balance_below",
@@ -23,10 +23,10 @@ pub(super) fn body(account: &Account, balance: Money, below: Money) -> Value {
     })
 }
 
-/// Sends it. A redirection is not followed: where it leads nobody has allowed.
+/// Posts the payload. Redirects are not followed, since the operator has not approved their targets.
 ///
 /// # Errors
-/// Whoever is there does not take it, or nobody is.
+/// The endpoint is unreachable or rejects the request.
 pub(super) async fn post(url: &str, body: Value) -> Result<(), String> {
     let url = url.to_owned();
     let sent = tokio::task::spawn_blocking(move || {

@@ -1,10 +1,11 @@
-//! The reference has every command with its options, their defaults and their meaning, and no page has one that is not there.
+//! Checks that the reference lists every command with its options, defaults and help, and that no page mentions a
+//! nonexistent one.
 
 use super::Cli;
 use clap::{Arg, ArgAction, Command, CommandFactory as _};
 use std::path::{Path, PathBuf};
 
-/// Those of every command that asks a node, which the page has once.
+/// Options common to all client commands, which the page lists once.
 const REACH: [&str; 4] = ["node", "token", "ca", "json"];
 
 /// A row of the page.
@@ -25,7 +26,7 @@ fn row(arg: &Arg) -> String {
     format!("| {short}{name} | {default} | {} |", arg.get_help().map(ToString::to_string).unwrap_or_default())
 }
 
-/// Each command that does something, with its rows.
+/// Collects each runnable command with its table rows.
 fn commands(path: &str, command: &Command, found: &mut Vec<(String, Vec<String>)>) {
     for inner in command.get_subcommands() {
         commands(&format!("{path} {}", inner.get_name()), inner, found);
@@ -58,7 +59,7 @@ fn every_command_is_in_the_reference() {
     assert_eq!(rows("Options of commands that ask a node").expect("the heading"), reach);
 }
 
-/// Every page below a folder; what is built or hidden has none.
+/// All Markdown pages under a directory, skipping hidden and build directories.
 fn pages(folder: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(folder).expect("readable").map(|entry| entry.expect("readable").path());
     let (folders, files): (Vec<_>, Vec<_>) = entries.partition(|path| path.is_dir());
@@ -72,7 +73,7 @@ fn pages(folder: &Path) -> Vec<PathBuf> {
     found
 }
 
-/// The first word of a command that `tandem` does not know. What is to be filled in stands in capitals.
+/// The first word of a command line that `tandem` does not know. Upper-case words are placeholders.
 fn unknown(line: &str) -> Option<&str> {
     let root = Cli::command();
     let mut path = vec![&root];

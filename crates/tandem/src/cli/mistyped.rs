@@ -1,4 +1,4 @@
-//! A command that was mistyped, told on one line: what is wrong, and how to mend it.
+//! Reports a command-line error on one line, with a hint.
 
 use super::Cli;
 use crate::logging::remark;
@@ -11,14 +11,14 @@ use std::num::{ParseFloatError, ParseIntError};
 /// The exit code of wrong input.
 const WRONG: u8 = 2;
 
-/// Shows the help that was asked for, or says what is wrong. Answers the exit code.
+/// Prints the requested help or the error. Returns the exit code.
 pub(crate) fn tell(error: &clap::Error) -> u8 {
     let is = |kind| error.kind() == kind;
     if is(ErrorKind::DisplayHelp)
         || is(ErrorKind::DisplayVersion)
         || is(ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
     {
-        // Whoever reads it may have gone.
+        // The output may be closed.
         let _ = error.print();
         return u8::try_from(error.exit_code()).unwrap_or(WRONG);
     }
@@ -26,7 +26,7 @@ pub(crate) fn tell(error: &clap::Error) -> u8 {
     WRONG
 }
 
-/// What is wrong with these words.
+/// The error message for these arguments.
 fn line(error: &clap::Error, words: &[String]) -> String {
     let (argument, value) = (text(error, ContextKind::InvalidArg), text(error, ContextKind::InvalidValue));
     let is = |kind| error.kind() == kind;
@@ -61,7 +61,7 @@ fn line(error: &clap::Error, words: &[String]) -> String {
     format!("{what}; {mend}")
 }
 
-/// What the type of a value wants.
+/// A hint about the expected value.
 fn wanted(error: &clap::Error) -> Option<String> {
     let source = error.source()?;
     Some(match () {
@@ -72,7 +72,7 @@ fn wanted(error: &clap::Error) -> Option<String> {
     })
 }
 
-/// A part of what clap knows, without its brackets.
+/// One context value of a clap error, without angle brackets.
 fn text(error: &clap::Error, kind: ContextKind) -> String {
     let text = match error.get(kind) {
         Some(ContextValue::String(text)) => text.clone(),
@@ -82,7 +82,7 @@ fn text(error: &clap::Error, kind: ContextKind) -> String {
     text.replace(['<', '>'], "")
 }
 
-/// The command whose help tells more.
+/// The subcommand whose help to refer to.
 fn command(words: &[String]) -> String {
     let root = Cli::command();
     let (mut at, mut path) = (&root, "tandem".to_owned());

@@ -1,4 +1,4 @@
-//! `tandem accounts`: what accounts have, and payments.
+//! `tandem accounts`: balances and payments.
 
 use super::lists::Most;
 use super::{Client, escape, rows, text_table, who};
@@ -74,7 +74,7 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Says in days what lasts for days.
+/// Formats how long the balance lasts, in hours or days.
 fn with_span(row: &mut Value) {
     let Some(hours) = row.get("lasts_hours").and_then(Value::as_u64) else { return };
     row["lasts"] = match hours {
@@ -84,10 +84,10 @@ fn with_span(row: &mut Value) {
     .into();
 }
 
-/// Books a payment, or lists those that are booked.
+/// Posts a payment or lists posted ones.
 ///
 /// # Errors
-/// The node cannot be reached or refuses: then nothing is booked.
+/// The node is unreachable or rejects the request. Nothing is posted then.
 pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
     match what {
         What::Pay(pay) => book(client, pay),

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use tables::backup::{Backup, Reader};
 
-/// What a backup is sent as.
+/// The content type of a backup.
 const KIND: &str = "application/x-tandem-backup";
 /// Bytes that are read at a time.
 const PIECE: usize = 256 << 10;
@@ -42,10 +42,10 @@ pub(crate) struct Restore {
     reach: ClientArgs,
 }
 
-/// Writes the file under another name, reads all of it once more as it came, and only then gives it its name.
+/// Downloads a backup to a temporary name, verifies it, and then renames it.
 ///
 /// # Errors
-/// The file is there already or cannot be written, the node cannot be reached or refuses, or what came was not whole.
+/// The file exists or cannot be written, the node is unreachable or rejects the request, or the download is incomplete.
 pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
     if file.exists() {
         bail!("{}: already exists; choose another file name", file.display());
@@ -71,7 +71,7 @@ pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
 fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
     let unwritable = || format!("{}: cannot be written", path.display());
     let mut from = client.download("backup")?;
-    // It holds secrets: nobody else may read it at any moment.
+    // The file contains secrets and must never be readable by others.
     let mut to = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
     let to = to.as_mut().map_err(|error| anyhow::anyhow!("{}: {error}", unwritable()))?;
     let (mut reader, mut piece) = (Reader::default(), vec![0; PIECE]);
@@ -118,7 +118,7 @@ pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A damaged file is told here, before anything is sent.
+/// Verifies the file before anything is sent.
 fn check(file: &Path) -> anyhow::Result<()> {
     let unreadable = || format!("{}: cannot be read", file.display());
     let mut from = File::open(file).with_context(unreadable)?;

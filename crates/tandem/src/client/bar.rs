@@ -1,5 +1,5 @@
-//! Progress of something long: a bar that is drawn over itself on a terminal, a line now and then elsewhere. Always on
-//! standard error, so that an answer on standard output can be piped.
+//! Progress display: a bar redrawn in place on a terminal, otherwise occasional lines. It always goes to standard
+//! error, so that standard output can be piped.
 
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
@@ -9,14 +9,14 @@ const WIDTH: usize = 30;
 /// How often a line is written where there is no terminal, beside one for each stage.
 const LINES: Duration = Duration::from_secs(5);
 
-/// How far it is.
+/// A progress update.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Step {
-    /// What is done now.
+    /// The current stage.
     pub stage: String,
-    /// Of this stage, 0 to 1; absent where nobody knows.
+    /// Progress of this stage from 0 to 1, if known.
     pub share: Option<f64>,
-    /// In words.
+    /// A textual description.
     pub detail: String,
 }
 
@@ -47,7 +47,7 @@ impl Bar {
         }
     }
 
-    /// Leaves the line to whoever writes next.
+    /// Clears the bar's line.
     pub(super) fn clear(&self) {
         if self.terminal {
             write("\r\x1b[2K");
@@ -55,7 +55,7 @@ impl Bar {
     }
 }
 
-/// A standard error that has gone away is no error of ours.
+/// Writes to standard error, ignoring failures.
 fn write(text: &str) {
     let mut error = std::io::stderr();
     let _ = error.write_all(text.as_bytes());
@@ -70,7 +70,7 @@ fn line(step: &Step, elapsed: Duration) -> String {
     format!("{:<9}{bar} {share}  {}  {:.0} s", step.stage, step.detail, elapsed.as_secs_f64())
 }
 
-/// With a mark between thousands.
+/// Formats a number with thousands separators.
 pub(super) fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut out = String::with_capacity(digits.len() + digits.len() / 3);

@@ -1,4 +1,4 @@
-//! `tandem cdr`: call records of closed files, or as they come.
+//! `tandem cdr`: lists CDRs from closed files, or follows new ones.
 
 use super::lists::below;
 use super::moment::moment;
@@ -99,10 +99,10 @@ const SHOWN_TO_CARRIER: [text_table::Column; 8] = [
     ("CURRENCY", "buy_currency"),
 ];
 
-/// Prints what is there; with `--follow`, what comes, each row once.
+/// Prints existing CDRs and, with `--follow`, new ones, each row once.
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// The node is unreachable or rejects the request.
 pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
@@ -135,7 +135,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     })
 }
 
-/// Gets page after page as far as they are wanted, and shows them. Answers with the last one, without its rows.
+/// Fetches and prints as many pages as requested. Returns the last response without its rows.
 fn each(
     arguments: &Arguments,
     get: impl Fn(Option<&str>) -> anyhow::Result<Value>,
@@ -152,7 +152,7 @@ fn each(
         if !(arguments.follow || arguments.all && more) {
             return Ok(answer);
         }
-        // More of the newest are older ones, which nobody has asked for.
+        // When listing the newest rows, `more` refers to older ones, which were not requested.
         let goes_on = (place.is_some() || arguments.since.is_some() || arguments.all) && more;
         let next = answer.get("next").and_then(Value::as_str);
         place =
@@ -163,7 +163,7 @@ fn each(
     }
 }
 
-/// What is not in the listing, and how to get it.
+/// Notes on what the listing omits and how to get it.
 fn rest(answer: &Value) -> Vec<String> {
     let mut lines = below(answer);
     if answer.get("more") == Some(&Value::Bool(true)) {
@@ -176,7 +176,7 @@ fn rest(answer: &Value) -> Vec<String> {
     lines
 }
 
-/// Rows as they stand in the files of nodes, below their header.
+/// Formats rows as in the nodes' CSV files.
 fn csv(columns: &[&str], rows: &[Value], with_header: bool) -> anyhow::Result<String> {
     let mut lines = csv::Writer::from_writer(Vec::new());
     if with_header {
@@ -190,7 +190,7 @@ fn csv(columns: &[&str], rows: &[Value], with_header: bool) -> anyhow::Result<St
     Ok(String::from_utf8(lines.into_inner()?)?)
 }
 
-/// What is asked for, for files that no node has.
+/// The query as a filter for collected files.
 fn filter(arguments: &Arguments, now: Wall) -> anyhow::Result<Filter> {
     let Arguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
     let time = |text: &str| {

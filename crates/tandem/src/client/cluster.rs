@@ -1,4 +1,4 @@
-//! `tandem cluster`: how the cluster stands, and who belongs to it.
+//! `tandem cluster`: status and membership.
 
 use super::{Client, escape, text_table};
 use crate::logging::say;
@@ -25,10 +25,10 @@ const COLUMNS: [text_table::Column; 12] = [
     ("ADDRESS", "address"),
 ];
 
-/// `tandem cluster status`. Exit code 1 if the tables take no change.
+/// `tandem cluster status`. Exits with 1 if there is no quorum.
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// The node is unreachable or rejects the request.
 pub(crate) fn status(client: &Client) -> anyhow::Result<ExitCode> {
     let answer = client.get("cluster")?;
     let cluster: api::Cluster = serde_json::from_value(answer.clone())?;
@@ -44,9 +44,9 @@ pub(crate) fn status(client: &Client) -> anyhow::Result<ExitCode> {
     Ok(code)
 }
 
-/// What is said above the table.
+/// The lines above the table.
 fn headline(cluster: &api::Cluster) -> Vec<String> {
-    // The beginning tells clusters apart; all of it is in the JSON.
+    // A prefix is enough to identify a cluster; the JSON has the full ID.
     let short: String = cluster.id.chars().take(8).collect();
     let id = if short.is_empty() { "no cluster yet".to_owned() } else { format!("cluster {short}") };
     let leader = cluster.leader.as_deref().map_or("nobody leads".to_owned(), |leader| format!("led by {leader}"));
@@ -72,7 +72,7 @@ fn headline(cluster: &api::Cluster) -> Vec<String> {
 }
 
 fn row(node: &api::Member, all: &[api::Member]) -> Value {
-    // A node of an earlier release tells none.
+    // Older nodes report no digest.
     let differs =
         |other: &api::Member| other.revision == node.revision && other.digest.is_some() && other.digest != node.digest;
     json!({
@@ -87,7 +87,7 @@ fn row(node: &api::Member, all: &[api::Member]) -> Value {
         "calls": node.calls,
         "registrations": node.registrations,
         "revision": node.revision.map(|revision| {
-            // Two sets of tables under one number are told apart by the begin of their digests.
+            // Diverged tables with the same revision are distinguished by a digest prefix.
             let digest = node.digest.iter().filter(|_| all.iter().any(differs)).flat_map(|digest| digest.chars());
             let digest: String = digest.take(6).collect();
             if digest.is_empty() { revision.to_string() } else { format!("{revision}:{digest}") }
@@ -137,10 +137,10 @@ pub(crate) struct Certs {
     out: PathBuf,
 }
 
-/// Writes the files; asks no node.
+/// Writes the certificate files without contacting a node.
 ///
 /// # Errors
-/// A name cannot stand in a certificate, a file is there already, the folder cannot be written.
+/// A name is invalid in a certificate, a file exists, or the directory is not writable.
 pub(crate) fn certs(arguments: &Certs, json: bool) -> anyhow::Result<ExitCode> {
     let subjects = arguments.nodes.iter().map(|node| subject(node)).collect::<anyhow::Result<Vec<Subject>>>()?;
     let written = certs::make(&arguments.out, &subjects)?;

@@ -1,4 +1,4 @@
-//! Call records whose files a collector has taken away from their nodes: `tandem cdr --files`.
+//! `tandem cdr --files`: reads CDR files that a collector has moved off their nodes.
 
 use anyhow::{Context as _, anyhow};
 use serde_json::{Value, json};
@@ -6,10 +6,10 @@ use std::path::Path;
 use switch::cdr::export;
 use switch::cdr::read::{self, Filter, Place};
 
-/// What a node would answer that had these files: the next rows behind a place, or those with which a listing begins.
+/// Emulates a node's response from these files: the rows after a cursor, or the first page.
 ///
 /// # Errors
-/// The folder or a file in it cannot be read.
+/// The directory or a file in it cannot be read.
 pub(super) fn answer(folder: &Path, filter: &Filter, place: Option<&str>) -> anyhow::Result<Value> {
     let unreadable = || format!("failed to search {}", folder.display());
     let from = match (place, &filter.since) {

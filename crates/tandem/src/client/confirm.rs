@@ -1,18 +1,18 @@
-//! A word before something is taken away: asked of whoever sits at a terminal, never of a script.
+//! Confirmation before destructive changes. Only interactive users are prompted, never scripts.
 
 use super::Client;
 use anyhow::bail;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 
-/// Whether somebody can be asked. `yes`: he has said it already.
+/// Whether to prompt the user. `yes` confirms in advance.
 pub(super) fn is_asked(client: &Client, yes: bool) -> bool {
     !yes && !client.json && io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Shows what goes, and goes on with a yes.
+/// Lists what will be removed and asks for confirmation.
 ///
 /// # Errors
-/// Anything else was answered: nothing has changed.
+/// The user did not confirm. Nothing has changed.
 pub(super) fn ask(losses: &[String]) -> anyhow::Result<()> {
     let mut to = io::stderr();
     writeln!(to, "This change takes away:")?;

@@ -1,11 +1,11 @@
-//! Why a node does not answer, and what to do about it.
+//! Explains connection errors and how to fix them.
 
 use std::io::ErrorKind;
 
-/// `seen` is what the HTTP client says; its words are those of sockets and certificates.
+/// Translates the HTTP client's socket or certificate error into advice.
 pub(super) fn why(base: &str, seen: &ureq::Error) -> String {
     let is_io = |kind: ErrorKind| matches!(seen, ureq::Error::Io(error) if error.kind() == kind);
-    // A handshake that fails comes as one of several errors, with the same cause in it.
+    // A failed handshake appears as several error variants with the same inner cause.
     let inner = format!("{seen:?}");
     let why = match () {
         () if is_io(ErrorKind::ConnectionRefused) => {

@@ -9,16 +9,17 @@ use serde_json::json;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-/// How often it is looked at.
+/// Polling interval.
 const LOOK: Duration = Duration::from_millis(300);
 /// How long an empty node is given to learn from all others how many of their calls depend on it.
 const COUNTING: Duration = Duration::from_secs(3);
 
-/// `tandem cluster drain NODE`: returns when no call and no shard is left on it, and says whether it can be stopped. With
-/// `until_unused` it also waits until no call of another node signals through it.
+/// `tandem cluster drain NODE`: returns when no call and no shard is left on it, and says whether it can be stopped.
+/// With `until_unused` it also waits until no call of another node signals through it.
 ///
 /// # Errors
-/// The node that is asked cannot be reached, there is no such node, no other one can take its calls, or it takes too long.
+/// The node that is asked cannot be reached, there is no such node, no other one can take its calls, or it takes too
+/// long.
 pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unused: bool) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
     let (began, mut bar, mut most, mut emptied) = (Instant::now(), Bar::new(), 0, None);

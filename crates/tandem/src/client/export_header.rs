@@ -1,20 +1,20 @@
-//! The line of an exported file that says which tables it was written from.
+//! The header line of an exported file, with the digest of the tables at export.
 
 use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-/// What the line begins with; then come the digits.
+/// The text before the digest.
 const BEGIN: &str = "# Exported from tables ";
 const REST: &str = ": by this line `tandem apply` sees what has changed since";
 const DIGITS: usize = 16;
 
-/// The line, if it is known what the tables hold.
+/// The header line, if the digest is known.
 pub(super) fn line(digest: &str) -> Option<String> {
     (digest.len() == DIGITS).then(|| format!("{BEGIN}{digest}{REST}"))
 }
 
-/// Where it stands in a file, and what it says.
+/// The position and value of the digest in a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Mark {
     file: PathBuf,
@@ -23,7 +23,7 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// That of a file, if it has one.
+    /// Finds a file's header line, if any.
     pub(super) fn of(file: &Path, text: &str) -> Option<Self> {
         let begin = if text.starts_with(BEGIN) { 0 } else { text.find(&format!("\n{BEGIN}"))? + 1 };
         let at = begin + BEGIN.len();
@@ -32,14 +32,14 @@ impl Mark {
         is_digest.then(|| Self { file: file.to_owned(), at: at + before_text(file), digest: digest.to_owned() })
     }
 
-    /// The file is as new as the tables now. Only the digits are written, where they stand.
+    /// Overwrites the digest in place, now that the file matches the tables.
     pub(super) fn renew(&self, digest: &str) {
         if digest.len() == DIGITS
             && let Err(error) = self.write(digest)
         {
             let file = self.file.display();
             let note = "still has the digest of the previous tables, so applying it again may be rejected";
-            // The answer itself is for whoever reads the other stream.
+            // Standard output is reserved for the result.
             let _ = writeln!(io::stderr(), "note: {file} {note}: {error}");
         }
     }
@@ -58,9 +58,9 @@ impl Mark {
     }
 }
 
-/// Bytes of a file that are no part of its text: some editors mark UTF-8 by three.
+/// The length of the file's UTF-8 BOM, if any.
 fn before_text(file: &Path) -> usize {
-    // To open a pipe again would wait for somebody who writes.
+    // Reopening a pipe would block until it has a writer.
     if !file.is_file() {
         return 0;
     }

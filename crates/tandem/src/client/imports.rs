@@ -1,4 +1,4 @@
-//! `tandem import`: files of rates, numbers, ported numbers and lines, with a bar that shows how far it is. All or nothing.
+//! `tandem import`: atomic import of rates, DIDs, ported numbers or SIP users, with a progress bar.
 
 use super::bar::{Bar, Step, grouped};
 use super::{Client, confirm, escape, text_table, who};
@@ -145,10 +145,10 @@ pub(crate) struct Source {
     reach: ClientArgs,
 }
 
-/// Sends the file and says what came of it.
+/// Uploads the file and prints the result.
 ///
 /// # Errors
-/// The file cannot be read, or the node refuses it: then nothing has changed.
+/// The file cannot be read or the node rejects it. Nothing has changed then.
 pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
     let id = new_id();
     let (path, source) = match import {
@@ -165,7 +165,7 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
             simulate,
             file,
         } => {
-            // A node of an older release does not know the word, and closes them.
+            // Omit the default: older nodes do not know the parameter, and always block deleted prefixes.
             let deleted = Some(deleted).filter(|deleted| *deleted != "closed");
             let own = [
                 ("deck", Some(deck)),
@@ -199,7 +199,7 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
         let would = send(&client, &path(&first, true, expect), "text/csv", &source.file, &first)?;
         if would.removed > 0 {
             confirm::ask(&[format!("{} rows that are not in the file", grouped(would.removed))])?;
-            // What was answered is what is done.
+            // Apply exactly what the user confirmed.
             expect = expect.or(Some(would.revision));
         }
     }
@@ -212,13 +212,13 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A name for an import that no other one has.
+/// A unique import ID.
 pub(super) fn new_id() -> String {
     let now = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     format!("{:x}-{:x}", std::process::id(), now.as_micros())
 }
 
-/// Parameters of one kind of import, those that were given.
+/// The query string for the type-specific parameters that were given.
 fn said_beside(own: &[(&str, Option<&String>)]) -> String {
     own.iter().filter_map(|(name, value)| Some(format!("{name}={}&", escape(value.as_ref()?)))).collect()
 }
@@ -231,7 +231,7 @@ fn query(source: &Source, id: &str, dry_run: bool, expect: Option<u64>) -> Strin
     let file = escape(&source.file.display().to_string());
     let (who, comment) = (escape(&who()), escape(&source.comment));
     let expect = expect.map_or_else(String::new, |expect| format!("&expect={expect}"));
-    // A node of an older release does not know the word.
+    // Older nodes do not know this parameter.
     let sheet = source.sheet.as_ref().map_or_else(String::new, |sheet| format!("&sheet={}", escape(sheet)));
     let (replace, columns) =
         (source.replace, repeated("column", &source.column) + &repeated("ignore_column", &source.ignore_column));
@@ -240,7 +240,7 @@ fn query(source: &Source, id: &str, dry_run: bool, expect: Option<u64>) -> Strin
     )
 }
 
-/// What is in the file, what it would have done to calls if that was asked for, and what has become of the tables.
+/// The output lines: file summary, simulation results if requested, and the effect on the tables.
 pub(super) fn said(answer: &Imported) -> Vec<String> {
     let Imported {
         revision,
@@ -284,7 +284,7 @@ pub(super) fn said(answer: &Imported) -> Vec<String> {
     lines
 }
 
-/// A file that counts what is read of it.
+/// A file reader that counts bytes.
 struct Counted<'a> {
     file: File,
     read: &'a AtomicU64,
@@ -298,7 +298,7 @@ impl Read for Counted<'_> {
     }
 }
 
-/// Sends on this thread; another one asks how far the node is, and draws.
+/// Uploads on this thread, while another polls the node and draws the progress bar.
 pub(super) fn send(client: &Client, path: &str, kind: &str, file: &Path, id: &str) -> anyhow::Result<Imported> {
     let open = || format!("{}: cannot be read", file.display());
     let opened = File::open(file).with_context(open)?;
@@ -326,14 +326,13 @@ pub(super) fn send(client: &Client, path: &str, kind: &str, file: &Path, id: &st
     Ok(serde_json::from_value(answer?)?)
 }
 
-/// What the node says of our import; nothing before it began.
+/// The node's status of our import; `None` before it starts.
 fn state(client: &Client, id: &str) -> Option<ImportState> {
     let imports: Imports = serde_json::from_value(client.get("imports").ok()?).ok()?;
     imports.imports.into_iter().find(|state| state.id == id)
 }
 
-/// While the file is read we know best how much of it is sent; then the node does. Nothing once it is over: the answer is
-/// on its way.
+/// Progress from the bytes sent during upload, then from the node's status. `None` once the import has finished.
 fn step(read: u64, whole: u64, state: Option<&ImportState>) -> Option<Step> {
     #[allow(clippy::cast_precision_loss, reason = "a share for the eye")]
     let share = |part: u64, whole: u64| (whole > 0).then(|| part as f64 / whole as f64);

@@ -1,4 +1,4 @@
-//! `tandem calls show`: one call with its ladder, drawn for a terminal, as JSON, or written as a capture.
+//! `tandem calls show`: a call's SIP trace as a ladder diagram, JSON or a pcap file.
 
 mod drawing;
 mod pcap;
@@ -60,10 +60,10 @@ pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// One call with its ladder, live or ended, as all nodes that had a part of it tell it; without the text of its messages.
+/// Fetches a live or ended call with its SIP trace, merged from all nodes involved, without message text.
 ///
 /// # Errors
-/// The node cannot be reached or refuses, or no node knows the call any more.
+/// The node is unreachable or rejects the request, or no node still has the call.
 pub(crate) fn fetch(client: &Client, id: &str) -> anyhow::Result<api::Call> {
     read(client.get(&resource(id))?)
 }

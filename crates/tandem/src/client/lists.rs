@@ -48,7 +48,7 @@ impl Most {
     }
 }
 
-/// Prints the listing `name` as JSON, or as a table of rows that `show` has made readable, with what is to be said below it.
+/// Prints a listing as JSON, or as a table of rows formatted by `show`, followed by any notes.
 fn list(
     client: &Client,
     path: &str,
@@ -70,7 +70,7 @@ fn list(
     Ok(ExitCode::SUCCESS)
 }
 
-/// What is not in a listing, and why.
+/// Notes on what a listing omits, and why.
 pub(super) fn below(answer: &Value) -> Vec<String> {
     let missing = answer.get("missing").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
     let named = missing.iter().map(|one| format!("{} ({})", cell(one.get("node")), cell(one.get("why"))));
@@ -128,8 +128,8 @@ fn end(client: &Client, id: &str) -> anyhow::Result<()> {
     client.delete(&format!("calls/{}", escape(id)))
 }
 
-/// Ends the calls of a trunk; what is to be said of that, and whether none may be left. One that cannot be ended, since the node that may have it
-/// is silent, keeps none of the others up.
+/// Hangs up all calls of a trunk. Returns the output lines and whether all calls were ended. A call whose node does not
+/// respond does not block the others.
 fn hangup_all(client: &Client, trunk: &str) -> anyhow::Result<(Vec<String>, bool)> {
     let (mut ended, mut after, mut missing) = (0, String::new(), BTreeSet::new());
     let (mut unsettled, mut first) = (0, None);
@@ -148,7 +148,7 @@ fn hangup_all(client: &Client, trunk: &str) -> anyhow::Result<(Vec<String>, bool
                     unsettled += 1;
                     first.get_or_insert(error);
                 }
-                // The others would hear the same.
+                // The other calls would fail the same way.
                 Err(error) => return Err(error),
             }
             after = format!("&after={}", escape(id));
@@ -183,7 +183,7 @@ pub(crate) fn trunks(client: &Client) -> anyhow::Result<ExitCode> {
     list(client, "trunks", &columns, "no trunk; apply a tables file", trunk_row)
 }
 
-/// Makes the lists within a trunk short: the nodes that use it, and each gateway with the sites that see it otherwise.
+/// Condenses a trunk's lists: the nodes that use it, and each gateway with the sites that see a different state.
 fn trunk_row(trunk: &mut Value) {
     let Ok(read) = serde_json::from_value::<api::Trunk>(trunk.clone()) else { return };
     let using = read.nodes.iter().filter(|share| share.channels_used > 0);
@@ -218,7 +218,7 @@ pub(crate) fn numbers(client: &Client, most: &Most) -> anyhow::Result<ExitCode> 
     list(client, &format!("numbers?limit={}", most.limit), &columns, "no number; apply a tables file", number_row)
 }
 
-/// Where calls go if they fail, with the reason where it decides.
+/// Formats a DID's failover destinations, each with its condition if it has one.
 fn number_row(number: &mut Value) {
     let reasons = [("on_busy", "busy: "), ("on_no_answer", "no answer: "), ("on_unreachable", "unreachable: ")];
     let known = |field: &str| number.get(field).and_then(Value::as_str).map(str::to_owned);
@@ -273,7 +273,7 @@ fn node_row(node: &mut Value, now: Duration) {
     node["up_for"] = json!(up);
 }
 
-/// A span in its two greatest units.
+/// Formats a duration in its two largest units.
 fn span(of: Duration) -> String {
     let seconds = of.as_secs();
     let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);

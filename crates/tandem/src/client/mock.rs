@@ -1,4 +1,4 @@
-//! A node on loopback for tests of what asks one.
+//! A mock node on loopback for client tests.
 
 use super::Client;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
-/// A node that answers each request by its path; answers the paths that were asked for, when nobody asks any more.
+/// Starts a mock node that responds by request path. Returns a client and a receiver of the requested paths.
 pub(crate) fn node(
     answers: &'static [(&'static str, u16, &'static str)],
     requests: usize,

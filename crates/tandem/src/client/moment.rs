@@ -1,10 +1,10 @@
-//! Moments as people write them: nodes are told RFC 3339. Everything is in UTC, as listings and records are.
+//! Converts user-entered times to RFC 3339. All times are UTC, as in listings and CDRs.
 
 use clock::Wall;
 use console::{parse_time, show_time, span_ms};
 
-/// A time or a date as it stands, a month (`2026-12`), a time without its zone (`2026-12-24 14:03`), the last time that a clock showed this
-/// (`14:03`), or so long ago (`30m`, `2h`, `1d`). Anything else is left to the node, which says what is wrong with it.
+/// Accepts a full time or date, a month (`2026-12`), a time without a zone (`2026-12-24 14:03`), the most recent time
+/// of day (`14:03`), or an age (`30m`, `2h`, `1d`). Anything else is passed on for the node to reject.
 pub(super) fn moment(text: &str, now: Wall) -> String {
     let text = text.trim();
     if parse_time(text).is_some() {

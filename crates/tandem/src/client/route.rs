@@ -1,4 +1,4 @@
-//! `tandem route`: why a call goes where it goes.
+//! `tandem route`: explains a routing decision.
 
 use super::{Client, escape, rows, text_table};
 use crate::cli::ClientArgs;
@@ -25,10 +25,10 @@ pub(crate) struct Arguments {
     pub reach: ClientArgs,
 }
 
-/// Asks and explains. Exit code 1 if the call would be refused.
+/// Queries the node and prints the explanation. Exits with 1 if the call would be rejected.
 ///
 /// # Errors
-/// The node cannot be reached, or there is no such trunk.
+/// The node is unreachable, or the trunk does not exist.
 pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut path = format!(
         "route?trunk={}&called={}&caller={}",

@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// The most bytes of a file of tables: the node takes as many at once.
+/// Maximum size of a tables file, matching the node's request limit.
 const MOST: u64 = 256 << 20;
 
 /// Sends the files; prints the difference and the revision.
@@ -45,7 +45,7 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
         if !losses.is_empty() {
             texts(&would, "changes").iter().for_each(|line| say(line));
             confirm::ask(&losses)?;
-            // What was answered is what is done.
+            // Apply exactly what the user confirmed.
             expect = expect.or_else(|| would.get("revision").and_then(Value::as_u64));
         }
     }
@@ -57,18 +57,18 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
     Ok(code)
 }
 
-/// The text of a file, however it was saved. A large one is looked through before it is kept, and before a node has it: `refuses` asks the node,
-/// which may be of a later release and understand more.
+/// Reads a file in any encoding. A large one is checked before it is loaded or uploaded. `refuses` confirms errors with
+/// the node, which may be newer and accept more.
 fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result<String> {
     let begin = format!("{}:", file.display());
     let told = |what: String| if what.starts_with(&begin) { anyhow!(what) } else { anyhow!("{begin} {what}") };
-    // What comes out of a pipe comes once.
+    // A pipe can be read only once.
     let comes_once = std::fs::metadata(file).is_ok_and(|file| !file.is_file());
     let (mut text, mut preview) = (String::new(), Some(Preview::of(file)));
     let unless_wrong = |looked: Result<(), Wrong>| {
         let Err(Wrong { errors, rows, above }) = looked else { return Ok(true) };
         let said = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-        // Where the node would find the same.
+        // The line at which the node would report the same error.
         let line = match errors.first() {
             Some(model::Error::Written { place, .. }) => place.line.saturating_sub(above),
             Some(model::Error::Cell { .. } | model::Error::Row { .. }) | None => 0,
@@ -92,13 +92,13 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
     if comes_once { Ok(text) } else { toml_input::text(file, MOST).map_err(told) }
 }
 
-/// What a node says against these rows of a file, if it does not take them.
+/// The node's error for these rows, if it rejects them.
 fn refuses(client: &Client, file: &Path, rows: &str) -> Option<String> {
     let body = json!({ "files": [{ "name": file.display().to_string(), "text": rows }], "comment": "", "who": who() });
     client.send("PUT", "tables?dry_run=true", &body).err().map(|error| error.to_string())
 }
 
-/// The file itself, or every `.toml` of a folder, by name. What looks as if it was meant, and is not read, is told.
+/// The file itself, or a directory's `.toml` files sorted by name. Warns about skipped files that look intended.
 fn toml_files(path: &Path) -> anyhow::Result<Vec<PathBuf>> {
     if !path.is_dir() {
         return Ok(vec![path.to_owned()]);
@@ -124,7 +124,8 @@ fn is_toml(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "toml")
 }
 
-/// `tables.toml.txt`, `TABLES.TOML`, a folder with such files; not what editors leave behind.
+/// Whether a skipped path looks intended: `tables.toml.txt`, `TABLES.TOML` or a directory of TOML files, but not editor
+/// backups.
 fn is_meant(file: &Path) -> bool {
     if file.is_dir() {
         let mut within = std::fs::read_dir(file).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));
@@ -134,7 +135,7 @@ fn is_meant(file: &Path) -> bool {
     name.ends_with(".toml") || name.ends_with(".toml.txt")
 }
 
-/// A list of lines in an answer; none where an older node does not give it.
+/// A list of strings in a response; empty if an older node omits it.
 fn texts(answer: &Value, name: &str) -> Vec<String> {
     let lines = answer.get(name).and_then(Value::as_array).into_iter().flatten();
     lines.filter_map(Value::as_str).map(str::to_owned).collect()
@@ -151,7 +152,7 @@ fn changed(client: &Client, answer: &Value, dry_run: bool) -> ExitCode {
     }
     texts(answer, "losses").iter().for_each(|loss| say(&format!("takes away: {loss}")));
     let revision = answer.get("revision").and_then(Value::as_u64).unwrap_or(0);
-    // Scripts look for the revision at the end of what is said.
+    // Scripts expect the revision at the end of this line.
     say(&match (count(&lines), dry_run) {
         (0, _) => format!("nothing to change; the tables are at revision {revision}"),
         (count, true) => format!("{} change(s), not made; the tables stay at revision {revision}", grouped(count)),
@@ -162,7 +163,7 @@ fn changed(client: &Client, answer: &Value, dry_run: bool) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// How many changes these lines tell of: the last one may count those that are not listed.
+/// The number of changes in a diff, whose last line may count unlisted ones.
 fn count(lines: &[Value]) -> u64 {
     let rest = lines.last().and_then(Value::as_str).and_then(|last| last.strip_prefix("and ")?.strip_suffix(" more"));
     let rest: Option<u64> = rest.and_then(|rest| rest.parse().ok());
@@ -230,7 +231,7 @@ pub(crate) fn history(client: &Client) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// A return to an earlier revision says so where nothing else is said of it.
+/// Labels a rollback that has no comment.
 fn say_way_back(revision: &mut Value) {
     let back = revision.get("rollback_to").and_then(Value::as_u64);
     if let Some(back) = back.filter(|_| revision.get("comment").and_then(Value::as_str).is_none_or(str::is_empty)) {
@@ -263,12 +264,12 @@ pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCod
 pub(crate) fn rollback(client: &Client, arguments: &Rollback) -> anyhow::Result<ExitCode> {
     let Rollback { revision, only, dry_run, yes, comment, .. } = arguments;
     let body = |dry_run: bool| json!({ "revision": revision, "who": who(), "comment": comment, "dry_run": dry_run });
-    // A node of an earlier release refuses what it cannot do.
+    // An older node rejects options that it does not support.
     let mut path = String::from(if *only { "rollback?only=true" } else { "rollback" });
     if !dry_run && confirm::is_asked(client, *yes) {
         let would = client.send("POST", &path, &body(true))?;
         let gone = texts(&would, "changes").into_iter().filter(|line| line.starts_with("- "));
-        // What others have changed since, if it goes too.
+        // Later changes that would be reverted too.
         let along = texts(&would, "notes").into_iter().map(|note| note.replacen("takes back ", "", 1));
         let losses: Vec<String> = along.chain(gone).collect();
         if !losses.is_empty() {
@@ -280,7 +281,7 @@ pub(crate) fn rollback(client: &Client, arguments: &Rollback) -> anyhow::Result<
     Ok(changed(client, &answer, *dry_run))
 }
 
-/// The path of a change that was shown first: what was answered is what is done, and not what somebody else has made of it meanwhile.
+/// Adds the previewed revision as `expect`, so that exactly the confirmed change is applied.
 fn unless_moved(path: &str, would: &Value) -> String {
     let seen = would.get("revision").and_then(Value::as_u64);
     let joint = if path.contains('?') { '&' } else { '?' };

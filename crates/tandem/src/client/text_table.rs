@@ -1,4 +1,4 @@
-//! Listings for people: columns as wide as they need and the terminal allows, numbers to the right.
+//! Text tables: columns sized to their content and the terminal, with numbers right-aligned.
 
 use crate::logging::say;
 use serde_json::Value;
@@ -8,15 +8,15 @@ use std::io::IsTerminal as _;
 const NARROWEST: usize = 8;
 /// Between two columns.
 const GAP: usize = 2;
-/// Stands for what is not known, or is not there.
+/// Placeholder for an unknown or missing value.
 const NOTHING: &str = "-";
 
 /// A column: its heading, and the field that it shows.
 pub(super) type Column = (&'static str, &'static str);
 
-/// Prints rows, or `nothing` if there are none. On a terminal a list within a row takes several lines, and what is too wide is
-/// made to fit: columns without anything are left out, and wide ones cut, but never the first, which names the row and is
-/// copied. Whoever pipes the listing gets it whole, a line a row.
+/// Prints rows, or `nothing` if there are none. On a terminal, lists span several lines and the table is made to fit:
+/// empty columns are dropped and wide ones truncated, except the first, which identifies the row and gets copied. Piped
+/// output is complete, with one line per row.
 pub(super) fn print(columns: &[Column], rows: &[Value], nothing: &str) {
     if rows.is_empty() {
         return say(nothing);
@@ -35,7 +35,7 @@ pub(super) fn terminal() -> usize {
 pub(super) fn table(columns: &[Column], rows: &[Value], most: usize) -> Vec<String> {
     let mut drawn: Vec<Drawn> = columns.iter().map(|column| Drawn::new(*column, rows, most < usize::MAX)).collect();
     if width(&drawn) > most {
-        // The first stays: it is never cut either.
+        // The first column is never dropped or truncated.
         let mut first = true;
         drawn.retain(|column| std::mem::take(&mut first) || !column.is_empty());
     }
@@ -56,7 +56,7 @@ pub(super) fn table(columns: &[Column], rows: &[Value], most: usize) -> Vec<Stri
 struct Drawn {
     heading: &'static str,
     width: usize,
-    /// Stands to the right.
+    /// Right-aligned.
     numeric: bool,
     cells: Vec<Vec<String>>,
 }
@@ -77,7 +77,7 @@ impl Drawn {
         Self { heading, width: widest.max(heading.chars().count()), numeric, cells }
     }
 
-    /// Nothing is known in any row.
+    /// Whether no row has a value in this column.
     fn is_empty(&self) -> bool {
         self.cells.iter().flatten().all(|text| text == NOTHING)
     }
@@ -93,7 +93,7 @@ fn width(drawn: &[Drawn]) -> usize {
     drawn.iter().map(|column| column.width).sum::<usize>() + GAP * drawn.len().saturating_sub(1)
 }
 
-/// Takes from the widest column, again and again, until all fit or none has anything to give.
+/// Repeatedly narrows the widest column until the table fits or none can shrink.
 fn fit(drawn: &mut [Drawn], most: usize) {
     while width(drawn) > most {
         let least = |column: &Drawn| column.heading.chars().count().max(NARROWEST);
@@ -111,7 +111,7 @@ fn joined(cells: impl Iterator<Item = String>) -> String {
     cells.collect::<Vec<_>>().join(&" ".repeat(GAP)).trim_end().to_owned()
 }
 
-/// A phone names itself as it likes: what would steer a terminal is made visible.
+/// Replaces control characters, since phones can send arbitrary names.
 pub(super) fn harmless(text: &str) -> String {
     text.chars().map(|one| if one.is_control() { char::REPLACEMENT_CHARACTER } else { one }).collect()
 }

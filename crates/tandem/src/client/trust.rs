@@ -1,13 +1,13 @@
-//! Whom a command believes when a node speaks HTTPS.
+//! The CAs that client commands trust for HTTPS.
 
 use crate::system::why;
 use std::sync::Arc;
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig, parse_pem};
 
-/// The authorities that the system trusts, where Debian and most others keep them.
+/// The system CA bundle on Debian and most other distributions.
 const SYSTEM: &str = "/etc/ssl/certs/ca-certificates.crt";
 
-/// Authorities out of a file.
+/// CA certificates read from a file.
 #[derive(Clone, Debug)]
 pub(crate) struct Authorities(Arc<Vec<Certificate<'static>>>);
 
@@ -32,7 +32,7 @@ impl Authorities {
     }
 }
 
-/// With these authorities, else with those of the system.
+/// A TLS configuration with these CAs, or else the system's.
 pub(crate) fn config(authorities: Option<&Authorities>) -> TlsConfig {
     let known = authorities.cloned().or_else(|| Authorities::read(SYSTEM).ok());
     let roots = RootCerts::Specific(known.map_or_else(Arc::default, |Authorities(known)| known));

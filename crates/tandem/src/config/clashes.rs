@@ -1,10 +1,10 @@
-//! What of two sections cannot be true at once.
+//! Conflicts between sections.
 
 use super::Config;
 use std::net::SocketAddr;
 
 impl Config {
-    /// Two listeners of this node that would take the same port from each other: the second one would be told that somebody has it.
+    /// Finds listeners with conflicting ports, which would otherwise fail with "address in use".
     pub(super) fn clashes(&self) -> Vec<(&'static str, String)> {
         let tcp = self.sip.tcp.iter().map(|at| ("sip.tcp", *at));
         let tls = self.sip.tls.table().into_iter().flat_map(|tls| &tls.listen).map(|at| ("sip.tls.listen", *at));
@@ -23,7 +23,7 @@ impl Config {
     }
 }
 
-/// Whether two listeners cannot both have what they ask for. Port 0 is any that is free.
+/// Whether two listen addresses conflict. Port 0 means any free port.
 fn is_one_port(one: SocketAddr, other: SocketAddr) -> bool {
     let is_of_all = one.ip().is_unspecified() || other.ip().is_unspecified();
     one.port() != 0

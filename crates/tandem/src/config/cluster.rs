@@ -70,7 +70,7 @@ impl TryFrom<String> for Advertise {
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {
-    /// Whom we trust, PEM.
+    /// The trusted CA, PEM.
     pub ca: PathBuf,
     /// Our certificate, PEM.
     pub cert: PathBuf,

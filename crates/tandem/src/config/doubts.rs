@@ -1,5 +1,5 @@
-//! What a file can say, and can hardly mean. A node starts with it all the same, for it may have done so for years; it warns, and so does
-//! `--check`.
+//! Warnings about settings that are valid but probably unintended. The node still starts, since it may have run that
+//! way for years. `--check` prints them too.
 
 use super::{Config, Problem, read};
 use std::collections::BTreeSet;
@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 impl Config {
-    /// Everything of that kind, each with its line in the file.
+    /// All warnings, each with its line.
     pub(crate) fn doubts(&self, path: &Path) -> Vec<Problem> {
         let text = read(path).unwrap_or_default();
         self.doubted().into_iter().map(|(key, what)| Problem::of_key(path, &text, key, &what)).collect()

@@ -1,14 +1,14 @@
-//! The files and folders that node.toml names, looked at before anything is begun.
+//! Checks the files and directories named in node.toml before startup.
 
 use super::{Config, Problem, read};
 use certificates::{Named, Unfit, pair};
 use std::path::Path;
 
 impl Config {
-    /// Whether they can be what they are named for.
+    /// Checks that the paths are usable for their purpose.
     ///
     /// # Errors
-    /// Those that cannot, each with its line.
+    /// The unusable ones, each with its line.
     pub(crate) fn find_files(&self, path: &Path) -> Result<(), Problem> {
         let folder = no_folder(&self.node.data_dir).map(|what| ("node.data_dir".to_owned(), what));
         let unfit = self.unfit().into_iter().map(|Unfit { section, key, path, what }| {
@@ -24,7 +24,7 @@ impl Config {
         Problem::first(wrong.into_iter().map(problem).collect()).map_or(Ok(()), Err)
     }
 
-    /// Certificates and keys that are of no use. Whom they are for is seen by who uses them.
+    /// Unusable certificates and keys. Their subjects are checked by the components that use them.
     fn unfit(&self) -> Vec<Unfit> {
         let (cluster, http, sip) = (self.cluster.tls.as_ref(), self.http.tls.as_ref(), self.sip.tls.table());
         let named = |section, key, path| Named { section, key, path };
@@ -47,7 +47,7 @@ impl Config {
     }
 }
 
-/// Why a folder cannot be made or used. Whether it may be written is seen when it is: who checks a file may be somebody else.
+/// Why a directory cannot be created or used. Write access is not checked, since the check may run as another user.
 fn no_folder(path: &Path) -> Option<String> {
     let there = path.ancestors().find(|part| part.exists())?;
     let what = || format!("{}: {} is a file, but a directory is needed; name another", path.display(), there.display());

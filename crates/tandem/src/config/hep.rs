@@ -1,4 +1,4 @@
-//! `[hep]`: a collector that gets copies of what passes.
+//! `[hep]`: a collector for captured messages.
 
 use serde::Deserialize;
 
@@ -11,10 +11,10 @@ pub(crate) struct Hep {
     /// The id of this capture agent.
     #[serde(default = "first")]
     pub id: u32,
-    /// What the collector asks for.
+    /// The collector's password.
     #[serde(default)]
     pub password: Option<String>,
-    /// Of so many calls in a hundred everything is sent, of the others nothing.
+    /// Percentage of calls that are captured, each in full.
     #[serde(default = "all")]
     pub percent: u8,
 }
@@ -52,7 +52,7 @@ impl Hep {
         Ok(())
     }
 
-    /// The same for the switch.
+    /// Converts the section to the switch's options.
     #[must_use]
     pub(crate) fn options(&self) -> switch::trace::hep::Options {
         switch::trace::hep::Options {

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 pub(crate) struct Http {
     /// Its address.
     pub listen: SocketAddr,
-    /// Who may ask; empty: anyone, which is allowed on loopback only.
+    /// API tokens. Empty allows everyone, which is permitted only on loopback.
     pub tokens: Vec<Token>,
     /// HTTPS in place of HTTP.
     pub tls: Option<Tls>,

@@ -1,21 +1,21 @@
-//! `[ladder]`: what is kept to explain calls.
+//! `[ladder]`: SIP trace retention.
 
 use serde::Deserialize;
 use std::time::Duration;
 
-/// Bounds of what is kept.
+/// Retention limits.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Ladder {
-    /// Messages and decisions of one call; 0 keeps none of any call.
+    /// Messages and decisions kept per call; 0 disables traces.
     pub messages: usize,
-    /// Megabytes of all calls that have ended.
+    /// Total megabytes for ended calls.
     pub megabytes: usize,
-    /// For how long these are kept.
+    /// How long traces of ended calls are kept.
     pub minutes: u64,
 }
 
-/// The least that shows how a call began and how it stands.
+/// The minimum that shows a call's start and its current state.
 const LEAST: usize = 16;
 const MOST: usize = 256;
 /// A terabyte: more is a mistake.
@@ -43,7 +43,7 @@ impl Ladder {
         Ok(())
     }
 
-    /// The same for the switch.
+    /// Converts the section to the switch's options.
     #[must_use]
     pub(crate) fn options(&self) -> switch::trace::Options {
         switch::trace::Options {

@@ -15,10 +15,10 @@ pub(crate) struct Media {
     /// First and last UDP port.
     #[serde(default = "default_ports")]
     pub ports: [u16; 2],
-    /// Packet threads; one a core if absent.
+    /// Packet threads; one per core by default.
     #[serde(default)]
     pub workers: Option<usize>,
-    /// Whether keys of encrypted media may stand in SIP that goes without TLS.
+    /// Whether SRTP keys may be sent in SIP without TLS.
     #[serde(default = "yes")]
     pub clear_keys: bool,
 }
@@ -54,7 +54,7 @@ impl Media {
         self.address.0.clone()
     }
 
-    /// What peers are told in their place; empty where they are told these.
+    /// The advertised addresses; empty if the bound ones are used.
     #[must_use]
     pub(crate) fn advertised(&self) -> Vec<IpAddr> {
         self.advertise.as_ref().map(|addresses| addresses.0.clone()).unwrap_or_default()

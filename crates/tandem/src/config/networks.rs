@@ -6,7 +6,7 @@ use serde::Deserialize;
 use sip::Realm;
 use std::net::IpAddr;
 
-/// What a company or a carrier uses inside (RFC 1918, RFC 6598, RFC 4193).
+/// Private address ranges (RFC 1918, RFC 6598, RFC 4193).
 const PRIVATE: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
 
 /// A block of addresses.
@@ -23,8 +23,8 @@ impl TryFrom<String> for Block {
 }
 
 impl Config {
-    /// Those that the file names, or else all private ones if this node is known by addresses of both kinds: then each partner is
-    /// told the one of its own side.
+    /// The configured local networks. By default, all private ranges if this node has both private and public
+    /// addresses, so that each peer gets the address on its own side.
     pub(crate) fn local_networks(&self) -> Vec<relay::Network> {
         let network = |Block(block): Block| relay::Network { address: block.network(), bits: block.length() };
         match &self.node.local_networks {
@@ -48,7 +48,7 @@ impl Config {
     }
 }
 
-/// What partners are told: of each family the addresses that are advertised, or those that are bound.
+/// The addresses given to peers: per family, the advertised ones, or else the bound ones.
 fn told(bound: &[IpAddr], advertised: &[IpAddr]) -> Vec<IpAddr> {
     let is_hidden = |at: &&IpAddr| !advertised.iter().any(|shown| shown.is_ipv4() == at.is_ipv4());
     advertised.iter().chain(bound.iter().filter(is_hidden)).copied().collect()

@@ -4,7 +4,7 @@ use super::networks::Block;
 use serde::Deserialize;
 use std::path::PathBuf;
 
-/// Who this node is.
+/// This node's identity.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Node {
@@ -12,15 +12,15 @@ pub(crate) struct Node {
     pub name: String,
     /// The failure domain.
     pub site: String,
-    /// Tables, outbox and records.
+    /// Directory for the tables, the outbox and CDR files.
     pub data_dir: PathBuf,
     /// Votes, carries no calls.
     #[serde(default)]
     pub witness: bool,
-    /// Where partners reach this node by its own addresses, and not by those that a NAT shows.
+    /// Networks whose peers reach this node at its local addresses instead of through NAT.
     #[serde(default)]
     pub local_networks: Option<Vec<Block>>,
-    /// How long a node that is told to end may take until its calls are elsewhere or over; 0: it ends them at once.
+    /// How long a stopping node may wait for its calls to move or end; 0 ends them immediately.
     #[serde(default = "default_drain_seconds")]
     pub drain_seconds: u32,
 }

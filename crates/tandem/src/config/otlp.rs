@@ -9,7 +9,7 @@ use serde::Deserialize;
 pub(crate) struct Otlp {
     /// `http://host:port`.
     pub endpoint: String,
-    /// Of so many calls in a hundred traces are sent, of the others nothing.
+    /// Percentage of calls that are traced.
     #[serde(default = "few")]
     pub percent: u8,
 }
@@ -41,7 +41,7 @@ impl Otlp {
         Ok(())
     }
 
-    /// The same for the switch.
+    /// Converts the section to the switch's options.
     #[must_use]
     pub(crate) fn options(&self) -> switch::trace::otlp::Options {
         switch::trace::otlp::Options { endpoint: self.endpoint.clone(), percent: self.percent }

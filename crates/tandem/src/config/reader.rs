@@ -1,7 +1,7 @@
-//! Reads the sections of node.toml into their types, and tells what is wrong by section, key and value.
+//! Deserialises the sections of node.toml, and reports errors by section, key and value.
 //!
-//! serde knows the types; its words are those of whoever writes programs. So the values go to it by a deserializer of our own, which
-//! keeps where each one stands and says what was expected there. A section is read on behind a mistake, so that all of them are told.
+//! serde's messages are written for programmers, so a custom deserializer tracks each value's position and explains
+//! what was expected. Parsing continues after an error, so that all errors are reported.
 
 use super::wanted::{PORT, article, is_of_library, unfit, usual_port};
 use model::document::{meant, nearest};
@@ -13,10 +13,10 @@ use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
-/// Keys of one section that may be wrong at once.
+/// Maximum errors reported per section.
 const MOST: usize = 20;
 
-/// A place in the file, and what is wrong there.
+/// A byte offset and an error message.
 pub(super) type Told = (usize, String);
 
 /// The sections of a file.
@@ -59,7 +59,7 @@ impl<'t, 'i> Reader<'t, 'i> {
                 Ok(_) => return None,
                 Err(mistake) => {
                     let key = mistake.keys.last().cloned();
-                    // What is missing now stands there under another name or with another value, and was told of.
+                    // Do not report a key as missing if it was already reported as misspelt or invalid.
                     let is_told = |key: &str| is_misspelt || passed.iter().any(|passed| passed == key);
                     let is_known = matches!(&mistake.what, What::Missing(key) if is_told(key));
                     is_misspelt |= matches!(mistake.what, What::Unknown(..)) && mistake.keys.len() == 1;
@@ -75,7 +75,7 @@ impl<'t, 'i> Reader<'t, 'i> {
         }
     }
 
-    /// What was wrong, and the sections that nobody asked for.
+    /// Returns all errors, including unknown sections.
     pub(super) fn finish(self) -> Vec<Told> {
         let Self { tables, asked, mut missing, mut told } = self;
         for (key, _) in tables.iter().filter(|(key, _)| !asked.contains(&&**key.get_ref())) {
@@ -109,9 +109,9 @@ pub(super) struct Mistake {
 
 #[derive(Debug)]
 enum What {
-    /// In words, with the way out.
+    /// A complete message with a hint.
     Told(String),
-    /// Something else is expected.
+    /// The value has the wrong type or form.
     Unfit,
     Unknown(String, &'static [&'static str]),
     Missing(&'static str),
@@ -204,7 +204,7 @@ impl<'de> Deserializer<'de> for Table<'_, '_> {
 
 struct Keys<'t, 'i> {
     rest: Vec<(&'t Spanned<DeString<'i>>, &'t Spanned<DeValue<'i>>)>,
-    /// That of the key that was given last.
+    /// The value of the last key returned.
     value: Option<(&'t str, &'t Spanned<DeValue<'i>>)>,
 }
 
@@ -212,7 +212,7 @@ impl<'t, 'i> Keys<'t, 'i> {
     fn of(table: &'t DeTable<'i>, passed: &[String]) -> Self {
         let is_left = |key: &Spanned<DeString<'i>>| passed.iter().any(|passed| *passed == **key.get_ref());
         let mut rest: Vec<_> = table.iter().filter(|(key, _)| !is_left(key)).collect();
-        // As they are written, the last one first: it is taken from the end.
+        // Reverse file order, since keys are popped from the end.
         rest.sort_by_key(|(key, _)| std::cmp::Reverse(key.span().start));
         Self { rest, value: None }
     }
@@ -235,15 +235,15 @@ impl<'de> MapAccess<'de> for Keys<'_, '_> {
     }
 }
 
-/// A value on its way into its type.
+/// A deserializer for one value.
 struct Value<'t, 'i>(&'t Spanned<DeValue<'i>>);
 
 impl Value<'_, '_> {
-    /// Hands the value over; where it does not fit, says what would.
+    /// Passes the value to the visitor. On a mismatch, describes what was expected.
     fn visit<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
         let (value, wanted) = (self.0.get_ref(), (&visitor as &dyn Expected).to_string());
         let read = match value {
-            // In an address a blank says nothing, in a password it may.
+            // Trim addresses, but not other strings: blanks may matter in a password.
             DeValue::String(text) if is_of_library(&wanted) => visitor.visit_str(text.trim()),
             DeValue::String(text) => visitor.visit_str(text),
             DeValue::Integer(number) => match i64::from_str_radix(number.as_str(), number.radix()) {
@@ -266,7 +266,7 @@ impl Value<'_, '_> {
             DeValue::Table(table) => visitor.visit_map(Keys::of(table, &[])),
         };
         read.map_err(|Mistake { what, at, keys }| {
-            // What is wrong within has its place already; a type of ours says best what is wrong with it.
+            // Keep nested errors, which already have a position, and our own types' messages.
             let is_foreign = matches!(what, What::Unfit) || matches!(what, What::Told(_)) && is_of_library(&wanted);
             let what = if at.is_none() && is_foreign { What::Told(unfit(value, &wanted)) } else { what };
             Mistake { what, at, keys }.at(&self.0.span())

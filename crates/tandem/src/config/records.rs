@@ -1,19 +1,19 @@
-//! `[records]`: when call records become files.
+//! `[records]`: when CDRs are written to files.
 
 use serde::Deserialize;
 use std::time::Duration;
 
-/// Where call records go.
+/// CDR output settings.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Records {
-    /// The row of a call that has ended waits so long for its file.
+    /// Maximum seconds before an ended call's CDR is in a file.
     pub file_seconds: f64,
 }
 
 /// A file costs the disk two syncs.
 const LEAST: f64 = 0.1;
-/// The alert on rows that pile up looks at two minutes.
+/// The alert on a CDR backlog uses a two-minute window.
 const MOST: f64 = 60.0;
 
 impl Default for Records {
@@ -30,7 +30,7 @@ impl Records {
         Ok(())
     }
 
-    /// The same for the switch.
+    /// `file_seconds` as a duration.
     #[must_use]
     pub(crate) fn file_every(&self) -> Duration {
         Duration::from_secs_f64(self.file_seconds)

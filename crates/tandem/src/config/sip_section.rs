@@ -8,7 +8,7 @@ use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-/// Where SIP is listened for.
+/// The SIP listeners.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Sip {
@@ -26,8 +26,8 @@ pub(crate) struct Sip {
     pub advertise: Advertise,
 }
 
-/// `advertise = "203.0.113.1"`, or `["203.0.113.1", "2001:db8::1"]`: none, or one of each family. Listeners of a family without one are
-/// known by their own.
+/// `advertise = "203.0.113.1"`, or `["203.0.113.1", "2001:db8::1"]`: at most one per family. Listeners of a family
+/// without one advertise their own address.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(transparent)]
 pub(crate) struct Advertise(Vec<IpAddr>);
@@ -40,8 +40,8 @@ impl Advertise {
     }
 }
 
-/// `tls` is a list of addresses, or the table `[sip.tls]` with certificate and key; TOML cannot hold both under one name,
-/// so the table may carry `listen` as well.
+/// `tls` is a list of addresses, or the table `[sip.tls]` with certificate and key; TOML cannot hold both under one
+/// name, so the table may carry `listen` as well.
 #[derive(Clone, Debug)]
 pub(crate) enum ListOf {
     /// `tls = ["127.0.1.1:5061"]`
@@ -61,7 +61,7 @@ pub(crate) struct Tls {
     pub cert: PathBuf,
     /// Private key, PEM.
     pub key: PathBuf,
-    /// Authorities of partners who are known by their certificates, PEM.
+    /// CAs for peers that authenticate by certificate, PEM.
     pub client_ca: Option<PathBuf>,
     /// CAs that are trusted only for gateways that this node connects to, PEM.
     pub gateway_ca: Option<PathBuf>,
@@ -70,7 +70,7 @@ pub(crate) struct Tls {
     pub pinned: BTreeMap<String, PathBuf>,
     /// The listeners that request a client certificate.
     pub request_certificate: Option<Vec<SocketAddr>>,
-    /// The host that peers are told over TLS, in place of an address.
+    /// The host name advertised over TLS instead of an address.
     pub name: Option<String>,
 }
 
@@ -127,7 +127,7 @@ impl Default for ListOf {
 }
 
 impl ListOf {
-    /// With a certificate; without one nobody can listen.
+    /// The `[sip.tls]` table. TLS listeners need its certificate.
     #[must_use]
     pub(crate) fn table(&self) -> Option<&Tls> {
         match self {

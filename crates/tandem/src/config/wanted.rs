@@ -1,10 +1,10 @@
-//! What a value of node.toml should be, said to whoever wrote it. Values are shown only where they are addresses or numbers: others may be
-//! secrets.
+//! User-facing descriptions of expected node.toml values. Only addresses and numbers are echoed, since other values may
+//! be secrets.
 
 use std::net::IpAddr;
 use toml::de::DeValue;
 
-/// Stands for the usual port of the section.
+/// Placeholder for the section's usual port.
 pub(super) const PORT: &str = "<port>";
 
 /// The port that examples of a section have.
@@ -29,12 +29,12 @@ pub(super) const fn article(value: &DeValue<'_>) -> &'static str {
     }
 }
 
-/// Whether a type of a library says what it expects, and says what is wrong in words of its own.
+/// Whether the expected type comes from a library and has its own error wording.
 pub(super) fn is_of_library(wanted: &str) -> bool {
     matches!(wanted, "socket address" | "IP address" | "IPv4 address" | "IPv6 address")
 }
 
-/// Why a value is not what serde wants, and what is.
+/// Explains why a value does not match the expected type.
 pub(super) fn unfit(value: &DeValue<'_>, wanted: &str) -> String {
     match (wanted, value) {
         ("socket address", DeValue::String(text)) => socket(text.trim()),
@@ -52,7 +52,7 @@ pub(super) fn unfit(value: &DeValue<'_>, wanted: &str) -> String {
     }
 }
 
-/// What serde calls so, as it is written.
+/// Describes how to write the type that serde calls `wanted`.
 fn form(wanted: &str) -> String {
     let form = match wanted {
         "socket address" => "address and port in quotes, such as \"192.0.2.11:<port>\"",
@@ -69,7 +69,7 @@ fn form(wanted: &str) -> String {
     form.to_owned()
 }
 
-/// Why some text is no address with its port.
+/// Explains why text is not an address and port.
 fn socket(text: &str) -> String {
     let example = format!("\"192.0.2.11:{PORT}\"");
     if text.is_empty() {
@@ -95,7 +95,7 @@ fn socket(text: &str) -> String {
         Err(_) if host.is_empty() => {
             format!("{text:?} has no address; write one of this machine before the port, such as \"127.0.0.1{text}\"")
         }
-        // What other programs take for an address.
+        // Forms that other programs accept as addresses.
         Err(_) => match bare {
             "localhost" => format!("host names are not resolved here; write \"127.0.0.1:{port}\""),
             "*" => format!("`*` is not an address; write \"0.0.0.0:{port}\" for all interfaces"),
@@ -104,7 +104,7 @@ fn socket(text: &str) -> String {
     }
 }
 
-/// Why some text is no IP address.
+/// Explains why text is not an IP address.
 fn ip(text: &str) -> String {
     let example = "\"192.0.2.11\"";
     let host = text.rsplit_once(':').map_or(text, |(host, _)| host).trim_matches(['[', ']']);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// The tables of the three sites know these.
+/// These addresses appear in the demo's tables.
 const PBX: ([u8; 4], u16) = ([127, 0, 9, 1], 5060);
 const PBX_SECOND: ([u8; 4], u16) = ([127, 0, 9, 2], 5060);
 const ALPHA: ([u8; 4], u16) = ([127, 0, 9, 10], 5080);
@@ -18,20 +18,20 @@ pub(super) const SMALL: &str = "beta";
 const EVERY: u32 = 50;
 /// Calls for the small trunk, all at once and over all sites.
 pub(super) const AT_ONCE: u64 = 60;
-/// How long those that are admitted last: long past the last of the others.
+/// Duration of admitted burst calls, which outlasts the rest of the burst.
 const HELD: Duration = Duration::from_secs(6);
 
-/// An entrance that says nothing for so long is passed over: partners have a list of them.
+/// Timeout after which a partner fails over to the next ingress node.
 const FAILOVER: Duration = Duration::from_millis(500);
 
-/// A run of them on a thread of its own.
+/// A load generator run on its own thread.
 pub(super) struct Partners {
     progress: Arc<Progress>,
     thread: Option<JoinHandle<Result<Report, load::Error>>>,
 }
 
 impl Partners {
-    /// The calls of everyday: they enter at each site in turn and go to alpha.
+    /// The regular calls, which enter at each site in turn and go to alpha.
     ///
     /// # Errors
     /// The thread cannot be started.
@@ -41,7 +41,7 @@ impl Partners {
         options.calls = Some(calls);
         // Twice the time that the calls need at this rate: the count ends the run, not the clock.
         options.duration = Duration::from_secs(calls / 10 + 10);
-        // Long enough that whoever is up when a site dies is up long after it.
+        // Long enough that calls up when a site dies continue well beyond it.
         options.hold = Duration::from_secs(8);
         options.ring = Duration::from_millis(300);
         options.mix = Mix { answered: 8, busy: 1, cancelled: 1, no_answer: 0 };
@@ -77,27 +77,28 @@ impl Partners {
         self.thread.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
-    /// Where they stand.
+    /// The current progress.
     pub(super) fn snapshot(&self) -> Snapshot {
         self.progress.snapshot()
     }
 
-    /// Waits until nothing changes at an entrance: what was begun there rings or talks, and the next call is still to come. What a caller hears in
-    /// a node's last milliseconds no other node can know.
+    /// Waits for a quiet moment at an ingress node, when its calls are ringing or connected and the next is not yet
+    /// due. Messages that a node sends in its last milliseconds are unknown to the others.
     pub(super) fn wait_calm(&self, entrance: usize, entrances: usize) {
-        // The figures come from time to time, and are of that moment.
+        // Snapshots are periodic, so wait for a fresh one.
         let told = self.snapshot().elapsed_ms;
         while self.snapshot().elapsed_ms == told && !self.finished() {
             std::thread::sleep(Duration::from_millis(1));
         }
-        // They take turns. Calls are answered and cancelled there when later ones begin, for they ring for whole rounds.
+        // Ingress nodes take turns. Calls ring for whole rounds, so answers and cancellations coincide with later call
+        // starts.
         let (entrance, entrances, every) = (entrance as u64, entrances as u64, u64::from(EVERY));
         let round = entrances * every;
         let since = (self.snapshot().elapsed_ms + round - entrance * every % round) % round;
         std::thread::sleep(Duration::from_millis((round * 2 / 3 + round - since) % round));
     }
 
-    /// What came of it.
+    /// Waits for the final report.
     ///
     /// # Errors
     /// A partner's address cannot be bound.

@@ -1,4 +1,4 @@
-//! What the demo promises, checked against what the partners heard and what the nodes recorded.
+//! The demo's checks, evaluated against the partners' measurements and the nodes' CDRs.
 
 use super::records::Final;
 use super::scene::Death;
@@ -6,42 +6,42 @@ use load::Report;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A change must be in force everywhere within this.
+/// Time limit for a change to be active on all nodes.
 const VISIBLE: Duration = Duration::from_secs(1);
-/// The pauses of the calls whose site died.
+/// Limits on the audio gap of calls whose site failed.
 const MEDIAN_GAP: Duration = Duration::from_millis(1_500);
 const GAP: Duration = Duration::from_secs(3);
-/// What a call hears that finds no channel.
+/// The response when no channel is free.
 const NO_CHANNEL: &str = "503";
 
-/// What happened.
+/// The demo's measurements.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Facts {
-    /// The calls of everyday that were asked for.
+    /// Number of regular calls requested.
     pub calls: u64,
-    /// What their partners heard.
+    /// The report of the regular calls.
     pub usual: Report,
-    /// What those heard that called the small carrier all at once.
+    /// The report of the burst to the small carrier.
     pub burst: Report,
-    /// Its channels.
+    /// The small carrier's channel limit.
     pub limit: u64,
-    /// From the change at one node until it was in force at all.
+    /// Time for a change to become active on all nodes.
     pub visible: Duration,
-    /// Final records of all nodes by call.
+    /// Final CDRs of all nodes, by call.
     pub finals: BTreeMap<String, Vec<Final>>,
     /// The site that was killed.
     pub death: Death,
-    /// From its start until it was one of the cluster again.
+    /// Time from the killed node's restart until it rejoined.
     pub back: Duration,
     /// Whether no trunk has a channel in use anywhere.
     pub idle: bool,
 }
 
-/// One promise.
+/// One check.
 pub(super) struct Promise {
-    /// Whether it held.
+    /// Whether it passed.
     pub held: bool,
-    /// What was promised, with the figures.
+    /// Its description, with the measurements.
     pub text: String,
 }
 
@@ -49,7 +49,7 @@ fn promise(held: bool, text: String) -> Promise {
     Promise { held, text }
 }
 
-/// Every promise.
+/// Evaluates all checks.
 pub(super) fn of(facts: &Facts) -> Vec<Promise> {
     let mut promises = vec![visible(facts), as_meant(facts), limit(facts)];
     promises.extend(survival(facts));
@@ -70,7 +70,7 @@ fn as_meant(facts: &Facts) -> Promise {
     promise(failed == 0 && offered == facts.calls, text)
 }
 
-/// Calls of the site that died went on elsewhere, soon.
+/// Checks that the failed site's calls were taken over quickly.
 fn survival(facts: &Facts) -> [Promise; 2] {
     let Death { node, calls, .. } = &facts.death;
     let (usual, burst) = (&facts.usual, &facts.burst);

@@ -1,17 +1,17 @@
-//! The call records of all nodes, as their closed files hold them.
+//! Reads the CDRs in all nodes' closed files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use switch::cdr::read::{Columns, Filter, rows};
 
-/// How long the records may take after the last call.
+/// Timeout for CDRs after the last call.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// A final row.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Final {
-    /// The node that wrote it, by its own word.
+    /// The row's `node` column.
     pub node: String,
     /// Whether the call was answered.
     pub answered: bool,
@@ -33,7 +33,7 @@ pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<Fi
     }
 }
 
-/// What is not there yet holds no row: the count of calls tells.
+/// A missing directory yields no rows; the call count reveals any shortfall.
 fn all(folder: &Path) -> Vec<Columns> {
     rows(folder, &Filter { limit: 1_000_000, ..Filter::default() }).unwrap_or_default()
 }

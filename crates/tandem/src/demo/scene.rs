@@ -1,10 +1,10 @@
-//! What is to be seen at one moment, put together from what each node says: each knows itself best.
+//! One frame of the view, assembled from each node's report about itself.
 
 use console::api::{Cluster, Member, Trunk};
 use load::Snapshot;
 use std::time::Duration;
 
-/// What one node says; nothing while it does not answer.
+/// One node's responses; empty while it does not respond.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answers {
     /// The cluster as it sees it.
@@ -13,7 +13,7 @@ pub(super) struct Answers {
     pub trunks: Vec<Trunk>,
 }
 
-/// One moment.
+/// One frame.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Scene {
     /// Since the first call.
@@ -22,15 +22,15 @@ pub(super) struct Scene {
     pub sites: Vec<Site>,
     /// The trunks over the whole cluster, by name.
     pub trunks: Vec<TrunkLine>,
-    /// Who leads, as most of the nodes have it.
+    /// The leader according to most nodes.
     pub leader: Option<String>,
     /// The highest term and revision that a node has seen.
     pub term: u64,
     /// The revision of the tables.
     pub revision: u64,
-    /// The calls of everyday.
+    /// Progress of the regular calls.
     pub usual: Snapshot,
-    /// Those that call the small carrier at once, once they do.
+    /// Progress of the burst, once started.
     pub burst: Option<Snapshot>,
     /// The site that was killed, once it was.
     pub death: Option<Death>,
@@ -54,11 +54,11 @@ pub(super) struct Site {
     pub site: String,
     /// The node.
     pub node: String,
-    /// `up`, `draining`, `down`, `fenced`; `silent` if nobody knows.
+    /// `up`, `draining`, `down` or `fenced`; `silent` if unknown.
     pub state: String,
     /// `leader`, `voter`, `learner`, `witness`.
     pub role: String,
-    /// Calls with audio: not those that only wait for late repeats of their last messages.
+    /// Calls with audio, excluding those that only linger for retransmissions.
     pub calls: u64,
     /// Legs with audio on its relay.
     pub legs: u64,
@@ -106,7 +106,7 @@ impl Scene {
     }
 }
 
-/// The node's own word where it answers; else what another says of it.
+/// Uses the node's own report if it responds, otherwise another node's.
 fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> Site {
     let member = |cluster: &&&Cluster| cluster.nodes.iter().any(|member| member.name == node);
     let own = clusters.iter().find(|cluster| cluster.me == node);
@@ -129,7 +129,7 @@ fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> Site {
     }
 }
 
-/// Each node is asked for what it uses itself, so that nothing is counted twice however much it knows of the others.
+/// Sums each node's own usage, so that nothing is counted twice.
 fn of_trunks(names: &[(String, String)], answers: &[Answers]) -> Vec<TrunkLine> {
     let mut lines: Vec<TrunkLine> = Vec::new();
     for ((_, node), answer) in names.iter().zip(answers) {

@@ -1,5 +1,4 @@
-//! The nodes of the demo: real processes with a folder each, started from the topology of three sites, stopped by their
-//! process ids.
+//! The demo's nodes: real processes with a directory each, started from the three-site topology and stopped by PID.
 
 mod formed;
 mod site;
@@ -19,11 +18,11 @@ use topology::Topology;
 
 /// How long the nodes may take to answer, and then to find each other.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// How long a change may take to be in force everywhere before the demo gives up on it.
+/// Timeout for a change to become active on all nodes.
 const SPREAD: Duration = Duration::from_secs(10);
-/// How long channels may take to be given back after the last call.
+/// Timeout for channels to be released after the last call.
 const RELEASE: Duration = Duration::from_secs(10);
-/// How often something that is waited for is looked at.
+/// Polling interval.
 const LOOK: Duration = Duration::from_millis(5);
 
 /// The running nodes.
@@ -35,10 +34,10 @@ pub(super) struct Stage {
 }
 
 impl Stage {
-    /// Starts the nodes and waits until each answers.
+    /// Starts the nodes and waits until each responds.
     ///
     /// # Errors
-    /// One does not start; its own words are repeated.
+    /// A node fails to start. The error includes its log.
     pub(super) fn start() -> anyhow::Result<Self> {
         let began = Instant::now();
         let folder = std::env::temp_dir().join(format!("tandem-demo-{}", std::process::id()));
@@ -83,10 +82,10 @@ impl Stage {
         self.sites.iter_mut().filter(|site| !site.is_killed()).try_for_each(Site::check_alive)
     }
 
-    /// Applies the tables at one node; how long it took until all had them in force.
+    /// Applies the tables at one node. Returns the time until they were active on all.
     ///
     /// # Errors
-    /// The node refuses them, or another one does not get them.
+    /// The node rejects them, or another does not receive them.
     pub(super) fn apply_tables(&self) -> anyhow::Result<Duration> {
         let (Some(first), Some(tables)) = (self.sites.first(), &self.topology.tables) else {
             bail!("no node, no tables")
@@ -107,7 +106,7 @@ impl Stage {
         }
     }
 
-    /// Kills the process of a site's node when `wait` returns, as a failing site does; how many calls it carried, by its own last word.
+    /// Simulates a site failure by killing its node when `wait` returns. Returns the node's last reported call count.
     pub(super) fn kill(&mut self, index: usize, wait: impl FnOnce()) -> u64 {
         let Some(site) = self.sites.get_mut(index) else { return 0 };
         let name = site.node.name.clone();
@@ -130,7 +129,7 @@ impl Stage {
         self.wait_formed()
     }
 
-    /// What each node says just now, in the order of [`Stage::names`].
+    /// Queries each node, in the order of [`Stage::names`].
     pub(super) fn ask(&self) -> Vec<Answers> {
         self.sites.iter().map(|site| Answers { cluster: site.cluster(), trunks: site.trunks() }).collect()
     }
@@ -151,12 +150,12 @@ impl Stage {
         self.sites.first().map_or("", |site| &site.node.name)
     }
 
-    /// Where calls enter, in the order of the nodes.
+    /// The ingress addresses, in node order.
     pub(super) fn entrances(&self) -> Vec<SocketAddr> {
         self.entrances_by_node().into_iter().map(|(_, address)| address).collect()
     }
 
-    /// Where calls enter at each node that takes any.
+    /// The ingress address of each node that takes calls.
     pub(super) fn entrances_by_node(&self) -> Vec<(String, SocketAddr)> {
         let udp = |site: &Site| Some((site.node.name.clone(), *site.node.udp.first()?));
         self.sites.iter().filter_map(udp).collect()
@@ -169,12 +168,12 @@ impl Stage {
         found.and_then(|row| row.channels_limit).map_or(0, u64::from)
     }
 
-    /// Where the closed records of each node are.
+    /// Each node's CDR directory.
     pub(super) fn records(&self) -> Vec<PathBuf> {
         self.sites.iter().map(|site| PathBuf::from(&site.node.data_dir).join("cdr")).collect()
     }
 
-    /// Whether every node has trunks, and none of them has a channel in use, before long.
+    /// Waits until every node has trunks with no channel in use. Returns `false` on timeout.
     pub(super) fn wait_idle(&self) -> bool {
         let idle = |site: &Site| {
             let trunks = site.trunks();
@@ -206,13 +205,13 @@ impl Stage {
         }
     }
 
-    /// Ends the nodes in order, and removes their folder.
+    /// Stops the nodes gracefully and removes their directory.
     pub(super) fn stop(mut self) {
         self.end();
     }
 
     fn end(&mut self) {
-        // All are told first, so that they clear their calls side by side.
+        // Signal all nodes first, so that they clear their calls in parallel.
         self.sites.iter_mut().for_each(Site::tell_to_stop);
         self.sites.iter_mut().for_each(Site::wait_for_end);
         if let Err(error) = std::fs::remove_dir_all(&self.folder)

@@ -1,14 +1,14 @@
-//! Whether somebody has told the demo to end. It may not just end then: its nodes are processes of their own, and would go on.
+//! Tracks termination signals. The demo cannot simply exit, because its node processes would keep running.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::signal::unix::{SignalKind, signal};
 
 static TOLD: AtomicBool = AtomicBool::new(false);
 
-/// From now on Ctrl-C, SIGTERM and a terminal that is closed are noted. The second of them ends this process at once.
+/// Installs handlers for Ctrl-C, SIGTERM and SIGHUP. A second signal exits immediately.
 ///
 /// # Errors
-/// The system lets nobody listen.
+/// The handlers cannot be installed.
 pub(super) fn listen() -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let entered = runtime.enter();
@@ -32,7 +32,7 @@ pub(super) fn listen() -> std::io::Result<()> {
     Ok(())
 }
 
-/// Whether it was.
+/// Whether a termination signal has arrived.
 pub(super) fn to_end() -> bool {
     TOLD.load(Ordering::Relaxed)
 }

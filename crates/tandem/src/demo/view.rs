@@ -1,4 +1,4 @@
-//! The live view: a panel that is drawn over itself on a terminal, and two lines now and then elsewhere.
+//! The live view: a panel redrawn in place on a terminal, otherwise two lines periodically.
 
 mod panel;
 
@@ -24,7 +24,7 @@ pub(super) enum View {
 }
 
 impl View {
-    /// On standard output, as it is. A terminal that does not say where its cursor stands gets lines.
+    /// Opens the view on standard output. Falls back to lines if the terminal does not report its cursor position.
     pub(super) fn open() -> Self {
         if !stdout().is_terminal() {
             return Self::Lines(None);
@@ -33,7 +33,7 @@ impl View {
         Terminal::with_options(CrosstermBackend::new(stdout()), options).map_or(Self::Lines(None), Self::Panel)
     }
 
-    /// Draws one. A terminal that has gone away is no error of ours.
+    /// Draws a scene, ignoring terminal errors.
     pub(super) fn draw(&mut self, scene: &Scene) {
         match self {
             Self::Panel(terminal) => {
@@ -48,7 +48,7 @@ impl View {
         }
     }
 
-    /// Ends the view, so that what follows stands below it.
+    /// Closes the view, so that later output appears below it.
     pub(super) fn close(&mut self) {
         if let Self::Panel(terminal) = self {
             let area = terminal.get_frame().area();

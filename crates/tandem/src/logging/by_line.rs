@@ -1,7 +1,8 @@
-//! Makes the span of a call when there is a line to stand in it, and not with every turn ([`switch::calls::span`]): a line looks the same.
+//! Creates a call's span only when a line is logged, instead of on every turn ([`switch::calls::span`]). The output is
+//! the same.
 //!
-//! It passes everything on to the subscriber inside, and only puts a span around an event. Who looks for that one through
-//! `Dispatch::downcast_ref` does not find it; nothing here does.
+//! This wrapper forwards everything to the inner subscriber and only adds a span around each event.
+//! `Dispatch::downcast_ref` cannot find the inner subscriber, but no code here needs to.
 
 use tracing_core::callsite::Callsite;
 use tracing_core::field::{Value, display};
@@ -9,7 +10,7 @@ use tracing_core::span::{Attributes, Current, Id, Record};
 use tracing_core::subscriber::Interest;
 use tracing_core::{Dispatch, Event, Kind, Level, LevelFilter, Metadata, Subscriber};
 
-/// What the span of a call is.
+/// The metadata of a call's span.
 static SPAN: Metadata<'static> = tracing_core::metadata! {
     name: "call",
     target: "switch::calls",
@@ -19,7 +20,7 @@ static SPAN: Metadata<'static> = tracing_core::metadata! {
     kind: Kind::SPAN
 };
 
-/// Where it is made. Nobody registers it, for no filter is asked about it: whose line is wanted is wanted with its call.
+/// The span's callsite. It is never registered or filtered, since every logged line should show its call.
 struct Here;
 
 impl Callsite for Here {
@@ -30,11 +31,11 @@ impl Callsite for Here {
     }
 }
 
-/// See the module.
+/// A subscriber that wraps each event in the current call's span.
 pub(super) struct ByLine<S>(pub(super) S);
 
 impl<S: Subscriber> ByLine<S> {
-    /// The span of the call whose turn it is, entered; nothing outside of turns.
+    /// Enters the span of the call being processed; `None` outside a turn.
     fn enter_span(&self) -> Option<Id> {
         let (fields, call) = (SPAN.fields(), display(switch::calls::span::turn()?));
         let values = [(&fields.field("call")?, Some(&call as &dyn Value))];

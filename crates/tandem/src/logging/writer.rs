@@ -1,5 +1,5 @@
-//! Writes the log on a thread of its own. Whoever reads it may stand still: a collector, journald, a terminal after Ctrl-S, a disk.
-//! Nobody who logs waits for that; what does not fit into the queue is lost and counted.
+//! Writes the log on its own thread, because the reader may stall: a collector, journald, a terminal after Ctrl-S, or a
+//! disk. Logging never blocks; lines that do not fit in the queue are dropped and counted.
 
 use parking_lot::Mutex;
 use std::io::Write;
@@ -7,17 +7,17 @@ use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuilder, WorkerGuard};
 
-/// Lines that may wait: some megabytes.
+/// Queue capacity in lines: a few megabytes.
 const LINES: usize = 16_384;
-/// How long the end of the process waits for what has not been written.
+/// Timeout for flushing at exit.
 const FAREWELL: Duration = Duration::from_secs(1);
-/// Lost lines are counted and told of this often.
+/// Interval for counting and reporting dropped lines.
 const LOOKS: Duration = Duration::from_secs(1);
 
 static WORKER: Mutex<Option<WorkerGuard>> = Mutex::new(None);
 static LOST: OnceLock<ErrorCounter> = OnceLock::new();
 
-/// Writes what waits when it is dropped, however the process ends.
+/// A guard that flushes the log on drop, however the process ends.
 #[must_use]
 pub(crate) struct Log;
 
@@ -39,15 +39,15 @@ fn queue(to: impl Write + Send + 'static) -> (NonBlocking, WorkerGuard) {
     NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES).thread_name("log").finish(to)
 }
 
-/// Writes what waits, if that takes no longer than a second, and nothing after that: for the end of the process.
+/// Flushes the log for up to a second and closes it, at process exit.
 pub(crate) fn flush() {
     if let Some(worker) = WORKER.lock().take() {
-        // It says on standard output that its queue is full, and may wait there for the same reader.
+        // The worker reports a full queue on standard output, and may block there on the same reader.
         within(FAREWELL, move || drop(worker));
     }
 }
 
-/// Does something that may wait for ever, and gives it up then.
+/// Runs `act`, which may block forever, and stops waiting for it after `patience`.
 pub(super) fn within(patience: Duration, act: impl FnOnce() + Send + 'static) {
     let (acting, deadline) = (std::thread::spawn(act), Instant::now() + patience);
     while !acting.is_finished() && Instant::now() < deadline {
@@ -55,7 +55,7 @@ pub(super) fn within(patience: Duration, act: impl FnOnce() + Send + 'static) {
     }
 }
 
-/// Counts the lines that were lost, and says so in the log as soon as it takes lines again.
+/// Counts dropped lines, and logs the count once the log accepts lines again.
 pub(crate) async fn watch() {
     let Some(lost) = LOST.get() else { return };
     let counter = metrics::counter!("tandem_queue_full_total", "queue" => "log");
@@ -66,7 +66,7 @@ pub(crate) async fn watch() {
         counter.absolute(now as u64);
         if now > told && now == last {
             tracing::warn!(lines = now - told, "log: the consumer of the log stalled; lines were dropped");
-            // This one may have been lost as well.
+            // This warning may have been dropped too.
             told = if lost.dropped_lines() == now { now } else { told };
         }
         last = now;

@@ -1,4 +1,4 @@
-//! The cluster as this node sees it: what is replicated, and beside it what only a glimpse at each node can tell.
+//! This node's view of the cluster: the replicated state plus each node's live status.
 
 use super::Board;
 use super::peers::Heard;
@@ -11,51 +11,51 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tables::Leadership;
 
-/// What is not replicated of a node.
+/// A node's live, non-replicated status.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Glimpse {
-    /// It is not heard.
+    /// The node is unreachable.
     pub down: bool,
-    /// To it and back.
+    /// Round-trip time.
     pub rtt_ms: Option<f64>,
     /// The node that forwards to it.
     pub via: Option<NodeId>,
-    /// What it says of itself.
+    /// The node's own report.
     pub node: Option<api::Node>,
 }
 
 impl Glimpse {
-    /// Of a node that nobody here knows more of than that it is a member.
+    /// The status of a member about which nothing else is known.
     fn nothing() -> Self {
         Self { down: true, ..Self::default() }
     }
 }
 
 impl Board {
-    /// A glimpse at every node, and who gave none.
+    /// The live status of every node, and the nodes that did not respond.
     async fn glimpses(&self) -> (BTreeMap<NodeId, Glimpse>, Vec<Missing>) {
         let read = |told| if let Answer::Node { node } = told { Some(*node) } else { None };
         let Heard { told, missing } = self.peers.ask(&Question::Node, read).await;
         let cluster = &self.parts.cluster;
         let mut glimpses: BTreeMap<NodeId, Glimpse> = BTreeMap::new();
         for peer in cluster.mesh().map(mesh::Handle::peers).unwrap_or_default() {
-            // Whole microseconds: what is below is no measurement.
+            // Round to microseconds; anything finer is noise.
             let micros = |rtt: Duration| u32::try_from(rtt.as_micros()).unwrap_or(u32::MAX);
             let rtt_ms = peer.rtt.map(|rtt| f64::from(micros(rtt)) / 1000.0);
-            // How far it was says nothing of one that is gone.
+            // The RTT of a node that is down is stale.
             let rtt_ms = rtt_ms.filter(|_| peer.is_up());
             glimpses.insert(peer.id, Glimpse { down: !peer.is_up(), rtt_ms, via: peer.via, node: None });
         }
         for (id, node) in told {
             let glimpse = glimpses.entry(id).or_default();
-            // Whoever answers is there, whatever was thought of it a moment ago.
+            // A node that responds is up, whatever its last known state.
             *glimpse = Glimpse { down: false, node: Some(node), ..glimpse.clone() };
         }
         glimpses.insert(cluster.me(), Glimpse { node: Some(self.local.node().await), ..Glimpse::default() });
         (glimpses, missing)
     }
 
-    /// The nodes, those that do not answer among them.
+    /// All nodes, including unresponsive ones.
     pub(super) async fn all_nodes(&self) -> api::Nodes {
         let (glimpses, missing) = self.glimpses().await;
         let replicated = self.parts.cluster.replicated();
@@ -68,8 +68,8 @@ impl Board {
         api::Nodes { nodes, missing }
     }
 
-    /// The cluster. A leader is sure of its quorum; whoever follows has one while it knows its leader, that is not dead, and it is not left alone:
-    /// a node that is cut off can call nobody dead.
+    /// The cluster status. A leader knows whether it has a quorum. A follower assumes one if it knows a live leader and
+    /// is not isolated; a partitioned node cannot declare its leader dead.
     pub(super) async fn seen(&self) -> api::Cluster {
         let tables = &self.parts.tables;
         let (glimpses, missing) = self.glimpses().await;
@@ -92,7 +92,7 @@ impl Board {
         }
     }
 
-    /// Begins to empty a member, or ends that.
+    /// Starts or stops draining a member.
     pub(super) async fn empty(&self, asked: &api::Drain) -> Result<(), Problem> {
         let tables = &self.parts.tables;
         let cluster = tables.cluster();
@@ -104,7 +104,7 @@ impl Board {
         }
         let change = ClusterChange::Drain { node: member.id, draining: asked.draining };
         let changed = match tables.change_cluster(change.clone()).await {
-            // On a busy machine; to be asked twice is no harm.
+            // This happens on a busy machine. Retrying is harmless.
             Err(tables::Error::Pending) => tables.change_cluster(change).await,
             changed => changed,
         };
@@ -115,13 +115,13 @@ impl Board {
                 }
                 Ok(())
             }
-            // It takes part again when it starts, and drains no more.
+            // A fenced node stops draining anyway when it rejoins.
             Outcome::Stale(Stale::Fenced(_)) if !asked.draining => Ok(()),
             Outcome::Stale(stale) => Err(Problem::new(409, stale.to_string())),
         }
     }
 
-    /// Removes a member that has died or was emptied.
+    /// Removes a failed or drained member.
     pub(super) async fn take_out(&self, name: &str) -> Result<(), Problem> {
         let tables = &self.parts.tables;
         let Some(id) = tables.cluster().member_named(name).map(|member| member.id) else {
@@ -153,7 +153,7 @@ impl Board {
         }
     }
 
-    /// Goes on without all others, which are lost.
+    /// Continues as a single-node cluster after all other nodes are lost.
     pub(super) async fn go_on_alone(&self, lost: &[String]) -> Result<(), Problem> {
         let Some(mesh) = self.parts.cluster.mesh() else {
             return Err(Problem::new(409, "this node is already standalone"));
@@ -161,7 +161,8 @@ impl Board {
         mesh.rescue(lost).await.map_err(|why| Problem::new(409, why.to_string()))
     }
 
-    /// Asks a member that lives to bring its records to another node first. One that is gone leaves what its copy holds.
+    /// Asks a live member to hand its CDRs to another node before removal. For a failed member, only its replica
+    /// remains.
     async fn let_leave(&self, id: NodeId) {
         let cluster = &self.parts.cluster;
         if !cluster.is_up(id) || cluster.owns_any(id) {
@@ -178,7 +179,7 @@ impl Board {
     }
 }
 
-/// How long a node may take to bring its records to another one.
+/// Timeout for a node to hand over its CDRs.
 const LEAVE: Duration = Duration::from_secs(5);
 
 fn no_node(name: &str) -> Problem {
@@ -217,7 +218,7 @@ pub(super) fn members(
     shown
 }
 
-/// What the cluster has decided of a node, or else whether it is heard.
+/// A node's state, from its replicated liveness and its reachability.
 fn state(member: &Member, glimpse: &Glimpse) -> &'static str {
     match (member.liveness, glimpse.down) {
         (Liveness::Fenced, _) => "fenced",
@@ -227,7 +228,7 @@ fn state(member: &Member, glimpse: &Glimpse) -> &'static str {
     }
 }
 
-/// A node in the list of nodes: its own word, under the name and in the state that the cluster knows.
+/// A node's list entry: its own report, with the name and state that the cluster has for it.
 fn node(member: &Member, glimpse: Glimpse) -> api::Node {
     api::Node {
         name: member.name.to_string(),

@@ -1,5 +1,5 @@
-//! What this node knows of how a call went, as the API has it: rungs with the words for each decision, moves, media, and for a
-//! call that has ended its final row.
+//! Converts this node's SIP trace of a call to the API's format: ladder steps with decision texts, moves, media
+//! statistics and, for an ended call, its final CDR.
 
 use ::call::effect::MediaSide;
 use ::call::input::{MediaStats, SideStats};
@@ -12,36 +12,36 @@ use placement::NodeId;
 use std::time::Duration;
 use switch::trace::{self, Entry, Fault, Hop, Ladder, Legs, Passed, Reply, Tick, Way, What, Why};
 
-/// Bytes of messages in one answer: it goes between nodes as one parcel.
+/// Maximum message bytes per reply, which must fit in one inter-node message.
 const MESSAGES: usize = 128 << 10;
 
-/// What is told of a call.
+/// Renders a call's trace for the API.
 pub(super) struct Teller<'a> {
     /// This node.
     pub(super) node: &'a str,
-    /// The name of any node.
+    /// Looks up a node's name.
     pub(super) name: &'a dyn Fn(NodeId) -> String,
     /// With the text of messages.
     pub(super) messages: bool,
-    /// The attempt that was answered where that cannot be seen here.
+    /// The answered attempt's number, for traces that do not show it.
     pub(super) attempt: u32,
 }
 
-/// The whole of it.
+/// The rendered trace.
 #[derive(Default)]
 pub(super) struct Told {
     pub(super) steps: Vec<api::Step>,
     pub(super) moves: Vec<api::Move>,
     pub(super) media: Vec<api::MediaSide>,
     pub(super) left_out: u32,
-    /// The row that closed the call.
+    /// The call's final CDR.
     pub(super) last: Option<Row>,
-    /// The last thing that is known: it went to another node.
+    /// The last known event is a move to another node.
     pub(super) has_gone: bool,
 }
 
 impl Teller<'_> {
-    /// Of every life of the call on this node, in their order.
+    /// Renders the traces of all the call's stays on this node, in order.
     pub(super) fn tell(&self, lives: &[Ladder]) -> Told {
         let mut told = Told::default();
         for life in lives {
@@ -76,7 +76,7 @@ impl Teller<'_> {
             What::Row(_) => {
                 let Some(row) = row_of(entry) else { return };
                 let (leg, kind, what) = ending(&row);
-                // The next attempt begins before the row of this one is written; it is told after.
+                // The next attempt starts before this one's CDR is written, but is shown after it.
                 let next = steps.last().filter(|step| step.unix_us == at && step.kind.as_deref() == Some("attempt"));
                 let place = steps.len() - usize::from(!row.is_final && next.is_some());
                 steps.insert(place, self.note(at, &leg, kind, what));
@@ -177,7 +177,7 @@ fn unix_us(life: &Ladder, at: Tick) -> u64 {
     life.began.wall.0.saturating_mul(1_000).saturating_add(since)
 }
 
-/// Two digits behind the point: more than anybody reads.
+/// Rounds to two decimal places.
 fn rounded(figure: f32) -> f64 {
     (f64::from(figure) * 100.0).round() / 100.0
 }
@@ -192,7 +192,7 @@ fn what(message: &[u8]) -> String {
     }
 }
 
-/// Whether the message has a body that describes a session, alone or beside others.
+/// Whether the message has SDP, alone or in a multipart body.
 fn has_sdp(message: &[u8]) -> bool {
     let body = message.windows(4).position(|end| end == b"\r\n\r\n").map_or(&[][..], |end| &message[end + 4..]);
     body.starts_with(b"v=0") || body.windows(5).any(|line| line == b"\nv=0\r")
@@ -224,7 +224,7 @@ fn party(party: &Party) -> String {
     }
 }
 
-/// The trunk or line that a decision is about.
+/// The trunk or SIP user that a decision is about.
 fn name_of(note: &Note) -> Option<String> {
     match note {
         Note::Recognised { from: party, .. } | Note::Attempt { to: party, .. } => Some(match party {
@@ -323,7 +323,7 @@ const fn reply_words(reply: Reply) -> &'static str {
     }
 }
 
-/// A call that has ended, as its final row has it.
+/// An ended call, built from its final CDR.
 pub(super) fn ended(row: &Row) -> api::Call {
     api::Call {
         id: row.call.to_string(),

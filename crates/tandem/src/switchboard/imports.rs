@@ -1,4 +1,4 @@
-//! A file of CSV becomes one revision: read piece by piece as it comes, weighed against the tables, then put into them.
+//! Imports a CSV file as one revision: parses it as it streams in, compares it with the tables, and commits it.
 
 use super::restore;
 use console::{Import, ImportOf, Past, Problem, Progress, Upload, api};
@@ -15,29 +15,29 @@ use tables::{Handle, Proposal, Signature};
 /// Rows that are taken from a list at a time.
 const BATCH: usize = 1_000;
 
-/// What a file has become.
+/// The parsed file.
 enum Rows {
     Rates(Box<RateList>),
     Numbers(NumberList),
     Ported(PortedList),
     Users(UserList),
-    /// Rows that take the place of all others of their table: the others have to be named.
+    /// Rows that replace their whole table, with the deletions listed explicitly.
     Change(Change),
-    /// Everything is there already, or it was only to be looked at.
+    /// Nothing to write: no change, or a dry run.
     Nothing,
 }
 
-/// Reads the file to its end and makes a revision of it.
+/// Reads the whole file and commits it as a revision.
 ///
 /// # Errors
-/// What is wrong with the file, by line, or why the tables do not take it: nothing has changed.
+/// The file's errors by line, or why the tables reject it. Nothing has changed then.
 pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
     if matches!(import.what, ImportOf::Backup) {
         return restore::run(tables, import).await;
     }
     let Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress } = import;
     let view = tables.view();
-    // A file is weighed against the tables as they are now; if they move meanwhile, it is to be weighed again.
+    // The file is compared with the current tables, so the import must be repeated if they change meanwhile.
     let expect = expect.unwrap_or(view.revision);
     let reading = Arc::clone(&progress);
     let has_names = !Withheld::from(&tables.cluster()).has("destination");
@@ -58,12 +58,12 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     Ok(answer)
 }
 
-/// The rows of a list in order, some at a time, as whoever puts them takes them: made on a thread that may block, which owns the list.
+/// Yields a list's rows in batches on demand, from a blocking thread that owns the list.
 fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
     let (sender, batches) = std::sync::mpsc::sync_channel(1);
     tokio::task::spawn_blocking(move || {
         let _low = tables::LowPriority::begin();
-        // Goes while the priority is low: to free a million rows takes long as well.
+        // Drop the list at low priority too: freeing a million rows is slow.
         let list = list;
         // It ends early when an import fails.
         list.batches(BATCH).all(|batch| sender.send(batch).is_ok())
@@ -71,7 +71,7 @@ fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + S
     batches.into_iter()
 }
 
-/// Puts the rows into the tables as one revision; that after it.
+/// Commits the rows as one revision and returns its number.
 async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: &Progress) -> Result<u64, Problem> {
     let told = |state: tables::Progress| progress.written(state.staged);
     let mut import = tables::Import { replace: Vec::new(), by, expect: Some(expect) };
@@ -106,7 +106,7 @@ fn read(
                 reader.feed(bytes);
                 reader.is_hopeless()
             })?;
-            // Other rates of the deck go without being named.
+            // The deck's other rates are deleted without being listed.
             let list = reader.finish().map(|list| if weigher.has_names { list } else { list.without_names() });
             weigher.weigh(list, |list| Rows::Rates(list.into_staged(weigher.view.tables()).into()), true)
         }
@@ -138,7 +138,7 @@ fn read(
     }
 }
 
-/// Hands over every piece until the file ends or the taker has had enough.
+/// Feeds chunks until the file ends or `enough` returns `true`.
 pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) -> Result<(), Problem> {
     while let Some(bytes) = upload.read()? {
         tables::give_way();
@@ -149,20 +149,21 @@ pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) ->
     Ok(())
 }
 
-/// Says what rows would change in the tables.
+/// Computes the effect of imported rows on the tables.
 struct Weigher<'a> {
     view: &'a View,
     progress: &'a Progress,
     replace: bool,
     dry_run: bool,
-    /// Whether every node can keep the names of destinations.
+    /// Whether every node supports destination names.
     has_names: bool,
-    /// Calls that the rows are tried on.
+    /// Past calls for the simulation.
     past: Option<&'a Past>,
 }
 
 impl Weigher<'_> {
-    /// The rows as they are to be put, and what is said of them. `wholly`: the tables themselves can replace by the list.
+    /// Returns the rows to commit and their summary. `wholly` means that the tables can do the replacement from the
+    /// list alone.
     fn weigh<L: List>(
         &self,
         list: Result<L, Vec<Error>>,
@@ -201,7 +202,7 @@ impl Weigher<'_> {
         };
         let change = || list.change(tables).map_err(|errors| Problem::of_tables(&errors));
         if self.dry_run {
-            // Whether the tables would be valid is part of the look.
+            // A dry run also validates the resulting tables.
             change()?;
             return Ok((Rows::Nothing, answer));
         }
@@ -216,8 +217,8 @@ impl Weigher<'_> {
         Ok((rows, answer))
     }
 
-    /// What prices lead to when all of them have begun: codes that rise, customers who are sold below cost, and what would become of calls that
-    /// were made.
+    /// Forecasts the effect once all new rates are in effect: prefixes with price increases, customers sold below cost,
+    /// and the simulated effect on past calls.
     fn foresee(&self, list: &impl List, summary: &Summary) -> (Vec<String>, Vec<String>) {
         let is_new = summary.added + summary.changed + summary.removed > 0;
         let Some(deck) = list.prices_of().filter(|_| is_new || self.past.is_some()) else { return Default::default() };

@@ -1,6 +1,6 @@
-//! What this node alone says of itself: for its own part of a view of the cluster, and for others that ask it.
+//! This node's local answers to queries, for its own API and for other nodes.
 //!
-//! It asks no other node, and every answer of it is a page of bounded size.
+//! It queries no other node, and every answer is a page of bounded size.
 
 use super::explain::{self, Teller};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
@@ -20,26 +20,26 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use trunk::gateway::State;
 
-/// Calls that are looked at for one page: a filter may let few of them pass.
+/// Maximum calls examined per page, since a filter may match few.
 const EXAMINED: usize = 20_000;
-/// Calls that are asked at the same time.
+/// Calls queried concurrently.
 const ASKED: usize = 64;
 /// Addresses of record that are looked at for one page.
 const ADDRESSES: usize = 2_000;
-/// So many addresses are counted whenever somebody asks, and more of them only after this.
+/// Up to this many AoRs are recounted on every query. A larger count is cached for [`COUNTED`].
 const FEW: usize = 10_000;
 /// See [`FEW`].
 const COUNTED: Duration = Duration::from_secs(2);
-/// How long one call may take to say how it stands, before it is left out.
+/// Timeout for one call's status, after which it is omitted.
 const PATIENCE: Duration = Duration::from_millis(250);
 
-/// See the module.
+/// Answers queries from this node's own state.
 pub(super) struct Local {
     pub(super) parts: Arc<Parts>,
     pub(super) name: String,
     pub(super) site: String,
     started: String,
-    /// The addresses of this node's shards when they were last counted.
+    /// The cached AoR count of this node's shards, with its time.
     addresses: Mutex<Option<(Instant, u64)>>,
 }
 
@@ -55,7 +55,7 @@ impl Local {
         }
     }
 
-    /// Answers anything that may be asked.
+    /// Answers any query.
     pub(super) async fn answer(&self, question: Question) -> Answer {
         match question {
             Question::Node => Answer::Node { node: Box::new(self.node().await) },
@@ -116,7 +116,7 @@ impl Local {
             .collect()
     }
 
-    /// Addresses of record of this node's shards. Many are not counted again for everybody who asks.
+    /// The number of AoRs in this node's shards. Large counts are cached.
     async fn addresses(&self) -> u64 {
         let mut last = self.addresses.lock().await;
         if let Some((at, count)) = *last
@@ -131,7 +131,8 @@ impl Local {
         count
     }
 
-    /// The calls after an id, by id. The next page begins after the last call that was looked at, whether it is shown or not.
+    /// The calls after an id, by id. The next page begins after the last call that was looked at, whether it is shown
+    /// or not.
     async fn calls(&self, trunk: Option<&str>, after: Option<CallId>, limit: usize) -> Page<api::Call> {
         let parts = Arc::clone(&self.parts);
         let (ids, mut more) = blocking(move || ids_after(&parts, after)).await;
@@ -156,10 +157,10 @@ impl Local {
         Page { next: page.next.or(examined.filter(|_| more)), rows: page.rows }
     }
 
-    /// Its call records, in the order in which they were written.
+    /// This node's CDRs, in write order.
     ///
     /// # Errors
-    /// Why they cannot be told, in words that follow the name of the node.
+    /// The reason, phrased to follow the node's name.
     async fn records(&self, which: Records, limit: usize) -> Result<Page<Recorded>, String> {
         let folder = self.parts.cdr.folder();
         let Records { after, since, until, trunk, account, payer, carrier, number, failed } = which;
@@ -187,7 +188,7 @@ impl Local {
         Ok(Page { rows, next: part.more.then_some(end) })
     }
 
-    /// One call as far as this node knows it: it lives here, it ended here, or it was here before it went elsewhere.
+    /// This node's part of a call that is live here, ended here or has moved away.
     pub(super) async fn call(&self, id: &str, messages: bool) -> Option<api::Call> {
         let (id, parts) = (parse(id)?, &self.parts);
         let summary = parts.calls.show_one(id).await;
@@ -203,7 +204,7 @@ impl Local {
         };
         let attempt = summary.as_ref().map_or(0, |summary| summary.attempts);
         let told = Teller { node: &self.name, name: &name, messages, attempt }.tell(&lives);
-        // What only answers what comes again has ended already.
+        // A call that only lingers for retransmissions counts as ended.
         let is_over = |summary: &call::Summary| summary.state == "clearing" && told.last.is_some();
         let live = summary.filter(|summary| !told.has_gone && !is_over(summary));
         let call = match (live, &told.last) {
@@ -334,13 +335,13 @@ fn traffic(way: &Traffic) -> api::Traffic {
     api::Traffic { active, attempts, answered, rang, pdd_ms_sum, heard, mos_milli_sum: mos_milli }
 }
 
-/// Runs what looks at very many rows on a thread that may block.
+/// Runs a long scan on a blocking thread.
 async fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
     match tokio::task::spawn_blocking(job).await {
         Ok(done) => done,
         Err(error) => match error.try_into_panic() {
             Ok(panic) => std::panic::resume_unwind(panic),
-            // The runtime is ending: nobody waits any more.
+            // The runtime is shutting down, so the result is not needed.
             Err(_) => std::future::pending().await,
         },
     }

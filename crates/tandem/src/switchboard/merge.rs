@@ -1,4 +1,4 @@
-//! Puts together what several nodes have told: one listing of the whole.
+//! Merges several nodes' answers into one listing.
 
 use super::local::parse;
 use super::question::Page;
@@ -37,10 +37,10 @@ fn cut<T>(mut rows: Vec<T>, more: bool, limit: usize) -> (Vec<T>, bool) {
     (rows, more)
 }
 
-/// Trunks of all nodes by name. What the tables say of one is taken from the first node that tells of it.
+/// Trunks of all nodes by name. Configured values come from the first node that reports the trunk.
 pub(super) fn trunks(told: impl IntoIterator<Item = Page<api::Trunk>>) -> Vec<api::Trunk> {
     let (mut rows, _) = joined(told);
-    // Stable: the first node that tells of a trunk stays the first.
+    // A stable sort keeps that node first.
     rows.sort_by(|one, other| one.name.cmp(&other.name));
     let mut all: Vec<api::Trunk> = Vec::new();
     for trunk in rows {
@@ -56,8 +56,8 @@ pub(super) fn trunks(told: impl IntoIterator<Item = Page<api::Trunk>>) -> Vec<ap
     all
 }
 
-/// One call, of which every node that has had it tells its part: how it stands now by the node that has it or saw its end, the
-/// ladder of all. Nodes that had it and tell nothing are named.
+/// Merges the parts of one call. The state comes from the node that has the call or saw it end, and the SIP trace from
+/// all nodes. Nodes that had the call but sent no part are listed as missing.
 pub(super) fn call(parts: impl IntoIterator<Item = api::Call>, silent: &[api::Missing]) -> Option<api::Call> {
     let mut parts: Vec<api::Call> = parts.into_iter().collect();
     parts.sort_by_key(|part| match &*part.state {
@@ -79,7 +79,7 @@ pub(super) fn call(parts: impl IntoIterator<Item = api::Call>, silent: &[api::Mi
         whole.left_out = Some(whole.left_out.unwrap_or(0) + part.left_out.unwrap_or(0)).filter(|count| *count > 0);
     }
     whole.ladder.sort_by_key(|step| step.unix_us);
-    // The last record of a call knows when its own attempt began.
+    // The final CDR has the start time of its own attempt only.
     if let Some(started) = &mut whole.started
         && let Some(first) = whole.ladder.first().filter(|step| step.leg == "a" && step.way == "in")
         && first.at < *started
@@ -124,7 +124,7 @@ fn add(whole: &mut api::Trunk, part: api::Trunk) {
     }
 }
 
-/// A gateway can be used if it can from anywhere, and might be if anybody does not know. Answers whether the other one knows better.
+/// Merges gateway states: up if up anywhere, otherwise unknown if unknown anywhere. Returns whether `other` was better.
 fn improve(state: &mut String, other: &str) -> bool {
     let rank = |state: &str| match state {
         "up" => 2,

@@ -1,4 +1,4 @@
-//! Asks the other nodes, all at once, and never waits long for one. Who does not answer is named, with the reason.
+//! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
 use super::question::{Answer, Page, Question, UNBILLED};
 use console::api::Missing;
@@ -11,10 +11,10 @@ use std::time::Duration;
 use switch::Parts;
 use tokio::time::Instant;
 
-/// How long a node may take for one answer: several round trips around the world.
+/// Timeout per reply: several round trips around the world.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long a node may take for all its pages.
+/// Timeout for all of a node's pages.
 const PATIENCE_ALL: Duration = Duration::from_secs(5);
 
 /// The other members.
@@ -22,7 +22,7 @@ pub(super) struct Peers {
     parts: Arc<Parts>,
 }
 
-/// What the nodes have said, each with its number or name, and who has not.
+/// The replies by node ID or name, and the nodes that did not reply.
 #[derive(Debug, PartialEq)]
 pub(super) struct Heard<T, N = NodeId> {
     pub told: Vec<(N, T)>,
@@ -34,7 +34,7 @@ impl Peers {
         Self { parts }
     }
 
-    /// Asks every node the same. `read` takes what it wants out of the answer.
+    /// Sends the same query to every node. `read` extracts the result from each reply.
     pub(super) async fn ask<T>(&self, question: &Question, read: impl Fn(Answer) -> Option<T>) -> Heard<T> {
         let read = &read;
         let answers = self.asked(question).into_iter().map(|member| async move {
@@ -51,10 +51,10 @@ impl Peers {
         heard
     }
 
-    /// The first that has what is asked for; `read` finds it in an answer.
+    /// Returns the first result that `read` finds in a reply.
     ///
     /// # Errors
-    /// None has it, but perhaps one of these nodes, which do not answer.
+    /// No reply has one. Lists the unresponsive nodes, which might.
     pub(super) async fn find<T>(
         &self,
         question: &Question,
@@ -77,8 +77,8 @@ impl Peers {
         Err(silent)
     }
 
-    /// Asks every node, by its name, for page after page until each has told `limit` rows or has no more. What came before a node
-    /// fell silent stays.
+    /// Pages through each node until it has returned `limit` rows or has no more. Rows received before a failure are
+    /// kept.
     pub(super) async fn gather<T>(
         &self,
         limit: usize,
@@ -103,10 +103,10 @@ impl Peers {
         heard
     }
 
-    /// Asks one node.
+    /// Queries one node.
     ///
     /// # Errors
-    /// Why there is no answer, in words that follow its name.
+    /// The reason, phrased to follow the node's name.
     pub(super) async fn one<T>(
         &self,
         member: &Member,
@@ -124,7 +124,7 @@ impl Peers {
         }
     }
 
-    /// The others that a question concerns, by name.
+    /// The other nodes that a query applies to, sorted by name.
     fn asked(&self, question: &Question) -> Vec<Member> {
         let (me, replicated) = (self.parts.cluster.me(), self.parts.cluster.replicated());
         let others = replicated.members().values().filter(|member| member.id != me);
@@ -133,14 +133,15 @@ impl Peers {
         others
     }
 
-    /// Whether the mesh has given a node up: it need not be waited for.
+    /// Whether the mesh considers a node dead, so that it need not be waited for.
     fn is_dead(&self, node: NodeId) -> bool {
         let peers = self.parts.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
         peers.iter().any(|peer| peer.id == node && peer.state == mesh::liveness::State::Dead)
     }
 }
 
-/// A witness carries nothing, so only what it is can be asked of it. What its release does not know nobody is asked.
+/// Whether a query applies to a member. A witness gets only status queries, and no node gets a query that its release
+/// lacks.
 fn concerns(question: &Question, member: &Member) -> bool {
     let knows = member.protocol >= UNBILLED || !matches!(question, Question::Unbilled { .. });
     knows && (*question == Question::Node || !member.witness)
@@ -168,7 +169,7 @@ fn words(error: &mesh::Error) -> String {
     }
 }
 
-/// Asks for pages until there are `limit` rows or no more; what there is then, and why it ended early if it did.
+/// Fetches pages until there are `limit` rows or no more. Returns the rows, and the reason for any early stop.
 pub(super) async fn pages<T, F>(
     limit: usize,
     until: Instant,

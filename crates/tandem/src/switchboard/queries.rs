@@ -1,4 +1,4 @@
-//! Answers the questions of other nodes: away from where they come in, and no more than so many at a time.
+//! Answers other nodes' queries in separate tasks, with bounded concurrency.
 
 use super::local::Local;
 use super::question::{Answer, Question};
@@ -8,10 +8,10 @@ use std::sync::Arc;
 use switch::cluster::QueryHandler;
 use tokio::sync::Semaphore;
 
-/// Questions that are answered at the same time; one more is refused, and the one who asked says so to its operator.
+/// Maximum concurrent queries. Further ones are rejected, and the requester reports that to its operator.
 const ANSWERING: usize = 32;
 
-/// Who knows the answers.
+/// A source of answers.
 pub(super) trait Knows: Send + Sync + 'static {
     fn answer(&self, question: Question) -> impl Future<Output = Answer> + Send;
 }
@@ -22,7 +22,7 @@ impl Knows for Local {
     }
 }
 
-/// See the module.
+/// The handler for incoming queries.
 pub(super) struct Answering<K> {
     knows: Arc<K>,
     seats: Arc<Semaphore>,

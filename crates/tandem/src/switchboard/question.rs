@@ -1,30 +1,30 @@
-//! What nodes ask each other about what is alive on them: JSON that says what it is, with a version.
+//! The types of inter-node queries about live state: tagged, versioned JSON.
 //!
-//! Fields that are not known are ignored and a question that is not known is refused, so a node of another release is
-//! understood as far as can be. The rows are those of the API. Nothing here asks or answers.
+//! Unknown fields are ignored and unknown queries rejected, for compatibility between releases. The rows are those of
+//! the API.
 
 use console::api;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The version that this release speaks. It rises only when something that is there changes its meaning.
+/// This release's query version. Incremented only when the meaning of something existing changes.
 const VERSION: u32 = 1;
 
-/// Bytes of the rows of one answer: it shares its way with other parcels, which may not wait long for it, and must stay far
-/// below what a parcel holds.
+/// Maximum row bytes per reply. It must not delay other messages on the same link, and must stay well below the message
+/// size limit.
 pub(super) const PAGE_BYTES: usize = 256 << 10;
 
-/// Addresses of record, or accounts, in one question.
+/// Maximum AoRs or accounts per query.
 pub(super) const AORS: usize = 1000;
 
-/// The first protocol between nodes that has [`Question::Unbilled`].
+/// The first inter-node protocol version with [`Question::Unbilled`].
 pub(super) const UNBILLED: u32 = 7;
 
-/// What is asked.
+/// A query.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
 pub(super) enum Question {
-    /// What the node says of itself.
+    /// The node's status.
     Node,
     /// Its calls by id.
     Calls {
@@ -45,7 +45,7 @@ pub(super) enum Question {
         #[serde(default)]
         messages: bool,
     },
-    /// To end a call.
+    /// Hang up a call.
     Hangup {
         /// Its id.
         id: String,
@@ -64,32 +64,32 @@ pub(super) enum Question {
         /// At most so many.
         limit: usize,
     },
-    /// Which of these are registered, as far as it has them.
+    /// Which of these AoRs are registered on the node.
     Registered {
         /// Addresses of record, at most [`AORS`].
         aors: Vec<String>,
     },
-    /// Its call records of closed files, in the order in which it wrote them.
+    /// Its CDRs from closed files, in write order.
     Records {
-        /// Which of them.
+        /// The filter.
         which: Records,
         /// At most so many.
         limit: usize,
     },
-    /// What its calls that are up have cost these accounts so far. Only of whoever speaks [`UNBILLED`].
+    /// The cost so far of its active calls, for these accounts. Requires protocol [`UNBILLED`].
     Unbilled {
         /// At most [`AORS`].
         accounts: Vec<String>,
     },
-    /// The node will be removed: its records are to be where they can be taken over.
+    /// The node is about to be removed and must hand over its CDRs.
     Leave,
 }
 
-/// Which call records. What is absent lets all pass.
+/// A CDR filter. Absent fields match everything.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Records {
-    /// Behind this place; without one from `since` on, and without that the newest.
+    /// Start after this cursor. Without it, start at `since`, or else return the newest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// Ended at or after this time.
@@ -113,24 +113,24 @@ pub(super) struct Records {
     /// From or to this number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<String>,
-    /// Only calls that nobody answered.
+    /// Only unanswered calls.
     pub failed: bool,
 }
 
-/// A call record and the place behind it, or a place up to which nothing fits.
+/// A CDR with the cursor after it, or only a cursor up to which nothing matched.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Recorded {
     /// For [`Records::after`].
     pub at: String,
-    /// The record.
+    /// The CDR.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row: Option<api::Cdr>,
-    /// Files from before this time were taken away; only said with the last.
+    /// Files from before this time have been collected. Set only on the last item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collected: Option<String>,
 }
 
-/// What is answered.
+/// A reply.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "tell", rename_all = "snake_case")]
 pub(super) enum Answer {
@@ -160,7 +160,7 @@ pub(super) enum Answer {
     Records(Page<Recorded>),
     /// To [`Question::Registered`].
     Registered {
-        /// Those that are.
+        /// The registered ones.
         aors: Vec<String>,
     },
     /// To [`Question::Unbilled`].
@@ -170,12 +170,12 @@ pub(super) enum Answer {
     },
     /// To [`Question::Leave`].
     Leave {
-        /// Another node has all of its records.
+        /// Another node has all its CDRs.
         ready: bool,
     },
-    /// To anything.
+    /// An error reply to any query.
     Refused {
-        /// Why, in words that follow a node's name.
+        /// The reason, phrased to follow the node's name.
         why: String,
     },
 }
@@ -185,7 +185,7 @@ pub(super) enum Answer {
 pub(super) struct Page<T> {
     /// In order.
     pub rows: Vec<T>,
-    /// There may be more, after this.
+    /// The cursor of the next page, if there may be one.
     #[serde(default = "none", skip_serializing_if = "Option::is_none")]
     pub next: Option<String>,
 }
@@ -194,7 +194,7 @@ fn none() -> Option<String> {
     None
 }
 
-/// What stands around a question and an answer.
+/// The envelope of queries and replies.
 #[derive(Serialize, Deserialize)]
 struct Versioned<T> {
     version: u32,
@@ -208,7 +208,7 @@ impl Question {
     }
 
     /// # Errors
-    /// Why it cannot be answered, for the one who asks.
+    /// The reason to send to the requester.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
         decode(bytes).ok_or("does not support the query")
     }
@@ -229,8 +229,8 @@ impl Answer {
 }
 
 impl<T: Serialize> Page<T> {
-    /// Takes rows, each with what a next page would begin after, until they are too many or too large together. One row
-    /// always fits: no row is larger than a SIP message. `more`: there are others after all of these.
+    /// Fills a page from rows with their cursors, up to the row and byte limits. One row always fits, since none is
+    /// larger than a SIP message. `more` means that further rows follow these.
     pub(super) fn fill(rows: impl IntoIterator<Item = (String, T)>, limit: usize, bytes: usize, more: bool) -> Self {
         let mut page = Self { rows: Vec::new(), next: None };
         let (mut size, mut last) = (0, None);
@@ -249,7 +249,7 @@ impl<T: Serialize> Page<T> {
 }
 
 fn encode<T: Serialize>(what: &T) -> Vec<u8> {
-    // Plain rows with names for keys can always be written.
+    // Plain rows with string keys always serialise.
     serde_json::to_vec(&Versioned { version: VERSION, what }).expect("a question or an answer can always be written")
 }
 

@@ -1,7 +1,7 @@
-//! Call records of all nodes as one listing, and the place of a reader in it.
+//! Lists the CDRs of all nodes, with a cursor.
 //!
-//! Each node tells its rows in the order in which it wrote them. A reader keeps a [`Cursor`], one place for each node, so it gets every
-//! row once: also one that was written long after its call had ended, and those of a node that did not answer for a while.
+//! Each node returns its rows in write order. A [`Cursor`] has one position per node, so a reader gets every row
+//! exactly once, including rows written long after their call ended and those of a temporarily unresponsive node.
 
 use super::Board;
 use super::peers::Heard;
@@ -13,10 +13,10 @@ use std::str::FromStr;
 use switch::cdr::export;
 use switch::cdr::read::{Filter, Place};
 
-/// Where a reader is.
+/// A reader's position.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Cursor {
-    /// From here on nodes are read that it does not name: they were not there when it began, or did not answer.
+    /// The start position for nodes not in `places`, which were absent or unresponsive when reading began.
     begun: Place,
     places: BTreeMap<String, Place>,
 }
@@ -43,7 +43,7 @@ impl FromStr for Cursor {
 }
 
 impl Board {
-    /// The records that fit: those behind a cursor, or the oldest first from a time on; without either the newest.
+    /// The matching CDRs: after a cursor, or oldest first from a time, or else the newest.
     pub(super) async fn records(&self, filter: api::CdrFilter) -> Result<api::Cdrs, Problem> {
         let limit = filter.limit.unwrap_or(api::LIMIT_DEFAULT);
         let known = filter.after.as_deref().map(Cursor::from_str).transpose().map_err(|()| {
@@ -70,7 +70,7 @@ impl Board {
         };
         let read = |told| if let Answer::Records(page) = told { Some(page) } else { None };
         let is_asked_for = |before: &String| filter.since.as_ref().is_none_or(|since| since < before);
-        // One more than is shown says that there are more, and each node may end with a place alone.
+        // Request one extra row to detect more, and one for a trailing cursor-only item.
         let Heard { mut told, missing } = self.gather_by_name(limit + 2, question, read).await?;
         let api::CdrFilter { trunk, account, payer, carrier, .. } = filter.clone();
         let parties = Filter { trunk, account, payer, carrier, ..Filter::default() };
@@ -85,17 +85,17 @@ impl Board {
     }
 }
 
-/// What nodes have told, by their names.
+/// The pages by node name.
 type Told = Vec<(String, Page<Recorded>)>;
 
-/// The first rows of all by the time of their end, each node's in its own order; and whether there are more.
+/// Merges the oldest rows by end time, keeping each node's order. Also returns whether there are more.
 fn oldest(told: Told, limit: usize, places: &mut BTreeMap<String, Place>) -> (Vec<api::Cdr>, bool) {
     let goes_on = told.iter().any(|(_, page)| page.next.is_some());
     let mut ways: Vec<(String, VecDeque<Recorded>)> =
         told.into_iter().map(|(node, page)| (node, page.rows.into())).collect();
     let mut rows = Vec::new();
     while rows.len() < limit {
-        // A place without a row stands before all others: it says that up to there is nothing.
+        // A cursor without a row sorts first, since it only skips non-matching rows.
         let ended = |told: &Recorded| told.row.as_ref().and_then(|row| row.get("ended").cloned());
         let heads = ways.iter().enumerate().filter_map(|(way, (_, told))| Some((ended(told.front()?), way)));
         let Some((_, way)) = heads.min() else { break };
@@ -111,7 +111,7 @@ fn oldest(told: Told, limit: usize, places: &mut BTreeMap<String, Place>) -> (Ve
     (rows, goes_on || is_cut)
 }
 
-/// The last rows of all, and whether there are older ones. A reader goes on behind everything.
+/// The newest rows, and whether there are older ones. The cursor moves past all rows.
 fn newest(told: Told, limit: usize, places: &mut BTreeMap<String, Place>) -> (Vec<api::Cdr>, bool) {
     let (mut rows, _) = oldest(told, usize::MAX, places);
     let older = rows.len().saturating_sub(limit);

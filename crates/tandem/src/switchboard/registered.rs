@@ -1,5 +1,4 @@
-//! Whether lines and trunks are registered, by the word of whoever holds their addresses of record: each node is asked once for
-//! all that it holds.
+//! Looks up whether SIP users and trunks are registered. Each node is queried once for all the AoRs it holds.
 
 use super::Board;
 use super::question::{AORS, Answer, Question};
@@ -10,7 +9,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use switch::registrations::{trunk_aor, user_aor};
 
 impl Board {
-    /// Which node can say whether an address is registered: the owner of its shard, else who has a copy.
+    /// The node to query for an AoR: the shard's owner, or else its standby.
     fn holder(&self, aor: &str) -> Option<NodeId> {
         let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated());
         let shard = replicated.shard(shard_of(aor));
@@ -18,7 +17,7 @@ impl Board {
         shard.owner.filter(up).or_else(|| shard.backup.filter(up))
     }
 
-    /// Which of these addresses are registered, by one node's word; nothing if it does not answer.
+    /// Which of these AoRs are registered according to one node; `None` if it does not respond.
     async fn registered_at(&self, node: NodeId, aors: &[String]) -> Option<HashSet<String>> {
         let read = |told| if let Answer::Registered { aors } = told { Some(aors) } else { None };
         let mut found = HashSet::new();
@@ -35,7 +34,7 @@ impl Board {
         Some(found)
     }
 
-    /// The address of record of a line or a trunk, if the tables have it.
+    /// The AoR of a SIP user or trunk, if it is configured.
     fn aor(&self, of: &Destination) -> Option<String> {
         let view = self.parts.tables.view();
         match of {
@@ -45,7 +44,7 @@ impl Board {
         }
     }
 
-    /// Which of these are registered. What no node that answers can say is left out.
+    /// Which of these are registered. Those whose node does not respond are omitted.
     pub(super) async fn registrations_of(&self, whom: Vec<Destination>) -> HashMap<Destination, bool> {
         let (mut by_node, mut answer) = (BTreeMap::<NodeId, Vec<String>>::new(), HashMap::new());
         let aors: Vec<(Destination, Option<String>)> =
@@ -63,7 +62,7 @@ impl Board {
         }
         for (one, aor) in aors {
             match aor.as_deref() {
-                // What the tables do not have nobody can register as.
+                // A destination that is not configured cannot be registered.
                 None => drop(answer.insert(one, false)),
                 Some(aor) => answer.extend(known.get(aor).map(|registered| (one, *registered))),
             }

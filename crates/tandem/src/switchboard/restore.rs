@@ -1,4 +1,4 @@
-//! A backup becomes one revision: read whole and checked, weighed against the tables, then put into them.
+//! Restores a backup as one revision: reads and verifies it, compares it with the tables, and commits the diff.
 
 use super::imports::feed;
 use console::{Import, Problem, api};
@@ -10,19 +10,19 @@ use tables::{Handle, Proposal};
 
 /// Rows that are put at a time.
 const BATCH: usize = 1_000;
-/// Lines of the difference that are told.
+/// Maximum diff lines reported.
 const LINES: usize = 1_000;
 /// Peak memory per byte of a backup while it is restored.
 const MEMORY_PER_BYTE: u64 = 4;
 
-/// Reads the backup to its end and makes the tables as it has them.
+/// Reads the whole backup and makes the tables match it.
 ///
 /// # Errors
-/// The file is damaged, or why the tables do not take it: nothing has changed.
+/// The file is damaged or the tables reject it. Nothing has changed then.
 pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
     let Import { file, dry_run, expect, by, upload, progress, .. } = import;
     let view = tables.view();
-    // What goes was weighed against these tables; if they move meanwhile, it is to be weighed again.
+    // The diff is computed against the current tables, so the restore must be repeated if they change meanwhile.
     let expect = expect.unwrap_or(view.revision);
     let reading = Arc::clone(&progress);
     let job = move || {
@@ -61,7 +61,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
         return with_ledger(&tables, &head, answer).await;
     }
     let told = |state: tables::Progress| progress.written(state.staged);
-    // Rows that only come travel in pieces, however many they are; where others go, all is one message.
+    // Pure upserts are staged in chunks, however many. A change with deletions is one proposal.
     answer.revision = if change.delete.is_empty() {
         let import = tables::Import { replace: Vec::new(), by, expect: Some(expect) };
         tables.import(batches(change.put), import, told).await?
@@ -71,7 +71,7 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     with_ledger(&tables, &head, answer).await
 }
 
-/// Enters what the accounts had. In the cluster of the backup the ledger goes on as it is: what was spent since is spent.
+/// Restores account balances. In the backup's own cluster the ledger is left unchanged, so later spending stands.
 async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) -> Result<api::Imported, Problem> {
     if head.cluster == tables.cluster().id || head.ledger == Statement::default() {
         return Ok(answer);
@@ -106,13 +106,13 @@ fn batches(rows: Vec<Row>) -> impl Iterator<Item = Vec<Row>> + Send {
     })
 }
 
-/// What leads from the tables to those of the backup, and what is said of it.
+/// The change from the current tables to the backup's, and its summary.
 fn weighed(now: &Tables, backup: &Backup) -> (model::Change, api::Imported) {
     let change = now.diff(&backup.tables);
     let count = |rows: usize| rows as u64;
     let changed = change.put.iter().filter(|row| now.get(&row.key()).is_some()).count();
     let added = change.put.len() - changed;
-    // A plan or deck that goes takes its rows along, and is one line.
+    // A deleted plan or deck is one line, including its rows.
     let mut changes = change.lines(now);
     if let Some(more) = changes.len().checked_sub(LINES).filter(|more| *more > 0) {
         changes.truncate(LINES);

@@ -1,4 +1,4 @@
-//! The figures of what comes and goes on this node, as they are at this moment.
+//! Metrics sampled on demand, for objects that come and go on this node.
 
 use crate::accounts::{MEASURED, units};
 use console::Sample;
@@ -6,7 +6,7 @@ use switch::Parts;
 use switch::trunks::Standing;
 use trunk::gateway::State;
 
-/// Of trunks, gateways, accounts whose calls are up, other nodes and the relay.
+/// Samples for trunks, gateways, accounts with active calls, other nodes and the relay.
 pub(super) fn of(parts: &Parts) -> Vec<Sample> {
     let mut all = trunks(parts);
     let unbilled = parts.calls.unbilled().into_iter().take(MEASURED);
@@ -41,7 +41,7 @@ fn trunks(parts: &Parts) -> Vec<Sample> {
         }
         for (gateway, state) in &trunk.gateways {
             let up = match state {
-                // Calls go there all the same, but whether it answers nobody knows.
+                // Calls still go to this gateway, but its health is unknown.
                 State::Unknown => continue,
                 State::Up => 1.0,
                 State::Down => 0.0,

@@ -1,4 +1,4 @@
-//! What calls that are up have cost those who pay for them, over the whole cluster: no book has it before they are over.
+//! The cluster-wide cost of active calls, which is not posted until they end.
 
 use super::Board;
 use super::question::{AORS, Answer, Question};
@@ -7,7 +7,7 @@ use model::Name;
 use std::collections::BTreeMap;
 
 impl Board {
-    /// Of these accounts, in their currencies, by the word of all nodes that answer. Who has none is left out.
+    /// The unbilled cost per account in its currency, summed over responding nodes. Accounts without any are omitted.
     pub(crate) async fn unbilled(&self, accounts: &[Name]) -> BTreeMap<Name, Money> {
         let read = |told| if let Answer::Unbilled { accounts } = told { Some(accounts) } else { None };
         let mut all = BTreeMap::<Name, Money>::new();

@@ -1,4 +1,4 @@
-//! Asks the node every two seconds, on a thread of its own: a node that is slow to answer must not hold up the keys.
+//! Polls the node every two seconds on a separate thread, so that a slow node does not delay key handling.
 
 use crate::client::{Client, escape, ladder};
 use console::api;
@@ -6,35 +6,35 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
-/// Between two looks.
+/// The polling interval.
 const EVERY: Duration = Duration::from_secs(2);
 /// Calls of a trunk that are listed at most.
 const CALLS: usize = 500;
 
-/// What is looked at besides nodes and trunks.
+/// The detail to fetch besides nodes and trunks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) enum Wanted {
     /// Nothing.
     #[default]
     Overview,
-    /// The calls of a trunk; of all, phones too, where it has no name.
+    /// A trunk's calls; all calls, including those of phones, if the name is empty.
     Trunk(String),
-    /// One call with its ladder.
+    /// One call with its SIP trace.
     Call(String),
 }
 
-/// What the node said.
+/// The result of one poll.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Answer {
     pub(super) cluster: api::Cluster,
     pub(super) trunks: api::Trunks,
-    /// Those of the trunk that was wanted.
+    /// The requested trunk's calls.
     pub(super) calls: Option<(String, api::Calls)>,
-    /// The call that was wanted, live or ended, or why nothing is told of it.
+    /// The requested call, live or ended, or the error.
     pub(super) call: Option<(String, Result<api::Call, String>)>,
 }
 
-/// One look.
+/// Polls once.
 pub(super) fn look(client: &Client, wanted: &Wanted) -> anyhow::Result<Answer> {
     let cluster = serde_json::from_value(client.get("cluster")?)?;
     let trunks = serde_json::from_value(client.get("trunks")?)?;
@@ -47,14 +47,14 @@ pub(super) fn look(client: &Client, wanted: &Wanted) -> anyhow::Result<Answer> {
             answer.calls = Some((name.clone(), serde_json::from_value(calls)?));
         }
         Wanted::Call(id) => {
-            // That it is told no more, or not to us, is said where its ladder would stand; the rest is as good as ever.
+            // A missing or forbidden trace is reported in its place; the rest of the poll stays valid.
             answer.call = Some((id.clone(), ladder::fetch(client, id).map_err(|error| format!("{error:#}"))));
         }
     }
     Ok(answer)
 }
 
-/// The thread that asks. It ends with the process, or when nobody takes its answers.
+/// The polling thread. It ends with the process or when its receiver is dropped.
 pub(super) struct Asker {
     wanted: Arc<(Mutex<Wanted>, Condvar)>,
     answers: Receiver<Result<Answer, String>>,
@@ -69,7 +69,7 @@ impl Asker {
         Self { wanted, answers }
     }
 
-    /// What is to be looked at from now on; something new is asked for at once.
+    /// Sets the detail to fetch. A change triggers an immediate poll.
     pub(super) fn want(&self, wanted: Wanted) {
         let (mutex, changed) = &*self.wanted;
         let mut now = mutex.lock().unwrap_or_else(PoisonError::into_inner);
@@ -79,7 +79,7 @@ impl Asker {
         }
     }
 
-    /// An answer that has come since the last one.
+    /// A new poll result, if any.
     pub(super) fn heard(&self) -> Option<Result<Answer, String>> {
         self.answers.try_recv().ok()
     }

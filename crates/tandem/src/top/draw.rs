@@ -1,4 +1,4 @@
-//! How the view looks: lines of text, wide or narrow, that fill the area and no more.
+//! Renders the view as lines of text that fit the area, in a wide or narrow layout.
 
 use super::ladder::Ladder;
 use super::rates::Figures;
@@ -16,7 +16,7 @@ use std::time::Instant;
 /// The columns of the trunks but for the last.
 const TRUNKS: &str = "CALLS  LIMIT   IN/s   ASR  MOS  OUT/s   ASR   PDD  MOS  GATEWAYS";
 
-/// Rows above and below what a screen shows.
+/// Number of header and footer rows.
 const FRAME: u16 = 3;
 
 /// From so many columns on the whole id of a call is shown.
@@ -104,7 +104,7 @@ fn footer(view: &View, now: Instant, width: usize, room: usize) -> Line<'static>
     Line::from(keys).dark_gray()
 }
 
-/// Which part of a ladder is seen.
+/// The scroll position in a ladder.
 fn position(ladder: &Ladder, width: usize, room: usize) -> String {
     let (above, rows) = ladder.rows(width);
     let window = ladder.window(rows.len(), room.saturating_sub(above.len()));
@@ -167,7 +167,7 @@ fn name_width(width: usize) -> usize {
     width.saturating_sub(TRUNKS.len() + 4).clamp(10, 30)
 }
 
-/// The rows that fit, the marked one among them.
+/// The range of rows that fit, including the selected one.
 fn window(rows: usize, marked: Option<usize>, room: usize) -> std::ops::Range<usize> {
     let begin = marked.unwrap_or(0).saturating_sub(room.saturating_sub(1)).min(rows);
     begin..rows.min(begin + room)
@@ -324,7 +324,7 @@ fn mark(line: Line<'static>, marked: bool) -> Line<'static> {
     if marked { line.reversed() } else { line }
 }
 
-/// A text of just so many columns.
+/// Pads or truncates text to exactly `width` columns.
 fn cut(text: &str, width: usize) -> String {
     let count = text.chars().count();
     if count <= width {

@@ -1,16 +1,16 @@
-//! One call as its screen shows it: what the nodes last told of it, and how far its ladder is scrolled. Pure.
+//! The state of the call screen: the last trace received and the scroll position. Pure.
 
 use crate::client::ladder::{Colour, Drawing, Row, wrapped};
 use console::api;
 
-/// See the module.
+/// One call's trace and scroll position.
 #[derive(Debug, Default)]
 pub(super) struct Ladder {
     /// Its id.
     id: String,
-    /// What was told last; it stays when the next answer says no more.
+    /// The last trace received, kept if a later poll fails.
     call: Option<api::Call>,
-    /// Why the last answer has nothing of it.
+    /// The last poll's error.
     trouble: Option<String>,
     /// The first row that is shown; absent while the end is followed.
     first: Option<usize>,
@@ -22,7 +22,7 @@ impl Ladder {
         Self { id: id.to_owned(), ..Self::default() }
     }
 
-    /// Takes what was said of a call, if it is this one.
+    /// Applies a poll result, if it is for this call.
     pub(super) fn hear(&mut self, id: &str, told: &Result<api::Call, String>) {
         if id != self.id {
             return;
@@ -33,12 +33,12 @@ impl Ladder {
         }
     }
 
-    /// The end is shown, and what comes next will be.
+    /// Whether the view follows the end of the trace.
     pub(super) const fn follows(&self) -> bool {
         self.first.is_none()
     }
 
-    /// What stands above all the time, which call it is and what is wrong, and what is scrolled below; for so many columns.
+    /// The fixed rows (title and error) and the scrollable rows, for this width.
     pub(super) fn rows(&self, columns: usize) -> (Vec<Row>, Vec<Row>) {
         let Self { call, trouble, .. } = self;
         let mut above = call.as_ref().map(|call| Drawing::new(call, columns).rows()).unwrap_or_default();
@@ -58,7 +58,7 @@ impl Ladder {
         first..rows.min(first + room)
     }
 
-    /// Moves by so many rows in a window of `room`. Whoever comes to the end follows it.
+    /// Scrolls by `by` rows in a window of `room`. Reaching the end resumes following it.
     pub(super) fn scroll(&mut self, by: isize, rows: usize, room: usize) {
         let first = self.window(rows, room).start.saturating_add_signed(by);
         self.first = Some(first).filter(|first| first + room < rows);

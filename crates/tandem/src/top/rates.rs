@@ -1,24 +1,24 @@
-//! What has gone over each trunk lately, out of sums that each node counts since its start. Pure: the time is handed in.
+//! Recent trunk statistics, derived from each node's cumulative counters. Pure: the time is passed in.
 
 use console::api::{Traffic, Trunk};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-/// Over so long calls a second are counted.
+/// The window for CPS.
 const BRIEF: Duration = Duration::from_secs(10);
-/// Over so long everything else is.
+/// The window for all other figures.
 const LONG: Duration = Duration::from_secs(300);
 
-/// One way of a trunk, over all nodes.
+/// One direction of a trunk, over all nodes.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Figures {
     /// Answered calls that are up.
     pub(super) active: i64,
-    /// Calls or attempts a second; absent after a first look.
+    /// Calls or attempts per second; `None` after the first sample.
     pub(super) cps: Option<f64>,
-    /// Answered of a hundred.
+    /// ASR in percent.
     pub(super) asr: Option<f64>,
-    /// Seconds until ringing.
+    /// Post-dial delay in seconds.
     pub(super) pdd: Option<f64>,
     /// Listening quality.
     pub(super) mos: Option<f64>,
@@ -27,14 +27,14 @@ pub(super) struct Figures {
 /// The sums of one trunk at one node, ingress and egress.
 type Sums = [Traffic; 2];
 
-/// One look at all trunks: by trunk and node.
+/// One sample of all counters, by trunk and node.
 #[derive(Debug)]
 struct Look {
     at: Instant,
     sums: BTreeMap<(String, String), Sums>,
 }
 
-/// The looks of the last minutes.
+/// The samples of the last few minutes.
 #[derive(Debug, Default)]
 pub(super) struct Rates {
     looks: VecDeque<Look>,
@@ -52,7 +52,7 @@ impl Rates {
         }
     }
 
-    /// Over how long quality is counted; nothing before there are two looks: then it is since each node's start.
+    /// The window of the quality figures. `None` before the second sample, when they count from each node's start.
     pub(super) fn window(&self) -> Option<Duration> {
         let (first, last) = (self.looks.front()?, self.looks.back()?);
         Some(last.at.duration_since(first.at)).filter(|window| !window.is_zero())
@@ -82,7 +82,7 @@ impl Rates {
         let elapsed = last.at.duration_since(brief.at).as_secs_f64();
         let lately = since(Some(brief)).attempts;
         let long = since(self.looks.front().filter(|first| first.at < last.at));
-        // Quiet lately: what was before is better than nothing.
+        // Without recent traffic, fall back to the totals since start.
         let long = if long.attempts == 0 && long.heard == 0 { since(None) } else { long };
         Figures {
             active: now().map(|(_, sums)| sums[way].active).sum(),
@@ -98,7 +98,7 @@ fn share(part: u64, whole: u64) -> Option<f64> {
     (whole > 0).then(|| part as f64 / whole as f64)
 }
 
-/// What came since then. A node that was started anew counts from nought, and what it has is all that came.
+/// The increase since `then`. A restarted node counts from zero, so its whole value is the increase.
 fn minus(now: &Traffic, then: Option<&Traffic>) -> Traffic {
     let then = then.filter(|then| then.attempts <= now.attempts && then.heard <= now.heard && then.rang <= now.rang);
     let Some(then) = then else { return now.clone() };

@@ -1,4 +1,4 @@
-//! The screens, one below the other, and the row that is marked on each.
+//! The drill-down screens and their selected rows.
 
 /// What is shown.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -8,11 +8,11 @@ pub(super) enum Screen {
     Overview,
     /// One trunk: its nodes, gateways and calls.
     Trunk(String),
-    /// One call with its ladder.
+    /// One call with its SIP trace.
     Call(String),
 }
 
-/// A row that is marked by its name, so that it stays marked when others come and go.
+/// A selection tracked by name, so that it survives rows being added and removed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Mark {
     name: Option<String>,
@@ -21,7 +21,7 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// The row now; the one in its place where it is gone.
+    /// The selected row's index, or its former position if it is gone.
     pub(super) fn index(&self, rows: &[&str]) -> Option<usize> {
         let last = rows.len().checked_sub(1)?;
         let found = self.name.as_deref().and_then(|name| rows.iter().position(|row| *row == name));

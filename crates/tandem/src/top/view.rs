@@ -1,4 +1,4 @@
-//! What is shown, as it follows from the answers and the keys. Pure.
+//! The view state, derived from responses and keys. Pure.
 
 use super::ask::{Answer, Wanted};
 use super::ladder::Ladder;
@@ -8,7 +8,7 @@ use console::api;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-/// Rows that a page is.
+/// Rows per page.
 const PAGE: isize = 10;
 
 /// A key, as far as this view knows it.
@@ -18,54 +18,54 @@ pub(super) enum Key {
     Up,
     /// A row down.
     Down,
-    /// Ten rows up; in a ladder as many as are seen.
+    /// Ten rows up; one screen in a ladder.
     PageUp,
-    /// As many down.
+    /// The same distance down.
     PageDown,
     /// To the first row.
     Home,
     /// To the last one.
     End,
-    /// Into the row that is marked.
+    /// Open the selected row.
     Enter,
-    /// Out of it.
+    /// Go back.
     Back,
     /// To all calls, those of phones among them, which have no trunk.
     Calls,
-    /// What the keys do.
+    /// Show help.
     Help,
-    /// The end.
+    /// Quit.
     Quit,
 }
 
-/// See the module.
+/// The state of `tandem top`.
 #[derive(Debug, Default)]
 pub(super) struct View {
-    /// The last thing that the node said.
+    /// The last poll result.
     pub(super) answer: Answer,
-    /// Since when the node has said nothing, and why.
+    /// Since when the node has not responded, and why.
     pub(super) silent: Option<(Instant, String)>,
     pub(super) rates: Rates,
     /// The help is open.
     pub(super) help: bool,
-    /// The screens that lead here; the overview is below them.
+    /// The stack of previous screens, with the overview at the bottom.
     below: Vec<Screen>,
     pub(super) screen: Screen,
     pub(super) trunk: Mark,
     pub(super) call: Mark,
     /// Of the call that is on the screen.
     pub(super) ladder: Ladder,
-    /// Columns and rows of a screen, without what stands above and below each.
+    /// The screen size, excluding header and footer.
     size: (usize, usize),
 }
 
 impl View {
-    /// How large a screen is from now on: by this a ladder is scrolled.
+    /// Sets the screen size, which scrolling depends on.
     pub(super) const fn fit(&mut self, columns: usize, rows: usize) {
         self.size = (columns, rows);
     }
 
-    /// What the node said, or why it did not.
+    /// Applies a poll result or error.
     pub(super) fn hear(&mut self, now: Instant, heard: Result<Answer, String>) {
         match heard {
             Ok(answer) => {
@@ -83,7 +83,7 @@ impl View {
         }
     }
 
-    /// What the node is to be asked for.
+    /// The detail to fetch for the current screen.
     pub(super) fn wanted(&self) -> Wanted {
         match &self.screen {
             Screen::Overview => Wanted::Overview,
@@ -92,7 +92,7 @@ impl View {
         }
     }
 
-    /// A key was pressed; broken off at the end.
+    /// Handles a key. Returns `Break` to quit.
     pub(super) fn press(&mut self, key: Key) -> ControlFlow<()> {
         if key == Key::Quit {
             return ControlFlow::Break(());
@@ -140,7 +140,7 @@ impl View {
         self.answer.trunks.trunks.iter().find(|trunk| trunk.name == name)
     }
 
-    /// The calls of a trunk, or all where it has no name, once the node has told them.
+    /// A trunk's calls, or all calls for an empty name, once received.
     pub(super) fn calls_of(&self, trunk: &str) -> Option<&api::Calls> {
         self.answer.calls.as_ref().filter(|(of, _)| of == trunk).map(|(_, calls)| calls)
     }
@@ -165,7 +165,7 @@ impl View {
         }
     }
 
-    /// Rows of a page. In a ladder one stays in sight.
+    /// Rows per page. In a ladder, pages overlap by one row.
     fn page(&self) -> isize {
         match self.screen {
             Screen::Overview | Screen::Trunk(_) => PAGE,

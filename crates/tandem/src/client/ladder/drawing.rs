@@ -1,5 +1,5 @@
-//! Draws a call for a terminal: who it is, lifelines of the caller, the node and each attempt, an arrow a message, a line a
-//! decision, and how it sounded. It decides nothing; what it shows was said by the nodes.
+//! Draws a call for a terminal: a summary, lifelines for the caller, the node and each attempt, an arrow per message, a
+//! line per decision, and media quality. It only renders what the nodes reported.
 
 use super::super::text_table::harmless;
 use super::row::{Colour, Row};
@@ -7,13 +7,13 @@ use console::api::{Call, MediaSide, Step};
 
 /// Lines longer than this are no easier to read.
 const WIDEST: usize = 140;
-/// Lifelines need so many columns.
+/// Minimum width for the lifelines.
 const NARROWEST: usize = 60;
-/// Columns of the time, with a gap behind.
+/// Width of the time column, including the gap after it.
 const TIME: usize = 9;
 /// Room for half a name beside the outer lifelines.
 const MARGIN: usize = 9;
-/// Between lifelines; where more would be needed all attempts share one.
+/// Minimum gap between lifelines. If they do not fit, all attempts share one.
 const GAP_LEAST: usize = 17;
 
 /// One lifeline.
@@ -24,7 +24,7 @@ struct Lane {
     column: usize,
 }
 
-/// See the module.
+/// The ladder diagram of one call.
 pub(crate) struct Drawing<'a> {
     call: &'a Call,
     width: usize,
@@ -34,14 +34,14 @@ pub(crate) struct Drawing<'a> {
 }
 
 impl<'a> Drawing<'a> {
-    /// For so many columns: no fewer than [`NARROWEST`] are used, and no more than [`WIDEST`].
+    /// Lays out a call for `columns`, clamped between [`NARROWEST`] and [`WIDEST`].
     pub(crate) fn new(call: &'a Call, columns: usize) -> Self {
         let began_us = call.ladder.first().map_or(0, |step| step.unix_us);
         let width = columns.clamp(NARROWEST, WIDEST);
         Self { call, width, lanes: lanes(call, width), began_us }
     }
 
-    /// The whole of it, from the top to the bottom.
+    /// All rows, from top to bottom.
     pub(crate) fn rows(&self) -> Vec<Row> {
         let mut rows = self.summary();
         if self.call.ladder.is_empty() {
@@ -60,7 +60,7 @@ impl<'a> Drawing<'a> {
         let place = if call.site.is_empty() { call.node.clone() } else { format!("{} ({})", call.node, call.site) };
         let title = Row::default().and(Colour::Bold, format!("call {}, {} at {place}", call.id, call.state));
         let mut lines = Vec::new();
-        // A line has no trunk; the ladder knows its name, as far as it goes back.
+        // A SIP user has no trunk. Its name comes from the trace, if still there.
         let named = |trunk: &str, kind: &str| match party(call, kind) {
             _ if !trunk.is_empty() => harmless(trunk),
             Some(line) => format!("line {}", harmless(line)),
@@ -86,7 +86,7 @@ impl<'a> Drawing<'a> {
         std::iter::once(title).chain(lines.into_iter().map(Row::from)).collect()
     }
 
-    /// What belongs behind a time.
+    /// The text after a timestamp in the summary.
     fn after(&self, word: &str) -> String {
         let call = self.call;
         match (word, call.sip_code, &call.ended_by) {
@@ -140,7 +140,7 @@ impl<'a> Drawing<'a> {
         ]
     }
 
-    /// A text around each lifeline, cut where it would meet the next one.
+    /// Centres a label on each lifeline, truncated to avoid its neighbour.
     fn row(&self, text: impl Fn(&Lane) -> String) -> String {
         let mut row = vec![' '; self.width];
         let gap = self.gap();
@@ -157,7 +157,7 @@ impl<'a> Drawing<'a> {
         self.lanes.windows(2).map(|pair| pair[1].column - pair[0].column).min().unwrap_or(self.width).max(2)
     }
 
-    /// Nothing but the lifelines, behind a time.
+    /// A row with only a time and the lifelines.
     fn lifelines(&self, time: &str) -> String {
         let mut row = vec![' '; self.width];
         time.chars().enumerate().for_each(|(at, one)| row[at] = one);
@@ -184,7 +184,7 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    /// Not the node that has the call, or had it last: it is named where it tells something.
+    /// Whether `node` differs from the call's current or last node, so that its entries need a label.
     fn is_other(&self, node: &str) -> bool {
         node != self.call.node && !node.is_empty()
     }
@@ -209,7 +209,7 @@ impl<'a> Drawing<'a> {
             '<'
         };
         row[if to_right { right - 1 } else { left + 1 }] = head;
-        // Next to the far lifeline: between others it would be taken for theirs.
+        // Put the label next to the far lifeline, or it would seem to belong to another leg.
         let gap = self.gap();
         let (from, to) = if lane.column < node.column { (left, left + gap) } else { (right - gap, right) };
         let text = cut(&text_of(step, &lane.leg), gap.saturating_sub(4));
@@ -220,7 +220,7 @@ impl<'a> Drawing<'a> {
         let (before, rest) = row.split_at(left + 1);
         let (middle, after) = rest.split_at(right - left - 1);
         let text = |part: &[char]| part.iter().collect::<String>();
-        // At the end of the arrow stands a lifeline, so nothing but blanks behind it is cut.
+        // The arrow ends at a lifeline, so trimming removes only trailing blanks.
         Row::from(text(before)).and(colour_of(step), text(middle)).and(Colour::Plain, text(after).trim_end())
     }
 
@@ -257,7 +257,7 @@ impl<'a> Drawing<'a> {
     }
 }
 
-/// The trunk or line that the last note of this kind is about.
+/// The trunk or SIP user in the last note of this kind.
 fn party<'a>(call: &'a Call, kind: &str) -> Option<&'a str> {
     call.ladder.iter().rev().find(|step| step.kind.as_deref() == Some(kind))?.party.as_deref()
 }
@@ -297,7 +297,7 @@ fn lanes(call: &Call, width: usize) -> Vec<Lane> {
     lanes
 }
 
-/// What stands on an arrow.
+/// The label of an arrow.
 fn text_of(step: &Step, lane: &str) -> String {
     let mut text = harmless(&step.what);
     let is_final = step.what.starts_with(|first: char| ('2'..='6').contains(&first));
@@ -311,7 +311,7 @@ fn text_of(step: &Step, lane: &str) -> String {
         text.push_str(" sdp");
     }
     if step.repeats > 0 {
-        // What marks it must not be cut.
+        // The repeat count goes last, where truncation preserves it.
         text.push_str(&format!(" ×{}", step.repeats + 1));
     }
     text
@@ -327,7 +327,7 @@ fn colour_of(step: &Step) -> Colour {
     }
 }
 
-/// A text in so many characters; a mark of repetition at its end stays.
+/// Truncates text to `most` characters, keeping a trailing repeat count.
 fn cut(text: &str, most: usize) -> String {
     if text.chars().count() <= most {
         return text.to_owned();
@@ -337,7 +337,7 @@ fn cut(text: &str, most: usize) -> String {
     text.chars().take(room).chain(['…']).chain(tail.chars()).collect()
 }
 
-/// The text in lines of at most so many characters, parted between words.
+/// Word-wraps text to `most` characters per line.
 pub(crate) fn wrapped(text: &str, most: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for word in text.split(' ') {

@@ -1,6 +1,5 @@
-//! The messages of a call as a capture of libpcap's format: packets of raw IP, with headers and checksums that a dissector
-//! accepts. A message over TCP is a segment with the sequence numbers that follow from those before it; the handshake is not
-//! there. A message of which only the beginning is kept is a packet that the capture has cut.
+//! Exports a call's messages in libpcap format, as raw IP packets with valid headers and checksums. TCP messages become
+//! segments with consecutive sequence numbers and no handshake. A truncated message becomes a truncated packet.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use console::api::Step;
@@ -37,7 +36,7 @@ pub(super) fn write(steps: &[Step]) -> (Vec<u8>, usize) {
 /// The next sequence number of each direction of each connection.
 type Streams = HashMap<(SocketAddr, SocketAddr), u32>;
 
-/// A packet, how many bytes of it are not kept, and when it passed.
+/// Returns a packet, its number of truncated bytes, and its timestamp.
 fn packet(step: &Step, streams: &mut Streams) -> Option<(Vec<u8>, usize, u64)> {
     let address = |text: &Option<String>| {
         let address: SocketAddr = text.as_ref()?.parse().ok()?;
@@ -52,7 +51,7 @@ fn packet(step: &Step, streams: &mut Streams) -> Option<(Vec<u8>, usize, u64)> {
     let text = step.message.as_ref().map(|text| text.clone().into_bytes());
     let payload = text.or_else(|| step.message_base64.as_ref().and_then(|text| BASE64_STANDARD.decode(text).ok()))?;
     let whole = payload.len().max(usize::try_from(step.length).unwrap_or(0));
-    // What TLS or a WebSocket carried is shown as what it was inside.
+    // TLS and WebSocket messages are exported as plain SIP.
     let (protocol, segment) = match step.transport.as_deref() {
         Some("tcp") => (TCP, tcp(from, to, &payload, whole, streams)),
         _ => (UDP, udp(from, to, &payload, whole)),
@@ -69,7 +68,7 @@ fn udp(from: SocketAddr, to: SocketAddr, payload: &[u8], whole: usize) -> Vec<u8
         out.extend_from_slice(&word.to_be_bytes());
     }
     out.extend_from_slice(payload);
-    // 0 would mean that there is none (RFC 768).
+    // 0 would mean "no checksum" (RFC 768).
     let sum = Some(transport_sum(from.ip(), to.ip(), UDP, &out)).filter(|sum| *sum != 0).unwrap_or(u16::MAX);
     if whole == payload.len() {
         out[6..8].copy_from_slice(&sum.to_be_bytes());
@@ -95,7 +94,7 @@ fn tcp(from: SocketAddr, to: SocketAddr, payload: &[u8], whole: usize, streams: 
     out
 }
 
-/// A header of IP in front of so many bytes.
+/// An IP header for a payload of `length` bytes.
 fn ip(from: IpAddr, to: IpAddr, protocol: u8, length: usize) -> Vec<u8> {
     if let (IpAddr::V4(from), IpAddr::V4(to)) = (from, to) {
         let total = u16::try_from(length + 20).unwrap_or(u16::MAX).to_be_bytes();

@@ -1,7 +1,7 @@
-//! A drawn line in pieces of one colour each. The drawing knows nothing of who shows it: `calls show` writes it out with or
-//! without escapes, the live view puts it into its own cells.
+//! A line of coloured spans, independent of the output: `calls show` prints it with or without ANSI escapes, and the
+//! live view renders it into cells.
 
-/// What a piece means to whoever looks.
+/// The style of a span.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Colour {
     Plain,
@@ -12,12 +12,12 @@ pub(crate) enum Colour {
     Red,
 }
 
-/// One line. No piece holds what would steer a terminal.
+/// One line. Its spans contain no control characters.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Row(Vec<(Colour, String)>);
 
 impl Row {
-    /// With one more piece at its end.
+    /// Appends a span.
     #[must_use]
     pub(crate) fn and(mut self, colour: Colour, text: impl Into<String>) -> Self {
         let text = text.into();
@@ -27,7 +27,7 @@ impl Row {
         self
     }
 
-    /// From the left to the right.
+    /// The spans, from left to right.
     pub(crate) fn pieces(&self) -> impl Iterator<Item = (Colour, &str)> {
         self.0.iter().map(|(colour, text)| (*colour, text.as_str()))
     }

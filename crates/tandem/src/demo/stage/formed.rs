@@ -1,4 +1,4 @@
-//! When processes have become a cluster.
+//! Detects when the nodes have formed a cluster.
 
 use console::api::Cluster;
 use topology::Topology;
@@ -8,7 +8,7 @@ const SHARDS: u32 = placement::SHARDS as u32;
 /// A share of the shards may differ from the fair one by so much, in percent.
 const UNEVEN: u32 = 10;
 
-/// What is still missing until the nodes are one cluster, by what each of them says; nothing if they are.
+/// What still prevents the nodes from being one cluster; `None` once they are.
 pub(super) fn missing(topology: &Topology, clusters: &[Option<Cluster>]) -> Option<String> {
     let mut ids = clusters.iter().flatten().map(|cluster| &cluster.id);
     let first = ids.next();

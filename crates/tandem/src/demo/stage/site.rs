@@ -11,16 +11,16 @@ use topology::Node;
 
 /// How long a node may take to clear its calls and end.
 const END: Duration = Duration::from_secs(10);
-/// When a node that has calls is told once more.
+/// Delay before the second SIGTERM to a node that still has calls.
 const SECOND_WORD: Duration = Duration::from_millis(500);
-/// How long a look may take: a site that hangs must not stop the show.
+/// Polling timeout, so that a hung site does not stall the demo.
 const LOOK: Duration = Duration::from_secs(2);
 
 /// A running node.
 pub(super) struct Site {
     /// What it was started with.
     pub node: Node,
-    /// Asks it for what may take long.
+    /// The client for slow requests.
     pub client: Client,
     looks: Client,
     child: Child,
@@ -71,7 +71,7 @@ impl Site {
     }
 
     /// # Errors
-    /// Its process has ended; its last words.
+    /// The process has exited. The error includes the end of its log.
     pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
         match self.child.try_wait()? {
             None => Ok(()),
@@ -101,7 +101,7 @@ impl Site {
         self.looks.get("trunks").map(|answer| super::typed(answer, "trunks")).unwrap_or_default()
     }
 
-    /// Asks it to end in order.
+    /// Requests a graceful shutdown.
     pub(super) fn tell_to_stop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
             crate::limits::terminate(self.child.id());
@@ -113,7 +113,7 @@ impl Site {
         let began = Instant::now();
         let mut told = false;
         while matches!(self.child.try_wait(), Ok(None)) && began.elapsed() < END {
-            // Nobody waits for calls in a demo that ends: a second word ends them at once.
+            // The demo does not wait for calls: a second SIGTERM ends them immediately.
             if !told && began.elapsed() > SECOND_WORD {
                 told = true;
                 crate::limits::terminate(self.child.id());

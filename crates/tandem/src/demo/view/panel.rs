@@ -1,4 +1,4 @@
-//! The panel as text with colours: a line a site, a line a trunk, and what the partners hear.
+//! Renders the panel: one line per site, one per trunk, and the partners' measurements.
 
 use crate::demo::partners::AT_ONCE;
 use crate::demo::scene::{Scene, Site, TrunkLine};
@@ -35,7 +35,7 @@ pub(super) fn of(scene: &Scene, width: u16) -> Text<'static> {
     Text::from(lines)
 }
 
-/// What a full bar stands for: a third more than the most that there is, so that there is room to grow.
+/// The full scale of a bar: a third above the maximum, to leave room for growth.
 fn scale(most: Option<u64>) -> u64 {
     most.unwrap_or(0).max(CALLS) * 4 / 3
 }
@@ -93,7 +93,7 @@ fn of_trunk(trunk: &TrunkLine, most: u64) -> Line<'static> {
     Line::from(spans)
 }
 
-/// What became of the calls of the site that was killed.
+/// The takeover status of the killed site's calls.
 fn death(scene: &Scene) -> Line<'static> {
     let head = Span::from(" a site dies  ").bold();
     let Some(death) = &scene.death else {
