@@ -1,5 +1,5 @@
-//! A user agent of one call, caller or callee, that follows a script. It speaks SIP by the same machines as the switch
-//! (transactions, dialogs), but shares none of the call's logic.
+//! A scripted user agent for one call, as caller or callee. It uses the switch's transaction and dialog state machines,
+//! but none of its call logic.
 
 mod dialogue;
 mod script;
@@ -33,7 +33,7 @@ pub struct Seen {
     pub requests: Vec<Method>,
     /// The requests within its dialogs.
     pub within: Vec<Message>,
-    /// The last session description.
+    /// The last SDP.
     pub sdp: Option<Bytes>,
     /// The last message of all.
     pub last: Option<Message>,
@@ -45,13 +45,13 @@ pub struct Seen {
     pub tags: Vec<String>,
     /// ACKs to a 2xx, retransmissions included.
     pub acks: u32,
-    /// What NOTIFYs told of a transfer: the code, and whether nothing more follows.
+    /// Transfer progress from NOTIFYs: the status code, and whether the subscription ended.
     pub notified: Vec<(u16, bool)>,
-    /// It was told, or told the other side, that the call is over.
+    /// The agent has ended the call or learnt that it ended.
     pub ended: bool,
     /// The last CANCEL.
     pub cancel: Option<Message>,
-    /// Requests that it asked for a digest.
+    /// Requests that it challenged.
     pub asked: Vec<Method>,
     /// ACKs of a 2xx, each with its credentials if it had some.
     pub ack_credentials: Vec<Option<String>>,
@@ -70,7 +70,7 @@ struct ClientEntry {
     machine: Client,
     request: Message,
     ack: Option<Bytes>,
-    /// The 2xx that was taken.
+    /// The To tag of the accepted 2xx.
     tag: Option<String>,
 }
 
@@ -80,7 +80,7 @@ enum Server {
 }
 
 struct ServerEntry {
-    /// Who sent it first.
+    /// The source of the first transmission.
     from: SocketAddr,
     branch: String,
     method: Method,
@@ -100,9 +100,9 @@ pub(crate) enum Plan {
 
 /// A user agent.
 pub struct Agent {
-    /// Where it lives.
+    /// Its address.
     pub address: SocketAddr,
-    /// Stands in its Call-ID and branches; agents that share an address need one each.
+    /// Used in its Call-ID and branches. Agents that share an address need distinct names.
     pub name: String,
     /// What it does.
     pub script: Script,
@@ -120,7 +120,7 @@ pub struct Agent {
     out: Vec<Bytes>,
     counter: u32,
     version: u32,
-    /// The digest that it waits for.
+    /// The nonce that it expects.
     nonce: u32,
     cancelled: bool,
     /// The last session description that it acted on.
@@ -153,14 +153,14 @@ impl Agent {
         }
     }
 
-    /// What goes out, and to where; to be fetched after each call.
+    /// Takes the outgoing messages with their destinations. Call it after every operation.
     pub fn drain(&mut self) -> Vec<(SocketAddr, Bytes)> {
         let out = std::mem::take(&mut self.out);
         out.into_iter().map(|bytes| (self.destination(&bytes), bytes)).collect()
     }
 
-    /// A response goes where its request came from (RFC 3581), a request within a dialog to the dialog's target, and what opens one to
-    /// the switch that the agent knows.
+    /// A response goes to its request's source (RFC 3581), an in-dialog request to the remote target, and an initial
+    /// request to the switch.
     fn destination(&self, bytes: &Bytes) -> SocketAddr {
         let Ok(message) = Message::parse(bytes.clone()) else { return self.peer };
         if !message.is_request() {
@@ -177,7 +177,7 @@ impl Agent {
         named.map_or(self.peer, |(ip, port)| SocketAddr::new(ip, port.unwrap_or(5060)))
     }
 
-    /// Whether a confirmed dialog stands.
+    /// Whether it has a confirmed dialog.
     #[must_use]
     pub fn is_talking(&self) -> bool {
         self.dialogs.iter().any(|dialog| !dialog.is_early()) && !self.seen.ended
@@ -202,14 +202,14 @@ impl Agent {
         format!("{call}%3Bto-tag%3D{to}%3Bfrom-tag%3D{from}")
     }
 
-    /// It loses its call without a word: from now on it knows no dialog.
+    /// Silently drops its call and all dialogs.
     pub fn forget(&mut self) {
         self.dialogs.clear();
         self.plans.clear();
         self.seen.ended = true;
     }
 
-    /// It keeps to the early dialog that it heard of first, as phones do that know nothing of forks.
+    /// Keeps only its first early dialog, like phones that do not support forking.
     pub fn forget_forks(&mut self) {
         self.dialogs.truncate(1);
     }

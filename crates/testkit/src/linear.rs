@@ -1,22 +1,21 @@
-//! Whether a history of writes and reads that overlap in time can be that of one register: Wing and Gong's search, which
-//! remembers where it has been (Lowe). A write of unknown end is taken only for a read that shows it: it could have been
-//! made just before that one, so that many of them do not make the search endless.
+//! A linearisability check for one register: Wing and Gong's search with memoisation (Lowe). A write with no known end
+//! is considered only directly before a read that observes it, which keeps the search tractable with many such writes.
 
 use std::collections::HashSet;
 
-/// What somebody did.
+/// An operation on the register.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Deed {
-    /// Made it this.
+    /// Wrote this value.
     Write(u64),
-    /// Found this.
+    /// Read this value.
     Read(u64),
 }
 
-/// A deed, and its place among all that was begun and ended.
+/// An operation with its start and end in the history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Event {
-    /// What it was.
+    /// The operation.
     pub deed: Deed,
     /// When it was begun.
     pub began: u64,
@@ -27,7 +26,7 @@ pub struct Event {
 /// The longest history that can be searched.
 pub const LONGEST: usize = 128;
 
-/// Whether an order of the deeds exists that keeps to their times and to the rules of a register that begins with 0.
+/// Whether the history is linearisable for a register that starts at 0.
 ///
 /// # Panics
 /// The history is longer than [`LONGEST`].

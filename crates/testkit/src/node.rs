@@ -1,4 +1,5 @@
-//! The switch around a call: finds the call of a message, performs effects, answers what is asked, keeps the books.
+//! A simulated switch around the call state machine: dispatches messages, executes effects, supplies their results and
+//! tracks resources.
 
 mod failover;
 
@@ -21,7 +22,7 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What was taken and given back.
+/// Resources acquired and not yet released.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Books {
     /// Channels of the ingress trunk in use.
@@ -33,33 +34,33 @@ pub struct Books {
 }
 
 impl Books {
-    /// Whether everything is given back. Whoever takes a call over does not tell its channels apart.
+    /// Whether all resources are released. A takeover does not distinguish ingress from egress channels.
     #[must_use]
     pub const fn is_balanced(&self) -> bool {
         self.admitted + self.seized == 0 && self.anchored == 0
     }
 }
 
-/// What a node refuses.
+/// The node's simulated conditions and failures.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
-    /// The ingress trunk's answer.
+    /// The ingress trunk's rejection, if any.
     pub admit: Option<Refused>,
     /// Trunks that have no channel.
     pub full: Vec<&'static str>,
     /// Trunks whose gateways are known to take no call.
     pub down: Vec<&'static str>,
-    /// What an account that is held to its money has for each call.
+    /// Credit available per call to an account with credit control.
     pub credit: Option<Money>,
     /// No media port is free.
     pub no_ports: bool,
     /// Its relay has an IPv6 address beside the other one.
     pub has_v6: bool,
-    /// Where lines and registered trunks are, best first.
+    /// Contacts of SIP users and registered trunks, best first.
     pub contacts: Vec<SocketAddr>,
-    /// How much each contact is preferred, in thousandths; equally where nothing stands here.
+    /// Each contact's q-value in thousandths; equal by default.
     pub preferences: Vec<u16>,
-    /// What they came over, if not UDP.
+    /// The contacts' transport, if not UDP.
     pub over: Option<Transport>,
     /// The node that holds their connections; 0 for this one.
     pub edge: u64,
@@ -71,7 +72,7 @@ pub struct Policy {
     pub previous: Option<(u64, bool)>,
     /// Addresses that cannot be reached.
     pub unreachable: Vec<SocketAddr>,
-    /// Where whoever has lost its connection has registered again.
+    /// The address from which a disconnected party has registered again.
     pub returned: Option<SocketAddr>,
     /// Calls that the cluster has delivered to customers.
     pub deliveries: Vec<call::effect::Delivery>,
@@ -79,18 +80,18 @@ pub struct Policy {
     pub arrives_over: Option<Transport>,
 }
 
-/// A BYE as it came.
+/// A received BYE.
 #[derive(Clone, Copy, Debug)]
 pub struct Bye {
     /// Who sent it.
     pub from: SocketAddr,
     /// When it came.
     pub at: Wall,
-    /// The call was answered, and nobody had ended it before.
+    /// The call was answered and not yet ended.
     pub is_first: bool,
 }
 
-/// A node with calls in the making.
+/// A simulated node with its calls.
 pub struct Node {
     /// Its tables.
     pub view: View,
@@ -100,59 +101,59 @@ pub struct Node {
     pub locals: Locals,
     /// Its address.
     pub address: SocketAddr,
-    /// Names that the certificate of whoever sends something proves; none as over UDP.
+    /// Names proven by the sender's certificate; `None` as over UDP.
     pub proven: Option<Arc<[Box<str>]>>,
-    /// What it refuses.
+    /// Its simulated conditions.
     pub policy: Policy,
     /// The live calls.
     pub calls: Vec<Call>,
     /// Initial INVITEs that made a call, by Call-ID, tag and number.
     known: Vec<(String, CallId)>,
-    /// What is taken.
+    /// Resources in use.
     pub books: Books,
     /// Final responses to each call's first INVITE: Call-ID and number of the INVITE, code, tag; each once.
     pub finals: BTreeSet<(String, u16, String)>,
-    /// Rows as they came: whether opened or closed.
+    /// Opened CDR rows, in order.
     pub opened: Vec<Row>,
     /// Checkpoints that were asked for.
     pub points: Vec<Point>,
     /// The last checkpoint of each call.
     kept: HashMap<CallId, Kept>,
-    /// What came out, in the order in which it did: tests look at who comes before whom.
+    /// All outputs in order, for tests of ordering.
     pub done: Vec<String>,
     /// BYEs as they came, retransmissions included.
     pub byes: Vec<Bye>,
     /// Closed rows.
     pub rows: Vec<Row>,
-    /// What was reserved of an account's money for answered calls, all in all, as it was asked for.
+    /// The total reserved after each credit reservation for an answered call.
     pub reserved: Vec<Money>,
-    /// Steering as it came.
+    /// Agreed media updates, in order.
     pub steers: Vec<Steer>,
-    /// What was told of offers before their answers.
+    /// Media updates for offers not yet answered.
     pub offers: Vec<Steer>,
-    /// What became of gateways.
+    /// Gateway outcomes.
     pub outcomes: Vec<(String, Outcome)>,
-    /// What was counted.
+    /// Metric events.
     pub events: Vec<Event>,
     /// Calls that were made.
     pub made: u64,
-    /// Calls that said they ended.
+    /// Calls that reported their end.
     pub ended: u64,
-    /// What parties said to takeovers.
+    /// The parties' responses to takeovers.
     pub moved: Vec<(SocketAddr, Moved)>,
-    /// Calls that nobody could take over, since nothing had been protected.
+    /// Calls that could not be taken over because they had no checkpoint.
     pub lost: u64,
-    /// What must hold of everything that is sent, and does not.
+    /// Checks invariants on all sent messages.
     pub wire: Wire,
-    /// Messages that left by another node.
+    /// Messages sent through another node.
     pub through: u64,
-    /// What it would keep elsewhere gets lost.
+    /// Its checkpoints are lost.
     pub unprotected: bool,
-    /// That was so once: two nodes then took over from the same checkpoint.
+    /// Checkpoints were lost at some point, so two nodes took over from the same one.
     pub lapsed: bool,
-    /// It is gone: it hears nothing, does nothing and says nothing until another node takes its place.
+    /// The node has failed and does nothing until another replaces it.
     pub is_dead: bool,
-    /// It dies when it has done so many more things, perhaps in the midst of a turn.
+    /// The node fails after this many more effects, possibly in the middle of a turn.
     pub fuse: Option<u64>,
     /// After every turn a call is replaced by what its checkpoint restores, where it has one.
     pub restores: bool,
@@ -168,11 +169,11 @@ struct Kept {
     own: (Now, Vec<u8>),
     /// As its backup has it.
     told: (Now, Vec<u8>),
-    /// The call has asked for none since.
+    /// The call has requested no checkpoint since.
     is_newest: bool,
 }
 
-/// Bytes of a checkpoint before the caller: its version, whose it is, chance and numbers.
+/// Checkpoint bytes before the caller's leg: version, ID, RNG state and counters.
 const HEAD: usize = 20;
 
 impl Node {
@@ -218,7 +219,7 @@ impl Node {
         }
     }
 
-    /// A datagram came.
+    /// Handles a datagram.
     pub fn receive(&mut self, now: Now, net: &mut Net, from: SocketAddr, bytes: Bytes) {
         let Ok(message) = Message::parse(bytes) else { return };
         if self.is_dead || message.check().is_err() {
@@ -244,7 +245,7 @@ impl Node {
         self.input(now, net, at, Input::Message { message, flow });
     }
 
-    /// Something happens to a call.
+    /// Passes an input to a call.
     pub fn input(&mut self, now: Now, net: &mut Net, at: usize, input: Input) {
         let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
         self.calls[at].handle_input(&cx, now, input);
@@ -283,14 +284,14 @@ impl Node {
         Some(self.calls.len() - 1)
     }
 
-    /// When some call wants to look at the clock.
+    /// The earliest timer of any call.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let live = self.calls.iter().filter(|_| !self.is_dead);
         live.filter_map(Call::poll_timeout).min()
     }
 
-    /// Lets every call whose time has come look at the clock.
+    /// Runs the due timers of all calls.
     pub fn handle_timeout(&mut self, now: Now, net: &mut Net) {
         if self.is_dead {
             return;
@@ -330,7 +331,7 @@ impl Node {
         }
     }
 
-    /// A checkpoint is kept here and by a backup, which is not told all of one that adds nothing but an ACK.
+    /// Stores a checkpoint locally and on the simulated standby, which gets only a delta if just an ACK was added.
     fn keep(&mut self, now: Now, at: usize, point: Point) {
         let id = self.calls[at].id();
         if self.unprotected {
@@ -347,13 +348,13 @@ impl Node {
                     let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
                     let call = Call::restore(bytes, now.mono.since(written.mono), &cx, now);
                     let mut bytes = call.expect("a checkpoint of our own").checkpoint(now);
-                    // Numbers have gone on; whoever takes over leaves room for that.
+                    // Ignore the counters, which have advanced. A takeover allows for that.
                     bytes.reverse();
                     bytes.truncate(bytes.len() - HEAD);
                     bytes
                 };
                 let since = self.done.iter().rev().skip(1).take_while(|what| *what != "C2");
-                // What else passes counts numbers on, which nobody is told of each time.
+                // Other traffic advances sequence numbers, which are not checkpointed each time.
                 if since.into_iter().all(|what| matches!(what.as_str(), "200 INVITE" | "ACK again")) {
                     assert_eq!(again(&told), again(&own), "an ACK adds nothing else");
                 }
@@ -543,7 +544,7 @@ impl Node {
         }
     }
 
-    /// Ports for a call: what it holds and can use stays.
+    /// Allocates media ports, keeping those that the call holds and can still use.
     fn anchor(&self, wanted: &Wanted) -> SmallVec<[[SocketAddr; 2]; 1]> {
         let port = |stream: usize, side: usize, port: Port| {
             let is_v6 = self.policy.has_v6 && port.peer.is_ipv6();
@@ -604,12 +605,12 @@ impl Node {
     }
 }
 
-/// Lines have no channels.
+/// The test kit counts no channels for SIP users.
 const fn is_counted(target: &Target) -> bool {
     !matches!(target, Target::User(_))
 }
 
-/// What tells the INVITEs that make calls apart.
+/// The key that identifies an initial INVITE.
 fn setup_key(message: &Message) -> String {
     let number = message.cseq().map_or(0, |cseq| cseq.number);
     format!("{} {} {number}", message.call_id(), message.from_tag().unwrap_or(""))

@@ -15,7 +15,7 @@ pub struct Play {
     pub restores: bool,
     /// The switch dies at most so often, and is replaced by another one.
     pub deaths: u32,
-    /// It dies in the midst of what it does, rather than after it.
+    /// The switch fails in the middle of a turn rather than after it.
     pub torn: bool,
     /// The longest time until another switch takes over.
     pub outage: Duration,
@@ -70,7 +70,7 @@ fn caller(net: &mut Net) -> Script {
     }
 }
 
-/// Somebody who answers most of the time, so that a call gets as far as its transfer.
+/// A callee that usually answers, so that calls get as far as a transfer.
 fn willing(net: &mut Net) -> Script {
     let mut script = callee(net);
     if net.random(4) != 0 {
@@ -120,7 +120,7 @@ pub fn play(seed: u64, how: &Play) -> World {
             world.act(who, |agent, now| {
                 if agent.is_talking() {
                     agent.refer(now, &format!("<sip:+{number}@example.com>"));
-                    // RFC 3261 §15: who was called waits for the ACK.
+                    // RFC 3261 §15: the callee waits for the ACK.
                     if leaves && (who == 0 || agent.seen.acks > 0) {
                         agent.hang_up(now);
                     }

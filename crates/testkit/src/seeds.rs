@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-/// The `usual` ones, unless SEEDS says otherwise: how many, from the same first one on, or a range such as `100..200`.
+/// The `usual` seeds, unless SEEDS gives a count (from the same first seed) or a range such as `100..200`.
 ///
 /// # Panics
 /// SEEDS is neither.

@@ -4,8 +4,8 @@ use model::{Document, Scope, Tables};
 use routing::View;
 use std::path::PathBuf;
 
-/// Two trunks, a plan, a number of ours and a line. `ingress` comes from 192.0.2.1, `egress` and `second` go to 192.0.2.2
-/// and 192.0.2.3.
+/// Two trunks, a plan, a number of ours and a line. `ingress` comes from 192.0.2.1, `egress` and `second` go to
+/// 192.0.2.2 and 192.0.2.3.
 pub const PARTNERS: &str = r#"
 [[account]]
 name = "acme"
@@ -45,8 +45,8 @@ prefix = "33"
 trunks = ["egress"]
 "#;
 
-/// Four partners who may all call each other and whose REFER is followed: `one` to `four` at 192.0.2.1 to 192.0.2.4. 44 leads
-/// to `two`, 49 to `three`, 33 to `three` and then `four`; 7 is denied to all, 8 leads nowhere.
+/// Four partners who may all call each other and whose REFER is followed: `one` to `four` at 192.0.2.1 to 192.0.2.4. 44
+/// leads to `two`, 49 to `three`, 33 to `three` and then `four`; 7 is denied to all, 8 leads nowhere.
 #[must_use]
 pub fn transfers() -> View {
     transfers_with("")

@@ -1,5 +1,5 @@
-//! What must hold of everything that the switch sends, whichever node sends it: CSeq numbers rise in each dialog, and so do
-//! the versions of each session description; and that each is what the call says that it is.
+//! Invariants on all messages sent by any node: CSeq numbers increase per dialog, SDP versions increase per session,
+//! and each message matches the call's outline of it.
 
 use sip::{Message, Method, Name, Outline};
 use std::collections::{HashMap, HashSet};
@@ -7,18 +7,18 @@ use std::collections::{HashMap, HashSet};
 /// Remembers what was sent.
 #[derive(Clone, Debug, Default)]
 pub struct Wire {
-    /// Of each dialog as its peer knows it: the greatest number of a request.
+    /// The highest request CSeq of each dialog, as its peer sees it.
     numbers: HashMap<String, u32>,
-    /// Branches of requests that were sent: what has one of them is sent again.
+    /// Branches of sent requests, to recognise retransmissions.
     branches: HashSet<String>,
     /// Of each session: every version with its body.
     sessions: HashMap<String, Vec<(u64, Vec<u8>)>>,
-    /// What did not hold.
+    /// The violations found.
     pub faults: Vec<String>,
 }
 
 impl Wire {
-    /// Takes note of a message, and of what is said of it.
+    /// Checks and records a message and its outline.
     pub fn note(&mut self, message: &Message, outline: Outline) {
         let has_secret = message.has(Name::Authorization)
             || message.has(Name::ProxyAuthorization)
@@ -44,7 +44,7 @@ impl Wire {
         let opening = format!("{} {} ", message.call_id(), message.from_tag().unwrap_or(""));
         let key = format!("{opening}{}", message.to_tag().unwrap_or(""));
         let last = self.numbers.get(&key).or_else(|| self.numbers.get(&opening)).copied().unwrap_or(0);
-        // The phones of a line are called by copies of one INVITE.
+        // A SIP user's phones are called with copies of one INVITE.
         let is_copy = message.to_tag().is_none() && cseq.number == last;
         if cseq.number <= last && !is_copy {
             self.fault(format!("{} has CSeq {} after {last}", method.token(), cseq.number));

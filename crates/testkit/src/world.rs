@@ -118,8 +118,7 @@ impl World {
         }
     }
 
-    /// The switch dies; another one takes its calls over, from another address. `silent_for` is what it believes of their
-    /// media.
+    /// Fails the switch over to one at another address. `silent_for` is the assumed media gap.
     pub fn fail_over(&mut self, silent_for: Duration) {
         self.fail_over_to(silent_for, false);
     }
@@ -137,10 +136,10 @@ impl World {
         self.flush();
     }
 
-    /// What must hold once every call is over, however it went.
+    /// Asserts the invariants that hold once all calls have ended, whatever happened.
     ///
     /// # Panics
-    /// It does not hold; the ladder says how it came to that.
+    /// An invariant is violated. The message includes the trace.
     pub fn assert_settled(&self) {
         self.assert_settled_for(0);
     }
@@ -159,11 +158,11 @@ impl World {
         self.assert_balanced_for(seed);
     }
 
-    /// What of it must hold even where a node died in the midst of a turn: it may have answered the caller without a record
-    /// of that, and left a row open, which is closed as it is when it comes back.
+    /// Asserts the invariants that hold even if a node failed mid-turn. It may then have answered the caller without a
+    /// CDR, or left a row open, which is closed as is on restart.
     ///
     /// # Panics
-    /// It does not hold.
+    /// An invariant is violated.
     pub fn assert_balanced_for(&self, seed: u64) {
         let (node, trace) = (&self.node, format!("seed {seed}\n{}", self.trace()));
         let made = node.made - node.lost;
@@ -183,7 +182,7 @@ impl World {
         assert_eq!(closed.len(), node.rows.len(), "a row closes once\n{:?}\n{trace}", node.rows);
     }
 
-    /// The ladder of everything that was sent, for a failed test.
+    /// The trace of all sent messages, for a failed test.
     #[must_use]
     pub fn trace(&self) -> String {
         self.net.trace.join("\n")

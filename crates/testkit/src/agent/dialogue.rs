@@ -1,4 +1,4 @@
-//! How an agent speaks: the messages that it writes and how it takes those that come.
+//! An agent's SIP behaviour: building messages and handling incoming ones.
 
 use super::{Agent, Answer, Client, ClientEntry, Plan, Ring, Server, ServerEntry};
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use sip::{Builder, Message, Method, Name};
 use std::net::SocketAddr;
 
 impl Agent {
-    /// A description with this direction on a port of the agent's.
+    /// SDP with this direction, on the agent's media port.
     #[must_use]
     pub fn describe(&mut self, direction: &str) -> Bytes {
         self.version += 1;
@@ -63,7 +63,7 @@ impl Agent {
         }
     }
 
-    /// Calls once more, with the digest that was asked for.
+    /// Resends the INVITE with a digest response.
     fn authorize(&mut self, now: Now, at: usize, challenge: &Message) {
         let Some((user, password)) = self.script.password else { return };
         let old = self.clients[at].request.clone();
@@ -149,7 +149,7 @@ impl Agent {
         }
     }
 
-    /// A datagram came.
+    /// Handles a datagram.
     pub fn receive(&mut self, now: Now, from: SocketAddr, bytes: Bytes) {
         if self.script.deaf {
             return;
@@ -265,7 +265,7 @@ impl Agent {
         let ack = self.dialogs[0].ack(seq, self.via(&branch), 70).finish_with("application/sdp", &body);
         self.clients[at].ack = Some(ack.clone());
         self.out.push(ack);
-        // An answer that crossed our CANCEL: we did not want it (RFC 3261 §9.1).
+        // The answer crossed our CANCEL, so hang up (RFC 3261 §9.1).
         let regret = self.cancelled.then_some(std::time::Duration::ZERO);
         if let Some(after) = regret.or(self.script.hangup) {
             self.later(now, Plan::Hangup, after);
@@ -319,7 +319,7 @@ impl Agent {
         }
     }
 
-    /// Whether a request answers the last nonce, which counts once. One that does not is asked to.
+    /// Whether a request has credentials for the last, single-use nonce. Otherwise challenges it.
     fn lets_in(&mut self, now: Now, message: &Message) -> bool {
         let nonce = format!("n{}", self.nonce);
         let given = message.get(Name::ProxyAuthorization).and_then(Credentials::parse);
@@ -346,7 +346,7 @@ impl Agent {
 
     fn on_invite(&mut self, now: Now, message: Message) {
         let challenged = self.script.asks && message.get(Name::ProxyAuthorization).is_none();
-        // Another call, after one that was never answered: what was left of that is none of it.
+        // A new call after an unanswered one: discard the old state.
         if !self.is_talking() && self.seen.invite.as_ref().is_some_and(|last| last.call_id() != message.call_id()) {
             self.dialogs.clear();
             self.plans.clear();
@@ -402,7 +402,7 @@ impl Agent {
         {
             return self.answer_last(now, 500, None);
         }
-        // Whoever has hung up knows the dialog no more, also where nobody was there to hear it (RFC 3261 §15.1.1).
+        // After hanging up, the dialog is gone even if the BYE was never received (RFC 3261 §15.1.1).
         if self.script.forgets && self.seen.ended && matches!(message.method(), Method::Invite | Method::Update) {
             return self.answer_last(now, 481, None);
         }
@@ -445,7 +445,7 @@ impl Agent {
         self.request_in(now, 0, "REFER", "", b"", |builder| builder.add(Name::ReferTo, target));
     }
 
-    /// What a NOTIFY says of a transfer.
+    /// Records a NOTIFY's transfer status.
     fn note(&mut self, message: &Message) {
         let body = message.body();
         let status = std::str::from_utf8(&body).ok().and_then(|body| body.split(' ').nth(1)?.parse().ok());
@@ -540,7 +540,7 @@ impl Agent {
         clients.chain(servers).chain(answers).chain(reliable).chain(plans).min()
     }
 
-    /// Time has come.
+    /// Handles due timers.
     pub fn handle_timeout(&mut self, now: Now) {
         let mut actions = Vec::new();
         for client in &mut self.clients {
@@ -590,10 +590,10 @@ impl Agent {
         }
     }
 
-    /// Takes its last re-INVITE back.
+    /// Cancels its last re-INVITE.
     ///
     /// # Panics
-    /// There is none that may be cancelled now.
+    /// There is none that can be cancelled now.
     pub fn cancel_reinvite(&mut self, now: Now) {
         let at = self.clients.iter().rposition(|client| client.method == Method::Invite).expect("an INVITE");
         let branch = self.clients[at].branch.clone();

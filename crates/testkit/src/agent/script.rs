@@ -1,4 +1,4 @@
-//! What an agent does without being told.
+//! An agent's scripted behaviour.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ pub struct Ring {
     pub after: Duration,
     /// 101–199.
     pub code: u16,
-    /// With a session description.
+    /// With SDP.
     pub sdp: bool,
     /// With `Require: 100rel`.
     pub reliable: bool,
@@ -28,44 +28,44 @@ pub struct Answer {
     pub fork: u8,
 }
 
-/// What an agent does without being told.
+/// An agent's scripted behaviour.
 #[derive(Clone, Debug)]
 pub struct Script {
-    /// The INVITE or its 2xx carries a session description.
+    /// The INVITE or its 2xx carries SDP.
     pub sdp: bool,
-    /// As callee: these, in time.
+    /// As callee: the provisional responses to send.
     pub rings: Vec<Ring>,
-    /// As callee: the 2xx does not repeat the description of an early response.
+    /// As callee: the 2xx does not repeat the SDP of an early response.
     pub quiet_answer: bool,
-    /// As caller: the description is one part of the body, beside a location.
+    /// As caller: the body is multipart, with SDP and a location.
     pub multipart: bool,
-    /// Where it wants its media.
+    /// Its media port.
     pub port: u16,
     /// The formats of its audio.
     pub formats: &'static str,
-    /// The media of its session descriptions, `m=` lines and what follows them, in place of one audio.
+    /// Media sections of its SDP, replacing the default audio stream.
     pub media: Option<&'static str>,
-    /// More lines of its session descriptions.
+    /// Extra SDP lines.
     pub more_sdp: &'static str,
-    /// As callee: the ends, one a fork.
+    /// As callee: the final responses, one per fork.
     pub answers: Vec<Answer>,
     /// As caller: CANCEL after this.
     pub cancel: Option<Duration>,
-    /// As caller: why it cancels, one reason a line.
+    /// As caller: the reasons for its CANCEL, one per line.
     pub cancels_for: Option<&'static str>,
-    /// Its Contact names this address, where nobody is.
+    /// An unreachable address to put in its Contact.
     pub absent_at: Option<&'static str>,
     /// BYE this long after the answer.
     pub hangup: Option<Duration>,
-    /// Says nothing at all.
+    /// Never responds.
     pub deaf: bool,
-    /// As callee: asks for a digest first.
+    /// As callee: challenges the INVITE first.
     pub asks: bool,
-    /// Asks for a digest with each request, every time with another nonce.
+    /// Challenges every request, each time with a new nonce.
     pub guards: bool,
     /// As callee: sends no 100 and nothing else before this.
     pub slow: Option<Duration>,
-    /// Says nothing to a re-INVITE but 100 after this, and waits for its CANCEL.
+    /// Answers a re-INVITE only with 100 after this delay, and waits for its CANCEL.
     pub broods: Option<Duration>,
     /// This many re-INVITEs are answered with 491.
     pub busy: u32,
@@ -73,13 +73,13 @@ pub struct Script {
     pub moves: Vec<(u16, &'static [(&'static str, &'static str)])>,
     /// Answers no INVITE within its dialog.
     pub mute: bool,
-    /// Having hung up it knows its dialog no more.
+    /// Forgets its dialog after hanging up.
     pub forgets: bool,
     /// As caller: the user part of From.
     pub user: &'static str,
     /// As caller: name and password for a digest.
     pub password: Option<(&'static str, &'static str)>,
-    /// As caller: of the INVITE.
+    /// As caller: the INVITE's Max-Forwards.
     pub max_forwards: u8,
     /// More header lines of the INVITE or of its responses.
     pub headers: Vec<(&'static str, String)>,
@@ -120,7 +120,7 @@ impl Default for Script {
 }
 
 impl Ring {
-    /// Without a session description and unreliable.
+    /// An unreliable provisional response without SDP.
     #[must_use]
     pub const fn plain(after_ms: u64, code: u16) -> Self {
         Self { after: Duration::from_millis(after_ms), code, sdp: false, reliable: false, fork: 0 }
@@ -141,7 +141,7 @@ impl Script {
         Self { hangup: Some(Duration::from_millis(after_ms)), ..Self::default() }
     }
 
-    /// Says nothing at all.
+    /// Never responds.
     #[must_use]
     pub fn deaf() -> Self {
         Self { deaf: true, ..Self::default() }

@@ -1,4 +1,4 @@
-//! The death of a node, and the one that takes its place.
+//! Simulated node failure and takeover.
 
 use super::{Books, Node};
 use crate::net::Net;
@@ -9,8 +9,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 impl Node {
-    /// This node is gone. Another one at `address` takes over every call that is protected, with the books of what they
-    /// hold; `silent_for` is what it believes of their media.
+    /// Replaces this node with one at `address`, which takes over every replicated call and its resources. `silent_for`
+    /// is the assumed media gap.
     ///
     /// # Panics
     /// A checkpoint cannot be read.
@@ -48,13 +48,13 @@ impl Node {
             self.ended += 1;
         } else {
             self.lost += 1;
-            // Its INVITE, sent again, is a new one to the new node.
+            // The new node treats a retransmitted INVITE as new.
             self.known.retain(|(_, known)| *known != id);
         }
     }
 
-    /// Whether the node dies before it does this. The end of a call and its record are one: whoever keeps the checkpoint keeps
-    /// the record.
+    /// Whether the node fails before this effect. A call's end and its CDR are atomic, since the node with the
+    /// checkpoint also has the CDR.
     pub(super) fn burns(&mut self, effect: &Effect) -> bool {
         let is_record = matches!(effect, Effect::Record(_));
         if let Some(left) = self.fuse.as_mut().filter(|_| !is_record) {
