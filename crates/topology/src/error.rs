@@ -1,4 +1,4 @@
-//! What is wrong with a file of `cluster/`, where, and how to mend it.
+//! Errors in `cluster/` files, with location and hint.
 
 /// Everything that can be wrong.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
@@ -10,10 +10,10 @@ pub enum Error {
         file: String,
         /// The line, counted from 1.
         line: usize,
-        /// What the parser says.
+        /// The parser's message.
         what: String,
     },
-    /// A key is missing, or its value cannot be.
+    /// A key is missing or its value is invalid.
     #[error("{file}: {key}: {what}; {mend}")]
     Key {
         /// The file.
@@ -22,7 +22,7 @@ pub enum Error {
         key: String,
         /// What is wrong.
         what: String,
-        /// How to mend it.
+        /// How to fix it.
         mend: String,
     },
     /// The files do not fit each other.
@@ -32,7 +32,7 @@ pub enum Error {
         file: String,
         /// What is wrong.
         what: String,
-        /// How to mend it.
+        /// How to fix it.
         mend: String,
     },
 }

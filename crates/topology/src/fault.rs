@@ -1,4 +1,4 @@
-//! A fault plan: what breaks when, and who is meant by it.
+//! A fault plan: which nodes or links fail, and when.
 
 mod read;
 #[cfg(test)]
@@ -16,7 +16,7 @@ pub struct Plan {
     pub about: String,
     /// The steps, the earliest first.
     pub steps: Vec<Step>,
-    /// When the run is over and everything must be well again, in milliseconds from its start.
+    /// When the run ends and the cluster must be healthy again, in milliseconds from the start.
     pub ends_ms: u64,
 }
 
@@ -29,35 +29,35 @@ pub struct Step {
     pub action: Action,
 }
 
-/// What happens to whom.
+/// A fault or recovery, with its target.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
     /// The process ends at once, as with its machine.
     Kill(Target),
-    /// The process stands still (SIGSTOP).
+    /// The process is paused (SIGSTOP).
     Stop(Target),
-    /// It goes on (SIGCONT).
+    /// The process resumes (SIGCONT).
     Continue(Target),
     /// It starts again on its data.
     Restart(Target),
-    /// Nothing passes any more, in both directions.
+    /// The link drops all traffic in both directions.
     Cut(Link),
-    /// It passes again; `None`: everywhere.
+    /// The link is restored; `None` restores all links.
     Heal(Option<Link>),
 }
 
-/// Who is meant.
+/// The nodes that a step applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Target {
     /// `node:NAME`
     Node(String),
     /// `site:NAME`
     Site(String),
-    /// Whoever leads the tables at that moment.
+    /// The Raft leader at that moment.
     Leader,
-    /// Everybody.
+    /// All nodes.
     All,
-    /// Whom the plan has killed or stopped, and not brought back.
+    /// The nodes that the plan has killed or paused and not yet brought back.
     Affected,
 }
 
@@ -101,7 +101,7 @@ impl Plan {
 }
 
 impl Action {
-    /// Whom the step names.
+    /// The step's targets.
     #[must_use]
     pub fn targets(&self) -> Vec<&Target> {
         match self {
@@ -113,8 +113,8 @@ impl Action {
 }
 
 impl Target {
-    /// The nodes that are meant, when `leader` leads and `affected` are down by this plan. Nobody where there is no
-    /// leader.
+    /// Resolves the target to nodes, given the current `leader` and the nodes `affected` by this plan. `Leader` matches
+    /// none if there is no leader.
     #[must_use]
     pub fn nodes<'t>(&self, topology: &'t Topology, leader: Option<&str>, affected: &[String]) -> Vec<&'t Node> {
         let meant = |node: &&Node| match self {

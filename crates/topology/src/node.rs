@@ -1,13 +1,13 @@
-//! One node of a topology: its node.toml, and the few things in it that others must know to reach it.
+//! One node of a topology: its node.toml, and the values needed to reach it.
 
 use crate::{Error, rewrite};
 use std::net::{IpAddr, SocketAddr};
 use toml::{Table, Value};
 
-/// Where a node.toml that says nothing has its API.
+/// The default API address.
 const HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8060);
 
-/// A node. What it is asked to change it changes in its document, so that both always say the same.
+/// A node. Changes are made in its document, so that fields and document always agree.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Node {
     /// Unique in the topology.
@@ -22,7 +22,7 @@ pub struct Node {
     pub tcp: Vec<SocketAddr>,
     /// Where other nodes reach it.
     pub mesh: SocketAddr,
-    /// Whom it joins; empty: it founds the cluster.
+    /// The nodes to join; empty for the node that creates the cluster.
     pub join: Vec<SocketAddr>,
     /// Where its API is.
     pub http: SocketAddr,
@@ -107,7 +107,7 @@ impl Node {
         Self::read(&file, document).expect("an address that moves is an address still")
     }
 
-    /// The address that stands for it: of its SIP, or of its gRPC where it takes none.
+    /// Its main IP address: that of SIP, or of gRPC if it has no SIP listener.
     #[must_use]
     pub fn ip(&self) -> IpAddr {
         self.udp.first().or(self.tcp.first()).unwrap_or(&self.mesh).ip()

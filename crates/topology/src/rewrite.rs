@@ -1,4 +1,4 @@
-//! Moves the addresses of a TOML document elsewhere, whichever keys they stand under.
+//! Rewrites all IP addresses in a TOML document, under any key.
 
 use std::net::{IpAddr, SocketAddr};
 use toml::Value;

@@ -31,11 +31,11 @@ pub struct Tables {
 }
 
 impl Topology {
-    /// Reads the files of a folder: `nodes/*.toml` and, if it is there, `tables.toml`. Paths are relative to the folder;
-    /// other files are refused, for a node whose file has a wrong name would be missed by nobody.
+    /// Parses a directory's files: `nodes/*.toml` and an optional `tables.toml`, by relative path. Other files are
+    /// rejected, since a misnamed node file would otherwise go unnoticed.
     ///
     /// # Errors
-    /// The first thing that is wrong with a file, or in which two of them do not fit.
+    /// The first error in a file, or the first conflict between files.
     pub fn parse<P: AsRef<str>, T: AsRef<str>>(name: &str, files: &[(P, T)]) -> Result<Self, Error> {
         let mut topology = Self { name: name.to_owned(), nodes: Vec::new(), tables: None };
         for (path, text) in files {
@@ -74,7 +74,7 @@ impl Topology {
                 return Err(Error::clash(node.file(), format!("the name `{}` is taken", node.name), "choose another"));
             }
             for (key, address) in node.listens() {
-                // UDP and TCP are two worlds of ports.
+                // UDP and TCP have separate port spaces.
                 if let Some(other) = taken.insert((key == "sip.udp", address), node.file()) {
                     let what = format!("{key} {address} is taken by {other}");
                     return Err(Error::clash(node.file(), what, "choose another address or port"));
@@ -130,10 +130,10 @@ impl Topology {
         self
     }
 
-    /// With every address moved, of the nodes and in the tables. Two that become one are a mistake of whoever asks.
+    /// Maps every address of the nodes and tables. The caller must keep distinct addresses distinct.
     ///
     /// # Errors
-    /// Nodes that now take each other's addresses.
+    /// Nodes end up with conflicting addresses.
     pub fn on_addresses(mut self, to: impl Fn(IpAddr) -> IpAddr) -> Result<Self, Error> {
         self.nodes = self.nodes.into_iter().map(|node| node.on_addresses(&to)).collect();
         if let Some(tables) = &mut self.tables {

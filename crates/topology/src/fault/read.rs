@@ -1,4 +1,4 @@
-//! Reads a plan: its TOML, and what its types cannot say.
+//! Parses a plan and validates what its types cannot express.
 
 use super::{Action, Link, Plan, Step, Target};
 use crate::Error;
@@ -132,7 +132,7 @@ fn action(written: Written, place: &Place<'_>) -> Result<Action, Error> {
     }
 }
 
-/// A plan ends with a cluster that is whole: who breaks a thing brings it back.
+/// Checks that the plan undoes every fault, so that it ends with a healthy cluster.
 fn brought_back(plan: &Plan) -> Result<(), Error> {
     let (mut dead, mut still, mut cut) = (false, false, Vec::new());
     for step in &plan.steps {
