@@ -1,5 +1,4 @@
-//! The traces of calls that have ended: the oldest goes when there are too many, when they take too much room, and when its
-//! time is over. A restart forgets all of them.
+//! The SIP traces of ended calls, in memory only. The oldest are evicted by count, size and age.
 
 use crate::entries::{Entries, Ladder};
 use crate::ring::Ring;
@@ -10,12 +9,12 @@ use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Calls at the most, however small they are.
+/// Maximum number of calls, however small their traces.
 const CALLS: usize = 200_000;
-/// How often the same call may come here, leave, and be kept each time.
+/// Maximum number of stays on this node that are kept per call.
 const LIVES: u8 = 4;
 
-/// Which of the lives of a call on this node.
+/// Identifies one stay of a call on this node.
 type Life = (CallId, u8);
 
 #[derive(Default)]
@@ -26,7 +25,7 @@ struct Inside {
     bytes: usize,
 }
 
-/// See the module.
+/// A bounded store of finished traces.
 pub(super) struct Archive {
     inside: Mutex<Inside>,
     bytes: usize,
@@ -38,7 +37,7 @@ impl Archive {
         Self { inside: Mutex::default(), bytes, time }
     }
 
-    /// Keeps a trace; others may have to go for it.
+    /// Stores a trace, evicting others if needed.
     pub(super) fn keep(&self, ring: &Ring, now: Instant, id: CallId, mut entries: Box<Entries>) {
         let size = entries.size();
         let mut gone = Vec::new();
@@ -56,7 +55,7 @@ impl Archive {
             }
             ring.taken_elsewhere(inside.bytes);
         }
-        // They are taken apart outside the lock.
+        // Free the evicted traces outside the lock.
         evicted("room", gone.len());
         gone.iter_mut().for_each(|entries| entries.leave(ring));
     }
@@ -74,7 +73,7 @@ impl Archive {
         gone.iter_mut().for_each(|entries| entries.leave(ring));
     }
 
-    /// Every life of a call, the first one first.
+    /// The traces of all a call's stays, oldest first.
     pub(super) fn find(&self, ring: &Ring, id: CallId) -> Vec<Ladder> {
         let inside = self.inside.lock();
         let mut lives: Vec<Ladder> =
@@ -83,7 +82,7 @@ impl Archive {
         lives
     }
 
-    /// How many are kept, and the bytes that they take beside the ring.
+    /// The number of traces, and their bytes outside the ring.
     pub(super) fn size(&self) -> (usize, usize) {
         let inside = self.inside.lock();
         (inside.order.len(), inside.bytes)
@@ -91,7 +90,7 @@ impl Archive {
 }
 
 impl Inside {
-    /// Whether the ring has lost all of the oldest.
+    /// Whether the ring has overwritten all of the oldest trace.
     fn is_oldest_hollow(&self, ring: &Ring) -> bool {
         let oldest = self.order.front().and_then(|(life, _)| self.kept.get(life));
         oldest.is_some_and(|(entries, _)| entries.is_hollow(ring))

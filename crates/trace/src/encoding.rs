@@ -1,15 +1,15 @@
-//! An entry as it lies in the ring. A message is put there as it is, behind a head of one size; anything else, which is rare and has many
-//! shapes, is left to serde, and the row of a record is written nowhere else on its way there. Only this process ever reads it.
+//! The encoding of entries in the ring. A message is stored verbatim after a fixed-size header. Other entries are rare
+//! and varied, and use serde; a CDR row is serialised directly into the ring. Only this process reads the format.
 
 use crate::entry::{Entry, Hop, Passed, Tick, Way, What};
 use crate::hop;
 use bytes::Bytes;
 use call::record::Row;
 
-/// What an entry begins with, beside the ways of a message.
+/// Entry tags, in addition to the message directions.
 const NOTED: u8 = 3;
 const ROW: u8 = 4;
-/// A message's way, time, length and addresses.
+/// Size of a message header: direction, time, length and addresses.
 const HEAD: usize = 1 + 4 + 4 + hop::LENGTH;
 
 /// One entry, to be written.
@@ -23,7 +23,7 @@ pub(super) enum Written<'a> {
 }
 
 impl Written<'_> {
-    /// Writes it into this room; how long it is, nothing if the room is too small.
+    /// Encodes the entry into `room`. Returns its length, or `None` if it does not fit.
     pub(super) fn write(&self, room: &mut [u8]) -> Option<usize> {
         match self {
             Self::Passed { at, way, hop, length, bytes } => {
@@ -50,7 +50,7 @@ impl Written<'_> {
     }
 }
 
-/// Reads one, with the way that it went if it is a message.
+/// Decodes an entry, with its addresses if it is a message.
 pub(super) fn read(written: &[u8]) -> Option<(Entry, Option<Hop>)> {
     if let Some(noted) = written.strip_prefix(&[NOTED]) {
         let (at, what) = postcard::from_bytes(noted).ok()?;

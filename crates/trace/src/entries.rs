@@ -1,8 +1,8 @@
-//! One call's trace: bounded, and small while the call is quiet.
+//! One call's SIP trace: bounded, and small while the call is idle.
 //!
-//! New entries are written to the ring that all traces share. Once nothing has happened for four seconds they are packed into
-//! one compressed block of the call's own: the messages of a call repeat each other, and most calls are quiet for most of their
-//! time. What comes too often falls out of the middle: the first entries say how the call began, the newest how it stands.
+//! New entries go to the ring that all traces share. After four idle seconds they are compressed into a block owned by
+//! the call, since a call's messages are repetitive and most calls are idle most of the time. On overflow, entries are
+//! dropped from the middle, keeping the call's start and its current state.
 
 use crate::encoding::{self, Written};
 use crate::entry::{Entry, Hop, Section, Tick, Way, What};
@@ -14,57 +14,57 @@ use smallvec::SmallVec;
 use std::hash::BuildHasher;
 use std::time::Duration;
 
-/// Bytes of all messages of a call before they are packed.
+/// Maximum uncompressed bytes of a call's messages.
 const BYTES: usize = 48 << 10;
 /// Bytes of one message that are kept.
 const MESSAGE: usize = 6 << 10;
-/// A trace is packed when nothing was added for so long. Packing costs a fifth of what the signalling of a whole call does, so
-/// calls that are short or fail are spared it.
+/// Idle time after which a trace is compressed. Compression costs a fifth of a call's signalling, so short and failed
+/// calls skip it.
 pub(super) const QUIET: Duration = Duration::from_secs(4);
-/// Bytes of a section that is written, before it is compressed, beside its messages.
+/// Estimated serialised size of a section, excluding its messages.
 const WRITTEN: usize = 2 << 10;
-/// What a trace takes beside its entries, roughly.
+/// Approximate fixed overhead of a trace.
 const FRAME: usize = 256;
 
-/// What is packed.
+/// The compressed part of a trace.
 struct Packed {
     /// A [`Section`], written and compressed.
     block: Box<[u8]>,
     /// Entries in it.
     count: usize,
-    /// Which message each entry is; 0 for what is none.
+    /// The message hash of each entry; 0 for non-messages.
     marks: Box<[u32]>,
-    /// What came again since it was packed.
+    /// Retransmissions since compression.
     echoes: Echoes,
 }
 
-/// What came again, at the most once for each entry however often that was: which entry, how often, and when for the last time.
+/// Retransmissions, one item per entry: its index, the count and the last time.
 #[derive(Default)]
 struct Echoes(Vec<(u16, u16, Tick)>);
 
-/// What was written to the ring since it was last packed.
+/// The entries written to the ring since the last compression.
 #[derive(Default)]
 struct Fresh {
     held: Held,
     /// Bytes of its messages.
     bytes: usize,
-    /// Which message each entry is; 0 for what is none.
+    /// The message hash of each entry; 0 for non-messages.
     marks: SmallVec<[u32; 20]>,
     echoes: Echoes,
 }
 
-/// See the module.
+/// The entries of one call's trace.
 pub(super) struct Entries {
     began: Now,
     packed: Option<Box<Packed>>,
     fresh: Fresh,
     left_out: u32,
     touched: Tick,
-    /// It is known who sends the call: only then anybody will ask for it.
+    /// The call's source was identified. Only such traces are worth keeping.
     recognised: bool,
 }
 
-/// A trace, to be read.
+/// A decoded SIP trace.
 #[derive(Clone, Debug)]
 pub struct Ladder {
     /// When it began; its ticks count from there.
@@ -89,7 +89,7 @@ impl Entries {
         self.recognised
     }
 
-    /// A message passed. One that passed before in the same way is counted there.
+    /// Adds a message. A repeat in the same direction only increments the original's count.
     pub(super) fn message(&mut self, ring: &Ring, now: Instant, way: Way, hop: Hop, bytes: &[u8], most: usize) {
         let at = self.touch(now);
         let mark = mark(way, bytes.len(), bytes);
@@ -107,13 +107,13 @@ impl Entries {
         self.write(ring, &Written::Passed { at, way, hop, length, bytes });
     }
 
-    /// Anything else happened.
+    /// Adds an entry other than a message.
     pub(super) fn note(&mut self, ring: &Ring, now: Instant, what: &What, most: usize) {
         self.recognised |= !matches!(what, What::Note(call::note::Note::TurnedAway { .. }));
         self.add(ring, now, most, |at| Written::Noted { at, what });
     }
 
-    /// An attempt, or the call, is over: what its record says.
+    /// Adds the CDR row of a finished attempt or call.
     pub(super) fn row(&mut self, ring: &Ring, now: Instant, row: &Row, most: usize) {
         self.recognised = true;
         self.add(ring, now, most, |at| Written::Row { at, row });
@@ -132,7 +132,7 @@ impl Entries {
     }
 
     fn write(&mut self, ring: &Ring, entry: &Written<'_>) {
-        // What fits into no block is not there; what is behind it does not know of it.
+        // An entry too large for a block is dropped without affecting later ones.
         ring.append(&mut self.fresh.held, |room| entry.write(room));
     }
 
@@ -140,14 +140,14 @@ impl Entries {
         self.packed.as_ref().map_or(0, |packed| packed.count) + self.fresh.marks.len()
     }
 
-    /// Packs what there is, where it would be too much with so many bytes more: what is packed leaves room.
+    /// Compresses the trace to make room, if another entry of `bytes` would exceed its limits.
     fn make_room(&mut self, ring: &Ring, bytes: usize, most: usize) {
         if self.count() >= most || self.fresh.bytes + bytes > BYTES {
             self.pack(ring, most);
         }
     }
 
-    /// Packs what is not packed yet, if nothing was added for a while or the ring needs its room; whether it did.
+    /// Compresses new entries if the call is idle or the ring needs the space. Returns whether it did.
     pub(super) fn settle(&mut self, ring: &Ring, now: Instant, most: usize) -> bool {
         if self.fresh.held.is_empty() {
             return false;
@@ -178,7 +178,7 @@ impl Entries {
         self.leave(ring);
     }
 
-    /// Lets go of what it has in the ring.
+    /// Releases its entries in the ring.
     pub(super) fn leave(&mut self, ring: &Ring) {
         ring.leave(&std::mem::take(&mut self.fresh).held);
     }
@@ -196,7 +196,7 @@ impl Entries {
         (all, missing)
     }
 
-    /// To be shown.
+    /// Decodes the trace for display.
     pub(super) fn show(&self, ring: &Ring) -> Ladder {
         let (all, missing) = self.read(ring);
         let hop = |entry: &Entry| if let What::Passed(passed) = &entry.what { all.hop_of(passed) } else { None };
@@ -204,17 +204,17 @@ impl Entries {
         Ladder { began: self.began, entries, left_out: self.left_out.saturating_add(missing) }
     }
 
-    /// Bytes that it takes beside the ring, roughly.
+    /// Approximate bytes used outside the ring.
     pub(super) fn size(&self) -> usize {
         FRAME + self.packed.as_ref().map_or(0, |packed| packed.block.len() + packed.marks.len() * size_of::<u32>())
     }
 }
 
 impl Fresh {
-    /// What is still in the ring of it, and how many entries are not.
+    /// The entries still in the ring, and the number lost.
     fn read(&self, ring: &Ring) -> (Section, u32) {
         let mut section = Section::default();
-        // It was written here, and reads.
+        // This process wrote the entries, so they decode.
         ring.walk(&self.held, |written| {
             if let Some((entry, hop)) = encoding::read(written) {
                 section.push(entry, hop);
@@ -228,7 +228,7 @@ impl Fresh {
 }
 
 impl Echoes {
-    /// Counts a message if it is one of those with these marks; whether it is.
+    /// Counts a retransmission if `mark` is among `marks`. Returns whether it was.
     fn hears(&mut self, marks: &[u32], mark: u32, at: Tick) -> bool {
         let Some(place) = marks.iter().position(|known| *known == mark) else { return false };
         let place = u16::try_from(place).unwrap_or(u16::MAX);
@@ -239,7 +239,7 @@ impl Echoes {
         true
     }
 
-    /// Tells the entries of a section, of which the first `missing` are gone.
+    /// Applies the counts to a section whose first `missing` entries are lost.
     fn count_in(&self, section: &mut Section, missing: usize) {
         for (place, count, last) in &self.0 {
             let entry = usize::from(*place).checked_sub(missing).and_then(|place| section.entries.get_mut(place));
@@ -260,7 +260,7 @@ impl Packed {
 }
 
 fn pack(section: &Section) -> Box<[u8]> {
-    // Plain values can always be written.
+    // Plain values always serialise.
     let room = Vec::with_capacity(section.message_bytes() + WRITTEN);
     let written = postcard::to_extend(section, room).expect("a trace can always be written");
     lz4_flex::compress_prepend_size(&written).into_boxed_slice()
@@ -271,7 +271,7 @@ fn unpack(block: &[u8]) -> Section {
     postcard::from_bytes(&written).expect("it was packed here")
 }
 
-/// Names a message among those of a call, by what is kept of it; never 0.
+/// A non-zero hash that identifies a message within a call, over its retained bytes.
 fn mark(way: Way, length: usize, bytes: &[u8]) -> u32 {
     let hash = FixedState::default().hash_one((way as u8, length, &bytes[..bytes.len().min(MESSAGE)]));
     u32::try_from(hash >> 32).unwrap_or(0).max(1)

@@ -1,4 +1,4 @@
-//! What stands in the trace of a call: messages as they passed, and what was decided between them.
+//! The entries of a SIP trace: messages, and the decisions between them.
 
 use bytes::Bytes;
 use call::effect::{MediaSide, Moved, Outcome};
@@ -35,14 +35,14 @@ impl Tick {
         Self(bits)
     }
 
-    /// The same as a span.
+    /// Converts to a duration.
     #[must_use]
     pub const fn span(self) -> Duration {
         Duration::from_micros(self.0 as u64 * TICK_MICROS)
     }
 }
 
-/// Which way a message went.
+/// The direction of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Way {
     /// To this node.
@@ -56,7 +56,7 @@ pub enum Way {
 /// Between which addresses a message went.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hop {
-    /// How.
+    /// The transport.
     pub transport: Transport,
     /// This node's address.
     pub local: SocketAddr,
@@ -70,10 +70,10 @@ impl Hop {
     }
 }
 
-/// One message, and how often it came again.
+/// One message and its retransmissions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Passed {
-    /// Which way.
+    /// The direction.
     pub way: Way,
     /// Between which addresses: an index among those of its section.
     pub(super) hop: u8,
@@ -81,7 +81,7 @@ pub struct Passed {
     pub repeats: u16,
     /// The last of these.
     pub last: Tick,
-    /// How long it was, where `bytes` is only its beginning.
+    /// The original length, since `bytes` may be truncated.
     pub length: u32,
     /// Without secrets.
     pub bytes: Bytes,
@@ -94,18 +94,18 @@ pub enum What {
     Passed(Passed),
     /// The call decided something.
     Note(Note),
-    /// An attempt, or the call, is over: its row of the call records as the outbox has it.
+    /// The CDR row of a finished attempt or call, in the outbox's encoding.
     Row(#[serde(with = "serde_bytes")] Box<[u8]>),
-    /// A gateway does not do what it should.
+    /// A gateway failed.
     Gateway {
         /// Its trunk.
         trunk: Arc<str>,
         /// As the tables name it.
         gateway: Arc<str>,
-        /// What it does instead.
+        /// The failure.
         fault: Fault,
     },
-    /// Audio of a side is heard for the first time on this node.
+    /// The first audio from a side arrived on this node.
     Heard(MediaSide),
     /// The media figures of the whole call, as far as this node relayed it.
     Media(Box<MediaStats>),
@@ -121,30 +121,30 @@ pub enum What {
         /// To which, where that is known.
         to: Option<NodeId>,
     },
-    /// A party was asked to follow the call to this node.
+    /// A party was sent a takeover request to move the call to this node.
     Followed {
-        /// Where it was asked.
+        /// The party's address.
         remote: SocketAddr,
-        /// What it said.
+        /// Its response.
         reply: Reply,
     },
 }
 
-/// What a gateway does instead of answering.
+/// How a gateway failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Fault {
     /// It answers 503, perhaps with Retry-After in seconds.
     Unavailable(Option<u32>),
-    /// It says nothing.
+    /// It does not respond.
     Silent,
-    /// The network refuses.
+    /// The network reports it unreachable.
     Unreachable,
     /// TLS fails.
     Tls(sip::TlsFault),
 }
 
 impl Fault {
-    /// Of what a call says of a gateway; nothing where that is well.
+    /// The failure that a gateway outcome indicates, if any.
     pub(super) const fn of(outcome: Outcome) -> Option<Self> {
         match outcome {
             Outcome::Alive => None,
@@ -161,20 +161,20 @@ impl Fault {
 pub enum Why {
     /// That node is lost.
     NodeLost,
-    /// It is being emptied.
+    /// That node is draining.
     Drain,
 }
 
-/// What a party says that is asked to follow.
+/// A party's response to a takeover request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Reply {
-    /// It follows.
+    /// It accepted.
     Follows,
     /// Not now: 503.
     Busy,
-    /// Nothing.
+    /// No response.
     Silent,
-    /// It does not know the call any more, or will not follow.
+    /// It no longer knows the call, or rejected the request.
     Refuses,
 }
 
@@ -223,7 +223,7 @@ pub(super) struct Section {
 }
 
 impl Section {
-    /// The index of a way; one more than can be counted has none, and is not shown.
+    /// Interns a hop and returns its index. Hops beyond the limit get none and are not shown.
     fn hop(&mut self, hop: Hop) -> u8 {
         if let Some(at) = self.hops.iter().position(|known| *known == hop) {
             return u8::try_from(at).unwrap_or(u8::MAX);
@@ -235,7 +235,7 @@ impl Section {
         u8::try_from(self.hops.len() - 1).unwrap_or(u8::MAX)
     }
 
-    /// Adds an entry, and the way that it went if it is a message.
+    /// Adds an entry, with its hop if it is a message.
     pub(super) fn push(&mut self, mut entry: Entry, hop: Option<Hop>) {
         if let (What::Passed(passed), Some(hop)) = (&mut entry.what, hop) {
             passed.hop = self.hop(hop);

@@ -1,9 +1,8 @@
-//! Copies of what passes, for a collector such as Homer: HEP3 over UDP. SIP as it was, and the reports of RTCP that the relay hands out
-//! as JSON ([`rtcp`]). The correlation id of everything is the Call-ID of the caller's leg: Homer looks for messages that have it as
-//! theirs, and so finds all legs of a call and its reports together.
+//! Message capture for a collector such as Homer, as HEP3 over UDP: SIP verbatim, and the relay's RTCP reports as JSON
+//! ([`rtcp`]). The correlation ID is always the caller's Call-ID, by which Homer finds all legs and reports of a call.
 //!
-//! It is a copy and nothing more: no call waits for it, and what does not fit into the queue is dropped and counted. Secrets are
-//! blanked before anything comes here ([`crate::mask`]).
+//! Capture is best effort: no call waits for it, and items that do not fit in the queue are dropped and counted.
+//! Secrets are masked beforehand ([`crate::mask`]).
 
 mod packet;
 mod rtcp;
@@ -26,21 +25,21 @@ use transport::may_be_cut;
 
 /// Messages and reports that may wait to be sent.
 const WAITING: usize = 4_096;
-/// The collector's name is looked up anew after so long, …
+/// Interval for resolving the collector's name again.
 const LOOK_UP: Duration = Duration::from_secs(60);
-/// … and sooner where that failed.
+/// Retry interval after a failed lookup.
 const LOOK_UP_AGAIN: Duration = Duration::from_secs(5);
 
-/// Where copies go.
+/// The HEP settings.
 #[derive(Clone)]
 pub struct Options {
     /// `host:port` of the collector.
     pub collector: String,
     /// The id of this capture agent.
     pub id: u32,
-    /// What the collector asks for, if it does.
+    /// The collector's password, if any.
     pub password: Option<String>,
-    /// Of so many calls in a hundred everything is sent, of the others nothing.
+    /// Percentage of calls that are captured, each in full.
     pub percent: u8,
 }
 
@@ -66,7 +65,7 @@ pub(crate) struct Captured {
     what: What,
 }
 
-/// The Call-ID of the caller's leg; shared by all that is copied of a call.
+/// The Call-ID of the caller's leg, shared by all captures of a call.
 pub type Correlation = Arc<str>;
 
 #[derive(Clone, Debug)]
@@ -99,7 +98,7 @@ impl Captured {
     }
 }
 
-/// What calls hold of it.
+/// The capture queue that calls write to.
 #[derive(Clone)]
 pub struct Queue {
     options: Options,
@@ -113,7 +112,7 @@ impl Queue {
         Self { options, waiting: Waiting::new(WAITING) }
     }
 
-    /// Whether everything of a call is sent.
+    /// Whether a call is sampled for capture.
     pub(crate) const fn wants(&self, id: CallId) -> bool {
         is_chosen(id, self.options.percent)
     }
@@ -125,7 +124,7 @@ impl Queue {
         }
     }
 
-    /// Takes the RTCP of a call from its relay session; nothing if the call is not among those that are sent.
+    /// A tap for the RTCP of a call's relay session; `None` if the call is not sampled.
     pub fn tap(&self, id: CallId, correlation: Correlation) -> Option<relay::Tap> {
         self.wants(id).then(|| -> relay::Tap {
             let waiting = self.waiting.clone();
@@ -134,7 +133,7 @@ impl Queue {
     }
 }
 
-/// Where there is no room it is dropped, and nobody waits.
+/// Queues a capture without blocking, or drops it if the queue is full.
 fn wait(waiting: &Waiting<Captured>, captured: Captured) {
     if !waiting.put(captured) {
         metrics::counter!("tandem_queue_full_total", "queue" => "hep").increment(1);
@@ -154,7 +153,7 @@ pub async fn spawn(queue: Queue, supervisor: ActorCell) -> Result<ActorCell, Spa
     supervise::tasked(Box::pin(work), supervisor).await
 }
 
-/// Sends for as long as anything may come.
+/// Sends captures until the queue closes.
 async fn export(options: &Options, waiting: &mut Receiver<Captured>) {
     let (mut buffer, mut way, mut look_up) = (Vec::with_capacity(2_048), None, Instant::now());
     while let Some(captured) = waiting.recv().await {
@@ -178,7 +177,7 @@ async fn export(options: &Options, waiting: &mut Receiver<Captured>) {
 }
 
 impl What {
-    /// What is sent of it; nothing if it is RTCP that reports nothing.
+    /// The HEP payload; `None` for RTCP without reports.
     fn payload(&self) -> Option<Cow<'_, [u8]>> {
         match self {
             Self::Sip(message) => Some(Cow::Borrowed(message)),
@@ -187,7 +186,7 @@ impl What {
     }
 }
 
-/// A socket of which the other end is the collector.
+/// A UDP socket connected to the collector.
 async fn connect(collector: &str) -> std::io::Result<UdpSocket> {
     let address = tokio::net::lookup_host(collector).await?.next();
     let address = address.ok_or_else(|| std::io::Error::other("the name has no address"))?;
@@ -196,7 +195,7 @@ async fn connect(collector: &str) -> std::io::Result<UdpSocket> {
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),
     };
     let socket = UdpSocket::bind(any).await?;
-    // A message of SIP with what HEP puts around it is often longer than a link takes.
+    // Allow fragmentation: a SIP message plus HEP headers often exceeds the MTU.
     let _ = may_be_cut(&socket, address);
     socket.connect(address).await?;
     Ok(socket)

@@ -1,4 +1,4 @@
-//! How the addresses of a message lie in the ring: as they are in memory, without a look at each byte of them. Every message has two.
+//! The encoding of a message's two addresses in the ring: raw bytes, with no per-byte processing.
 
 use crate::entry::Hop;
 use sip::Transport;
@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
 /// An address as IPv6, its port, its scope, and whether it is IPv4.
 const ADDRESS: usize = 16 + 2 + 4 + 1;
-/// Bytes of it.
+/// Size of an encoded hop.
 pub(super) const LENGTH: usize = 1 + 2 * ADDRESS;
 const TRANSPORTS: [Transport; 5] = [Transport::Udp, Transport::Tcp, Transport::Tls, Transport::Ws, Transport::Wss];
 
@@ -21,7 +21,7 @@ pub(super) fn write(hop: &Hop) -> [u8; LENGTH] {
     bytes
 }
 
-/// Reads it; nothing if these are no addresses.
+/// Decodes a hop; `None` if invalid.
 pub(super) fn read(bytes: &[u8; LENGTH]) -> Option<Hop> {
     let (transport, rest) = bytes.split_first()?;
     let (local, remote) = rest.split_at_checked(ADDRESS)?;

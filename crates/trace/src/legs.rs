@@ -1,5 +1,4 @@
-//! Which leg of a call a message belongs to: found when a trace is read, by the Call-IDs and by our own tags, so that writing
-//! one costs nothing.
+//! Assigns messages to call legs by Call-ID and our own tags. This is done when a trace is read, to keep writing cheap.
 
 use crate::entry::{Entry, Way, What};
 use call::CallId;
@@ -14,7 +13,8 @@ pub struct Legs {
 }
 
 impl Legs {
-    /// Of a trace. `attempt` is the number of the attempt that the trace of a call which came from another node does not show.
+    /// Builds the map from a trace. `attempt` is the attempt number for a taken-over call, whose trace does not show
+    /// it.
     #[must_use]
     pub fn of<'e>(entries: impl IntoIterator<Item = &'e Entry>, attempt: u32) -> Self {
         let (mut by_call_id, mut attempt) = (HashMap::new(), attempt);
@@ -40,7 +40,7 @@ impl Legs {
         Self { by_call_id }
     }
 
-    /// `a` for the caller's, `b1`, `b2` … for those of the attempts; `?` where nothing says it.
+    /// `a` for the caller's leg, `b1`, `b2` … for the attempts, and `?` if unknown.
     #[must_use]
     pub fn leg(&self, message: &[u8]) -> &str {
         let call_id = Peek::of(message).map(|peek| peek.call_id().to_vec());
@@ -48,13 +48,13 @@ impl Legs {
     }
 }
 
-/// What one message says of the leg of its Call-ID.
+/// The leg that a message implies for its Call-ID.
 fn leg(peek: &Peek<'_>, way: Way, attempt: u32) -> Option<String> {
     let (is_request, is_in) = (peek.method.is_some(), way == Way::In);
     if peek.method == Some(Method::Invite) && peek.to_tag().is_empty() {
         return Some(if is_in { "a".to_owned() } else { format!("b{}", attempt.max(1)) });
     }
-    // Our tag stands in From of what we ask and in To of what we answer.
+    // Our tag is in From of our requests, and in To of our responses.
     let ours = if is_request == is_in { peek.to_tag() } else { peek.from_tag() };
     CallId::in_tag(ours)?;
     let side = ours.iter().position(|b| *b == b'-').and_then(|dash| ours.get(dash + 1))?;

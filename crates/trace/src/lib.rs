@@ -1,10 +1,10 @@
-//! What explains a call afterwards: its messages in their order, what was decided between them and why, its moves between nodes
-//! and its media figures. While the call lives its [`CallTrace`] lies with it; later it is kept for a while ([`archive`]). What
-//! passes may also go to a collector ([`hep`]), and what becomes of some calls to one of traces ([`otlp`]). Read and drawn it is
-//! the call's ladder.
+//! SIP traces: a call's messages in order, its decisions with their reasons, its moves between nodes and its media
+//! statistics. A live call holds its [`CallTrace`], which is then kept for a while in the [`archive`] and can be drawn
+//! as a ladder diagram. Messages can also go to a capture collector ([`hep`]), and sampled calls to a trace collector
+//! ([`otlp`]).
 //!
-//! The pure call knows nothing of it, and nothing of it makes a call wait: it is written where a turn receives and performs.
-//! Secrets are blanked before anything is kept or sent on ([`mask`]).
+//! The pure call does not know about tracing and never waits for it: entries are written where a turn receives input
+//! and executes effects. Secrets are masked before anything is stored or sent ([`mask`]).
 
 mod archive;
 mod encoding;
@@ -43,10 +43,10 @@ use std::sync::Arc;
 use std::time::Duration;
 pub use sweeper::{LiveCalls, sweep};
 
-/// How much is kept.
+/// Retention limits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// Messages and decisions of one call; 0 keeps none of any call.
+    /// Messages and decisions kept per call; 0 disables traces.
     pub messages: usize,
     /// Bytes of all calls that have ended.
     pub kept_bytes: usize,
@@ -60,48 +60,48 @@ impl Default for Options {
     }
 }
 
-/// A message of ours that was handed to the network, or could not be.
+/// An outgoing message, whether or not sending succeeded.
 #[derive(Clone, Copy, Debug)]
 pub struct Sent<'a> {
-    /// All of it.
+    /// The whole message.
     pub bytes: &'a Bytes,
     /// Where to.
     pub to: &'a Flow,
-    /// What it is.
+    /// Its outline.
     pub outline: Outline,
-    /// The network has it.
+    /// It was handed to the network.
     pub handed: bool,
 }
 
-/// What one call has of it; empty until something has happened.
+/// One call's tracing state; empty until its first event.
 #[derive(Default)]
 pub struct CallTrace {
     entries: Option<Box<Entries>>,
-    /// Of a call of which traces are sent.
+    /// Set if the call is sampled for OTLP.
     phases: Option<Box<Phases>>,
-    /// The Call-ID of the caller's leg, of a call of which copies are sent.
+    /// The caller's Call-ID, if the call is sampled for HEP.
     correlation: Option<hep::Correlation>,
 }
 
 impl CallTrace {
-    /// Has it fetched: a turn begins, in which it will be written to.
+    /// Prefetches the trace into the CPU cache at the start of a turn.
     pub fn fetch(&self) {
         if let Some(entries) = self.entries.as_deref() {
             prefetch::fetch(entries);
         }
     }
 
-    /// What the copies of its messages and reports are found by.
+    /// The HEP correlation ID.
     #[must_use]
     pub fn correlation(&self) -> hep::Correlation {
         self.correlation.clone().unwrap_or_default()
     }
 }
 
-/// What all calls of a node share of it.
+/// The tracing state shared by all calls of a node.
 pub struct Traces {
     options: Options,
-    /// What is fresh, of calls that live and of those that have ended.
+    /// Uncompressed entries of live and ended calls.
     ring: Ring,
     archive: Archive,
     hep: Option<hep::Queue>,
@@ -122,24 +122,24 @@ impl Traces {
         self.options.messages > 0
     }
 
-    /// A message of a call came.
+    /// Records a received message.
     pub fn received(&self, id: CallId, trace: &mut CallTrace, now: Now, bytes: &Bytes, flow: &Flow) {
         self.passed(id, trace, now, (Way::In, flow, None), bytes);
     }
 
-    /// A message of a call was handed to the network, or could not be.
+    /// Records a sent message or a failed send.
     pub fn sent(&self, id: CallId, trace: &mut CallTrace, now: Now, Sent { bytes, to, outline, handed }: Sent<'_>) {
         let way = if handed { Way::Out } else { Way::Unsent };
         self.passed(id, trace, now, (way, to, Some(outline)), bytes);
     }
 
-    /// Whether anybody wants to know what passes.
+    /// Whether SIP traces, HEP or OTLP are enabled.
     #[must_use]
     pub const fn listens(&self) -> bool {
         self.is_kept() || self.hep.is_some() || self.otlp.is_some()
     }
 
-    /// Only what others have written has to be read to know what it is.
+    /// Records a message. Only received ones need parsing, since ours come with an outline.
     fn passed(
         &self,
         id: CallId,
@@ -183,7 +183,7 @@ impl Traces {
         }
     }
 
-    /// Begins the phases of a call, if it is among those of which they are sent and has none yet.
+    /// Starts a call's OTLP phases if it is sampled and has none yet.
     fn begin(&self, id: CallId, trace: &mut CallTrace, phases: impl FnOnce() -> Phases) {
         if self.otlp.as_ref().is_some_and(|queue| queue.wants(id)) {
             trace.phases.get_or_insert_with(|| Box::new(phases()));
@@ -197,7 +197,7 @@ impl Traces {
         }
     }
 
-    /// Where what happens to a call is written, if any of it is kept.
+    /// The call's entries, if traces are enabled.
     fn entries<'t>(&self, trace: &'t mut CallTrace, now: Now) -> Option<&'t mut Entries> {
         if !self.is_kept() {
             return None;
@@ -211,7 +211,7 @@ impl Traces {
         }
     }
 
-    /// The call has decided something.
+    /// Records a decision.
     pub fn decided(&self, trace: &mut CallTrace, now: Now, note: Note) {
         self.phased(trace, |phases, queue| phases.decided(queue, now, &note));
         self.note(trace, now, || What::Note(note));
@@ -227,7 +227,7 @@ impl Traces {
         }
     }
 
-    /// The call has learnt something of a gateway.
+    /// Records a gateway outcome.
     pub fn learnt(&self, trace: &mut CallTrace, now: Now, (trunk, gateway): (&Arc<str>, &Arc<str>), outcome: Outcome) {
         if let Some(fault) = Fault::of(outcome) {
             self.phased(trace, |phases, _| phases.happened(now, Happened::Gateway { trunk: Arc::clone(trunk), fault }));
@@ -235,13 +235,13 @@ impl Traces {
         }
     }
 
-    /// Audio of a side is heard.
+    /// Records the first audio from a side.
     pub fn heard(&self, trace: &mut CallTrace, now: Now, side: MediaSide) {
         self.phased(trace, |phases, _| phases.happened(now, Happened::Heard(side)));
         self.note(trace, now, || What::Heard(side));
     }
 
-    /// The figures of the media are there.
+    /// Records the media statistics.
     pub fn figures(&self, trace: &mut CallTrace, now: Now, stats: &MediaStats) {
         if stats.a.packets + stats.b.packets > 0 {
             self.phased(trace, |phases, _| phases.figures(stats));
@@ -264,13 +264,13 @@ impl Traces {
         self.note(trace, now, || What::Went { to });
     }
 
-    /// A party was asked to follow the call here.
+    /// Records a party's response to a takeover request.
     pub fn followed(&self, trace: &mut CallTrace, now: Now, remote: SocketAddr, outcome: Moved) {
         self.phased(trace, |phases, _| phases.happened(now, Happened::Followed(Reply::of(outcome))));
         self.note(trace, now, || What::Followed { remote, reply: Reply::of(outcome) });
     }
 
-    /// The call is gone from here: what explains it is kept, if it was anybody's call.
+    /// Archives the trace of a call that has left this node, if its source was identified.
     pub fn over(&self, id: CallId, trace: &mut CallTrace, now: Instant) {
         self.phased(trace, |phases, queue| phases.gone(queue, now));
         let Some(mut entries) = trace.entries.take() else { return };
@@ -281,32 +281,32 @@ impl Traces {
         }
     }
 
-    /// The ladder of a call that is here.
+    /// The trace of a live call.
     #[must_use]
     pub fn live(&self, trace: &CallTrace) -> Option<Ladder> {
         trace.entries.as_ref().map(|entries| entries.show(&self.ring))
     }
 
-    /// The ladders of a call that was here: one for each time that it was.
+    /// The archived traces of a call, one per stay on this node.
     #[must_use]
     pub fn ended(&self, id: CallId) -> Vec<Ladder> {
         self.archive.find(&self.ring, id)
     }
 
-    /// Where copies of messages wait, if they are sent anywhere.
+    /// The HEP queue, if configured.
     #[must_use]
     pub const fn hep(&self) -> Option<&hep::Queue> {
         self.hep.as_ref()
     }
 
-    /// Where the phases of calls wait, if they are sent anywhere.
+    /// The OTLP queue, if configured.
     #[must_use]
     pub const fn otlp(&self) -> Option<&otlp::Queue> {
         self.otlp.as_ref()
     }
 
-    /// Forgets what is too old; answers the traces that are kept, and the bytes that all of them take, those of live calls
-    /// included as far as these are not packed.
+    /// Evicts expired traces. Returns the number archived and the total bytes, including live calls' uncompressed
+    /// entries.
     fn expire(&self, now: Instant) -> (usize, usize) {
         self.archive.expire(&self.ring, now);
         let (kept, bytes) = self.archive.size();
@@ -314,7 +314,7 @@ impl Traces {
         (kept, bytes + self.ring.size())
     }
 
-    /// Packs the trace of a call if it is quiet; whether it did.
+    /// Compresses a call's trace if it is idle. Returns whether it did.
     fn settle(&self, trace: &mut CallTrace, now: Instant) -> bool {
         trace.entries.as_mut().is_some_and(|entries| entries.settle(&self.ring, now, self.options.messages))
     }

@@ -1,7 +1,7 @@
-//! Blanks what must not be kept of a message: the proof in Authorization and Proxy-Authorization, and the keys of SRTP in a
-//! description. Lengths stay, so that a message still is what Content-Length says.
+//! Masks a message's secrets: credentials in Authorization and Proxy-Authorization, and SRTP keys in SDP. Lengths are
+//! preserved, so Content-Length stays valid.
 //!
-//! Whoever has the response to a challenge can try passwords against it without asking anybody.
+//! A digest response would allow offline password guessing.
 
 use bytes::Bytes;
 use memchr::memmem::Finder;
@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 
 /// What stands in the place of each byte that is hidden.
 const BLANK: u8 = b'x';
-/// Headers that carry a proof.
+/// Headers that carry credentials.
 const SECRET: [&[u8]; 2] = [b"authorization", b"proxy-authorization"];
 /// Before a key (RFC 4568 §9.1).
 const INLINE: &[u8] = b"inline:";
@@ -20,7 +20,7 @@ const KEY_LINE: &[u8] = b"crypto";
 /// A copy of the message without its secrets; nothing if it has none.
 pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
     let mut secrets = Vec::new();
-    // Only requests carry a proof.
+    // Only requests carry credentials.
     if !message.starts_with(b"SIP/2.0 ") && may_prove(message) {
         find_proofs(message, &mut secrets);
     }
@@ -35,8 +35,7 @@ pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
 
 type Range = std::ops::Range<usize>;
 
-/// Whether the word stands anywhere in the message, however it is written: each message is asked, and almost none has it. The
-/// letter that is the rarest leads there.
+/// A fast case-insensitive check for "authorization", by its rarest letter. It runs on every message, and few match.
 fn may_prove(message: &[u8]) -> bool {
     let [word, _] = SECRET;
     let before = word.iter().position(|b| *b == b'z').unwrap_or(0);
@@ -65,7 +64,7 @@ fn find_proofs(message: &[u8], secrets: &mut Vec<Range>) {
     }
 }
 
-/// Where the name of a header that carries a proof ends in its line.
+/// The colon's position, if the line is a credentials header.
 fn name_ends(line: &[u8]) -> Option<usize> {
     if !matches!(line.first(), Some(b'A' | b'a' | b'P' | b'p')) {
         return None;
@@ -75,7 +74,7 @@ fn name_ends(line: &[u8]) -> Option<usize> {
     SECRET.iter().any(|secret| secret.eq_ignore_ascii_case(name)).then_some(colon)
 }
 
-/// The part of a header's value that proves something: `response` of a digest, everything after the scheme of any other.
+/// The secret part of a header value: a digest's `response`, or everything after any other scheme.
 fn proof(message: &[u8], value: Range) -> Range {
     let text = &message[value.clone()];
     let trimmed = text.trim_ascii_start();

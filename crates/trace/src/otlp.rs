@@ -1,9 +1,9 @@
-//! Traces of some calls, for a collector of OpenTelemetry: OTLP over gRPC. Each node sends what it knows of a call as soon as a
-//! phase of it is over ([`phases`]); all ids follow from the call's name ([`span`]), so what several nodes send is one trace, and
-//! nothing travels between them for it.
+//! Exports sampled call traces to an OpenTelemetry collector over OTLP/gRPC. Each node sends a span as soon as a phase
+//! ends ([`phases`]). All IDs derive from the call ID ([`span`]), so several nodes' spans form one trace without
+//! coordination.
 //!
-//! No call waits for it: what does not fit into the queue is dropped and counted, and so is what the collector does not take. The
-//! spans hold no number, no address and no name of a line.
+//! No call waits for it: spans that overflow the queue or are rejected are dropped and counted. Spans contain no phone
+//! numbers, addresses or SIP user names.
 
 mod phases;
 mod span;
@@ -38,7 +38,8 @@ const GATHER: Duration = Duration::from_secs(1);
 const CONNECT: Duration = Duration::from_secs(5);
 /// … and to answer.
 const ANSWER: Duration = Duration::from_secs(10);
-/// A collector that cannot take a batch now is asked again after these, unless it names another time; then the batch is given up.
+/// A collector that cannot take a batch now is asked again after these, unless it names another time; then the batch is
+/// given up.
 const PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 /// The longest time that a collector may ask for.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
@@ -52,11 +53,11 @@ const FAREWELL: Duration = Duration::from_secs(1);
 pub struct Options {
     /// `http://host:port` of the collector's gRPC.
     pub endpoint: String,
-    /// Of so many calls in a hundred traces are sent, 0 to 100: of the same ones by every node.
+    /// Percentage of calls traced, 0 to 100. Every node samples the same calls.
     pub percent: u8,
 }
 
-/// What calls hold of it.
+/// The span queue that calls write to.
 #[derive(Clone)]
 pub struct Queue {
     options: Options,
@@ -196,7 +197,7 @@ struct Collector {
     client: TraceServiceClient<Channel>,
     endpoint: Endpoint,
     origin: Origin,
-    /// The last request failed, which was said.
+    /// The last request failed, and that was logged.
     is_away: bool,
 }
 
@@ -246,7 +247,8 @@ impl Collector {
                 }
                 Err(status) => {
                     if is_mute(&status) {
-                        // The way may have forgotten the connection; a new one costs nothing before there is something to send.
+                        // The way may have forgotten the connection; a new one costs nothing before there is something
+                        // to send.
                         self.client = TraceServiceClient::new(self.endpoint.connect_lazy());
                     }
                     match (again(&status), pauses.next()) {
@@ -259,7 +261,7 @@ impl Collector {
     }
 }
 
-/// Whether there was no answer in time: tonic says of its own limit that the request was cancelled.
+/// Whether the request timed out. tonic reports its own timeout as cancelled.
 fn is_mute(status: &Status) -> bool {
     matches!(status.code(), Code::Cancelled | Code::DeadlineExceeded)
 }

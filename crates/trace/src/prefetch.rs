@@ -1,5 +1,4 @@
-//! Memory that will be written soon is fetched while the processor does something else: what a trace is written to has gone cold since
-//! the message before. A hint and nothing more: without it everything is the same, later.
+//! CPU cache prefetching for trace memory, which has gone cold since the previous message. It affects only speed.
 
 /// Bytes that the processor fetches at a time.
 #[cfg(target_arch = "x86_64")]

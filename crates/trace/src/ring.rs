@@ -1,15 +1,14 @@
-//! Where what is fresh in all traces is written, one behind the other.
+//! The shared append-only buffer for the uncompressed entries of all traces.
 //!
-//! A message that was kept where it was read left its buffer cold and the next one without a warm one: keeping cost a call
-//! ten times the instructions that it took. Memory written in its order is given back in whole blocks: a block goes once no trace
-//! has anything in it, wherever it is, and the oldest in any case when there are too many. It is cold by the time that it is written
-//! again, so each entry has the processor fetch what the next one will be written to.
+//! Keeping a message in its receive buffer left the next one with a cold buffer, which cost ten times its instruction
+//! count. Here memory is written sequentially and freed in blocks: when no trace uses a block, or oldest first when
+//! there are too many. A reused block is cold, so each write prefetches the next.
 //!
-//! Every message of every call comes here, so threads that write at the same time have a block each ([`Lane`]): calls on two
-//! cores wait for each other only where one of them has filled its block. A trace may have entries in the blocks of several threads.
+//! Concurrent threads each write their own block ([`Lane`]), and contend only when one is full. A trace may span
+//! several threads' blocks.
 //!
-//! Blocks are the kernel's own pages and not the allocator's: once the calls of a busy moment are packed, most of them go back. An allocator
-//! would keep them for somebody else, and there is nobody.
+//! Blocks are mapped directly from the kernel, so that memory is returned after a peak. An allocator would retain it
+//! unused.
 
 use crate::prefetch::fetch;
 use memmap2::MmapMut;
@@ -26,7 +25,8 @@ const BLOCK: usize = 256 << 10;
 const LEAST: usize = 2;
 /// Of the room, one part of so many may be blocks that are written and not full.
 const WRITTEN: usize = 4;
-/// Blocks without entries that are kept for the next ones: they go in bursts, and to have one cleared by the kernel takes a while.
+/// Blocks without entries that are kept for the next ones: they go in bursts, and to have one cleared by the kernel
+/// takes a while.
 const SPARE: usize = 4;
 /// Before what was written: where the entry before it of the same trace is, and the length.
 const HEAD: usize = 12;
@@ -54,8 +54,8 @@ impl Place {
     }
 }
 
-/// What a trace has in the ring: its newest entry, and the blocks that it has written to, each once. By the time that it lets go of
-/// them its entries have gone cold, so they are not asked.
+/// What a trace has in the ring: its newest entry, and the blocks that it has written to, each once. By the time that
+/// it lets go of them its entries have gone cold, so they are not asked.
 #[derive(Default, Debug)]
 pub(super) struct Held {
     newest: Option<Place>,
@@ -84,7 +84,7 @@ impl Held {
     }
 }
 
-/// See the module.
+/// The blocks and lanes of the shared trace buffer.
 pub(super) struct Ring {
     lanes: Box<[Lane]>,
     shared: Mutex<Shared>,
@@ -93,12 +93,12 @@ pub(super) struct Ring {
     elsewhere: AtomicUsize,
 }
 
-/// A block that is written. Neighbours share no line of a cache, nor a pair of lines that is fetched together.
+/// A block being written, aligned to avoid false sharing, including paired cache line fetches.
 #[derive(Default)]
 #[repr(align(128))]
 struct Lane(Mutex<Option<Block>>);
 
-/// All blocks but for what stands in those that are written. It is locked under a lane, and no lane under it.
+/// The state of all blocks, except the contents of those being written. Lock order: lane first, then this.
 #[derive(Default)]
 struct Shared {
     /// Those that are full, by their numbers, which are given once each.
@@ -147,8 +147,8 @@ impl Ring {
         Self { lanes, shared: Mutex::default(), limit, elsewhere: AtomicUsize::new(0) }
     }
 
-    /// Appends what `write` makes of the room that it is given, behind what the trace has; whether it did. Nothing is appended if it needs
-    /// more than a block.
+    /// Appends what `write` makes of the room that it is given, behind what the trace has; whether it did. Nothing is
+    /// appended if it needs more than a block.
     pub(super) fn append(&self, held: &mut Held, mut write: impl FnMut(&mut [u8]) -> Option<usize>) -> bool {
         let (lane, mut block) = self.lane();
         for is_full in [false, true] {
@@ -162,8 +162,8 @@ impl Ring {
         false
     }
 
-    /// The lane of this thread. Whoever meets somebody there goes on to the next one and stays: so threads that write at the same time
-    /// part, and a node with little to do writes to one block.
+    /// Locks this thread's lane. On contention the thread moves to the next lane and stays, so concurrent writers
+    /// spread out and a quiet node uses one block.
     fn lane(&self) -> (usize, MutexGuard<'_, Option<Block>>) {
         let own = LANE.get() % self.lanes.len();
         if let Some(block) = self.lanes[own].0.try_lock() {
@@ -230,7 +230,7 @@ impl Ring {
         })
     }
 
-    /// Whether the block that a trace begins in is among those that go next, should it go on like this.
+    /// Whether a trace's first block is among the next to be evicted.
     pub(super) fn is_pressing(&self, held: &Held) -> bool {
         let Some(origin) = held.origin() else { return false };
         let (shared, room) = (self.shared.lock(), self.room());
@@ -272,7 +272,8 @@ impl Block {
         true
     }
 
-    /// Has what comes next fetched while others do something else: whoever wrote it would wait for it before letting go of the lock.
+    /// Has what comes next fetched while others do something else: whoever wrote it would wait for it before letting go
+    /// of the lock.
     fn fetch_ahead(&mut self) {
         let end = (self.used + AHEAD).min(self.bytes.len());
         if let Some(ahead) = self.bytes.get(self.used.max(self.fetched)..end) {
@@ -312,8 +313,8 @@ impl Shared {
         self.written.iter().find(|written| written.number == number)
     }
 
-    /// Puts the full block of a lane aside, and the oldest ones away for which there is no room. Answers the number of the next one, memory
-    /// for it if some is at hand, and what the kernel gets back.
+    /// Puts the full block of a lane aside, and the oldest ones away for which there is no room. Answers the number of
+    /// the next one, memory for it if some is at hand, and what the kernel gets back.
     fn renew(&mut self, lane: usize, full: Option<Block>, room: usize) -> (u64, Option<MmapMut>, Vec<MmapMut>) {
         let mut gone = Vec::new();
         gone.extend(full.and_then(|block| self.put_aside(block)));
@@ -344,7 +345,8 @@ impl Shared {
         None
     }
 
-    /// A trace needs what it wrote to a block no more, and perhaps began there; answers its memory if nobody else needs it.
+    /// A trace needs what it wrote to a block no more, and perhaps began there; answers its memory if nobody else needs
+    /// it.
     fn leave(&mut self, number: u64, has_begun: bool) -> Option<MmapMut> {
         let begun = usize::from(has_begun);
         if let Some(written) = self.written.iter_mut().find(|written| written.number == number) {

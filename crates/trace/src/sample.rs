@@ -2,7 +2,7 @@
 
 use call::CallId;
 
-/// Whether a call is among so many of a hundred: its name is random, and the same on every node that carries it.
+/// Whether a call is in the sampled percentage. Its ID is random and the same on every node.
 pub(crate) const fn is_chosen(id: CallId, percent: u8) -> bool {
     id.call % 100 < percent as u64
 }

@@ -1,4 +1,4 @@
-//! Goes round the calls: packs the traces of those that are quiet, a bounded number a second, and forgets what is too old.
+//! Periodically compresses idle calls' traces at a bounded rate, and evicts expired ones.
 
 use crate::entries::QUIET;
 use crate::{CallTrace, Traces};

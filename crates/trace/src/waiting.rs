@@ -1,4 +1,4 @@
-//! What waits to be sent to a collector. It outlives whoever sends it: one that is started anew goes on where the last one ended.
+//! The queue for a collector. It outlives its exporter, so a restarted exporter resumes it.
 
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ const BACK: Duration = Duration::from_millis(20);
 /// The end that is put back.
 type Taken<T> = Arc<Mutex<Option<Receiver<T>>>>;
 
-/// See the module.
+/// A bounded queue whose receiver passes from one exporter to the next.
 pub(crate) struct Waiting<T> {
     sender: Sender<T>,
     taken: Taken<T>,
@@ -36,7 +36,8 @@ impl<T> Waiting<T> {
         self.sender.try_send(one).is_ok()
     }
 
-    /// The receiving end. An earlier exporter puts it back at its end, which may be a moment after its successor begins.
+    /// The receiving end. An earlier exporter puts it back at its end, which may be a moment after its successor
+    /// begins.
     pub(crate) async fn take(&self) -> Held<T> {
         loop {
             let receiver = self.taken.lock().take();

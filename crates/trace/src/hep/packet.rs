@@ -46,10 +46,10 @@ mod chunk {
     pub(super) const CORRELATION: u16 = 17;
 }
 
-/// IANA's numbers of address families, as HEP has them.
+/// Address family numbers as HEP uses them.
 const INET: u8 = 2;
 const INET6: u8 = 10;
-/// Of IP.
+/// IP protocol numbers.
 const TCP: u8 = 6;
 const UDP: u8 = 17;
 /// Kinds of payload.

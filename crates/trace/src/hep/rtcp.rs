@@ -1,16 +1,17 @@
-//! Reports of RTCP (RFC 3550 §6.4) as the JSON that Homer knows as protocol type 5. Only figures: no name, no text of a party.
+//! Converts RTCP reports (RFC 3550 §6.4) to Homer's JSON for protocol type 5. It includes only numbers, no names or
+//! text from a party.
 
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
 /// Type, length and SSRC.
 const HEADER: usize = 8;
-/// What a sender report has behind that.
+/// Size of the sender info that follows in a sender report.
 const SENDER: usize = 20;
-/// One source that is heard.
+/// Size of one report block.
 const BLOCK: usize = 24;
 
-/// The first report of a compound packet, with the blocks of those behind it where its sender hears more than 31 sources.
-/// Nothing if there is none, or if a packet is not as long as it says.
+/// Converts the first report of a compound packet, including the blocks of further reports if its sender receives more
+/// than 31 sources. Returns `None` if there is no report or a length is invalid.
 pub(super) fn json(mut compound: &[u8]) -> Option<String> {
     let mut reports = Vec::new();
     while !compound.is_empty() {
@@ -33,11 +34,11 @@ pub(super) fn json(mut compound: &[u8]) -> Option<String> {
 #[derive(Clone, Copy)]
 struct Report<'a> {
     kind: u8,
-    /// Of the party that reports.
+    /// The reporter's SSRC.
     ssrc: u32,
-    /// What it sends, if it does.
+    /// The sender info, if any.
     sender: Option<&'a [u8]>,
-    /// What it hears.
+    /// The report blocks.
     blocks: &'a [u8],
 }
 
@@ -62,14 +63,14 @@ fn sender_information(sender: &[u8]) -> String {
 fn block(block: &[u8]) -> String {
     let [source, losses, highest, jitter, lsr, dlsr] = [0, 1, 2, 3, 4, 5].map(|at| word(block, at));
     let (fraction, lost) = (losses >> 24, losses & 0x00ff_ffff);
-    // The sum is below zero where more came twice than was lost; whoever reads it takes it for a number without a sign.
+    // The cumulative loss is negative if duplicates exceed losses, but consumers read it as unsigned.
     let lost = if lost < 0x0080_0000 { lost } else { 0 };
     format!(
         r#"{{"source_ssrc":{source},"fraction_lost":{fraction},"packets_lost":{lost},"highest_seq_no":{highest},"ia_jitter":{jitter},"lsr":{lsr},"dlsr":{dlsr}}}"#
     )
 }
 
-/// The word of 32 bits at this place; 0 behind the end, where nobody asks.
+/// The 32-bit word at this index; 0 past the end.
 fn word(bytes: &[u8], at: usize) -> u32 {
     bytes.get(4 * at..4 * at + 4).and_then(|word| word.try_into().ok()).map_or(0, u32::from_be_bytes)
 }

@@ -1,7 +1,7 @@
-//! What this node tells of one call that is traced: phases as they end, each with what happened in it.
+//! The phases of one traced call on this node, each with its events.
 //!
-//! Each phase is handed over at its end and not with the call: of a node that dies, the others cannot send what it knew. No number,
-//! no address and no name of a line comes in here, so none can come out.
+//! Each phase is exported when it ends, since a failed node's data cannot be sent by others. No phone numbers,
+//! addresses or SIP user names are stored here, so none can leak.
 
 use super::Queue;
 use crate::entry::{Fault, Reply, Way, Why};
@@ -41,7 +41,7 @@ pub(crate) struct Phase {
 pub(crate) enum What {
     /// From the INVITE to the first attempt, or to the end where there is none.
     Routing,
-    /// From the wish for a channel to the answer or the failure.
+    /// From the channel request to the answer or failure.
     Attempt(Leg),
     /// From an answer to the end of that leg.
     Conversation(Leg),
@@ -56,7 +56,7 @@ pub(crate) enum What {
 pub(crate) struct Leg {
     /// From 1.
     pub(crate) attempt: u32,
-    /// Empty for a line.
+    /// Empty for a SIP user.
     pub(crate) trunk: Arc<str>,
     /// The final status; 0 for none.
     pub(crate) code: u16,
@@ -99,7 +99,7 @@ pub(crate) enum Happened {
         method: Method,
         code: Option<u16>,
     },
-    /// Empty trunk for a line.
+    /// The trunk is empty for a SIP user.
     Recognised {
         trunk: Arc<str>,
         by: By,
@@ -137,7 +137,7 @@ struct Attempt {
     trunk: Arc<str>,
 }
 
-/// See the module.
+/// Collects one call's phases.
 pub(crate) struct Phases {
     id: CallId,
     began: Now,
@@ -301,7 +301,7 @@ impl Phases {
         }
     }
 
-    /// The call is not here any more. One that was nobody's is not told of, and one without an end is another node's, or lost.
+    /// The call has left this node. An unrouted call is not exported, and one without an end has moved or is lost.
     pub(crate) fn gone(&mut self, queue: &Queue, now: Instant) {
         if !self.over && self.routed {
             let now_us = self.at(now);
@@ -345,7 +345,7 @@ impl Whole {
     }
 }
 
-/// The name of a codec is what a peer says: it is told only where it looks like one.
+/// Codec names come from the peer, so only plausible ones are exported.
 fn codec(name: &str) -> &str {
     let digits = name.bytes().filter(u8::is_ascii_digit).count();
     if name.len() <= 16 && digits <= 4 && name.starts_with(|first: char| first.is_ascii_alphabetic()) {

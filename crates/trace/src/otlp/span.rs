@@ -1,5 +1,5 @@
-//! Phases as spans of OTLP. Every id follows from the name of the call, so the parts that several nodes tell are one trace, and
-//! all have the same parent, whichever node sends that.
+//! Converts phases to OTLP spans. All IDs derive from the call ID, so spans from several nodes form one trace with the
+//! same parent.
 
 use super::phases::{Event, Happened, Leg, Phase, What, Whole};
 use crate::entry::{Fault, Reply, Way, Why};
@@ -175,7 +175,8 @@ fn event_of(event: &Event, name_of: &dyn Fn(NodeId) -> String) -> span::Event {
     span::Event { time_unix_nano, name: name.to_owned(), attributes, ..span::Event::default() }
 }
 
-/// The trace of a call. What is random of its name stands last, where samplers look for it (W3C Trace Context, level 2).
+/// The trace of a call. What is random of its name stands last, where samplers look for it (W3C Trace Context, level
+/// 2).
 pub(super) fn trace_id(id: CallId) -> [u8; 16] {
     let [s0, s1] = id.shard.to_be_bytes();
     let [e0, e1, e2, e3] = id.epoch.to_be_bytes();
