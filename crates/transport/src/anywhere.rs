@@ -1,5 +1,5 @@
-//! A UDP socket on all addresses of the machine. The kernel would answer from the address of the route; a response has to leave from
-//! the one that was asked (RFC 3581 §4), or the peer's firewall drops it.
+//! A UDP socket on all addresses of the machine. The kernel would answer from the address of the route; a response has
+//! to leave from the one that was asked (RFC 3581 §4), or the peer's firewall drops it.
 
 use super::net::Datagrams;
 use relay::pktinfo;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
-/// See the module.
+/// A wildcard UDP socket that replies from the address that was contacted.
 pub(super) struct Anywhere(UdpSocket);
 
 impl Anywhere {

@@ -1,5 +1,5 @@
-//! One actor a connection: it opens it, writes in order, reads and frames, and ends when the peer leaves, breaks the framing,
-//! stalls or stays silent for too long.
+//! One actor per connection. It opens the connection, writes in order, reads and frames, and ends on close, framing
+//! error, stall or idle timeout.
 
 use super::gate::network;
 use super::link::{ALERT, HANDSHAKE, Link, Open, Reader, Writer};
@@ -26,14 +26,15 @@ const STALL: Duration = Duration::from_secs(10);
 /// How long a peer is told that we leave.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// How long a peer may take.
+/// Connection timeouts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
     /// From the first byte of a message to its last: who sends slower holds the connection for nothing.
     pub(super) message: Duration,
     /// A connection over which nothing came for so long is closed; RFC 5626 keep-alives come every two minutes.
     pub(super) idle: Duration,
-    /// A request over it is given up after this (64 × T1, RFC 3261 §17.1), and so is a connection over which nothing came since.
+    /// A request over it is given up after this (64 × T1, RFC 3261 §17.1), and so is a connection over which nothing
+    /// came since.
     pub(super) answer: Duration,
     /// To agree on TLS.
     pub(super) handshake: Duration,
@@ -65,7 +66,7 @@ struct Entry {
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) silence: Arc<Silence>,
-    /// Who the peer has proved to be, once it is open.
+    /// The names proven by the peer's certificate.
     pub(super) names: Arc<OnceLock<Names>>,
 }
 
@@ -89,8 +90,8 @@ pub(super) struct Connections {
 }
 
 impl Default for Connections {
-    /// Counts from the time on, which is ahead of whatever an earlier process has counted to: registrations outlive it, and must not name
-    /// somebody else's connection.
+    /// Connection IDs start from the current time, above any earlier process's, since persisted registrations must not
+    /// refer to another peer's connection.
     fn default() -> Self {
         Self { table: Mutex::default(), last: AtomicU64::new(supervise::now().wall.0 * 1_000) }
     }
@@ -105,8 +106,8 @@ impl Connections {
     /// `is_ours`: we have opened it, and know who is there.
     pub(super) fn add(&self, flow: Flow, actor: ActorRef<Act>, Shared { silence, names }: Shared, is_ours: bool) {
         let (mut table, remote) = (self.table.lock(), (flow.transport, flow.remote));
-        // Whoever connects from the address of a carrier has not proved to be that carrier (RFC 5923 §9): it gets what is sent over
-        // its own connection, and nothing that is for the address.
+        // Connecting from a carrier's address does not prove identity (RFC 5923 §9), so an inbound TLS connection is
+        // not reused for that address.
         if is_ours || flow.transport != Transport::Tls {
             table.by_remote.insert(remote, flow.connection);
         }
@@ -239,8 +240,7 @@ pub(super) struct State {
     pong_waits: Arc<AtomicBool>,
 }
 
-/// Has keep-alives answered. Those that come while an answer waits share it: a peer that sends them without end and reads nothing would
-/// fill the mailbox.
+/// Coalesces keepalive replies, so that a peer that sends keepalives without reading cannot fill the mailbox.
 struct Pongs {
     actor: ActorRef<Act>,
     waits: Arc<AtomicBool>,
@@ -254,7 +254,7 @@ impl Pongs {
     }
 }
 
-/// See the module.
+/// The actor of one connection.
 pub(super) struct Connection;
 
 impl Actor for Connection {

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-/// See the variants.
+/// Transport startup errors.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A listener's address is taken or not ours.

@@ -1,8 +1,8 @@
-//! The admission gate: what a source may ask of us before anything is parsed.
+//! Per-source rate limits, applied before parsing.
 //!
-//! Only messages that belong to no call pay here: initial INVITEs, REGISTERs, OPTIONS and strays. Each source has a bucket
-//! of its own, of which an unknown one shares that of its [`network`], so one that floods harms itself only. The table is bounded; where it is full of busy sources, new unknown
-//! ones share one bucket, and new ones that a trunk names another.
+//! Only messages that match no call are limited: initial INVITEs, REGISTERs, OPTIONS and strays. Each source has a
+//! token bucket, per [`network`] for unknown ones, so a flood harms only its sender. When the bounded table is full of
+//! busy sources, new unknown sources share one bucket, and new trunk sources another.
 
 use clock::Instant;
 use parking_lot::Mutex;
@@ -10,13 +10,14 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 use std::hash::BuildHasher;
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Requests a second, and the burst, of a source that a trunk names: its trunk's own `cps` is the finer limit.
+/// Requests per second and burst for a trunk's source. The trunk's `cps` is the finer limit.
 const KNOWN: (f64, f64) = (20_000.0, 20_000.0);
 /// Of any other source: enough for a site full of phones behind one address.
 const UNKNOWN: (f64, f64) = (100.0, 400.0);
 /// Sources remembered at once.
 const SOURCES: usize = 65_536;
-/// Into so many parts they fall, each with a lock of its own: who asks for one source does not wait for who asks for another.
+/// Into so many parts they fall, each with a lock of its own: who asks for one source does not wait for who asks for
+/// another.
 const PARTS: usize = 16;
 
 struct Bucket {
@@ -31,7 +32,7 @@ struct Part {
     looked: Option<Instant>,
 }
 
-/// See the module.
+/// Token buckets by source.
 #[derive(Default)]
 pub struct Gate {
     parts: [Mutex<Part>; PARTS],
@@ -63,8 +64,8 @@ impl Gate {
     }
 }
 
-/// What counts as one source. Who has one IPv6 address has all of its network (RFC 4291 §2.5.1). A socket for both families shows each
-/// IPv4 address as one of IPv6, all in one network.
+/// What counts as one source. Who has one IPv6 address has all of its network (RFC 4291 §2.5.1). A socket for both
+/// families shows each IPv4 address as one of IPv6, all in one network.
 #[must_use]
 pub fn network(source: IpAddr) -> IpAddr {
     match source.to_canonical() {
@@ -74,8 +75,8 @@ pub fn network(source: IpAddr) -> IpAddr {
 }
 
 impl Part {
-    /// A bucket untouched for ten seconds is full again, so nothing is lost with it. Looked for once a second: a flood from ever new sources
-    /// asks each time.
+    /// A bucket untouched for ten seconds is full again, so nothing is lost with it. Looked for once a second: a flood
+    /// from ever new sources asks each time.
     fn forget_idle(&mut self, now: Instant) {
         if self.looked.is_none_or(|looked| now.since(looked).as_secs() >= 1) {
             self.looked = Some(now);

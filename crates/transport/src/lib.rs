@@ -1,7 +1,9 @@
-//! The edge of a node towards SIP peers: listeners and connections, DNS, and what a source may ask before anything is parsed.
+//! The edge of a node towards SIP peers: listeners and connections, DNS, and what a source may ask before anything is
+//! parsed.
 //!
-//! Bytes come in to the [`Inbox`] and go out by [`Transports::send`]. Sockets are bound before any actor starts, so that a wrong
-//! address is an error at start, not a restart loop. This crate frames messages; it never looks into one, and knows no call.
+//! Bytes come in to the [`Inbox`] and go out by [`Transports::send`]. Sockets are bound before any actor starts, so
+//! that a wrong address is an error at start, not a restart loop. This crate frames messages; it never looks into one,
+//! and knows no call.
 
 mod anywhere;
 mod connection;
@@ -55,7 +57,7 @@ impl Default for Limits {
     }
 }
 
-/// Who takes what comes in.
+/// The receiver of incoming messages.
 pub trait Inbox: Send + Sync + 'static {
     /// One datagram or one message of a stream. Called from a reading loop: it must not wait.
     fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling);
@@ -76,7 +78,7 @@ pub enum Handling {
     Queued,
 }
 
-/// Who wants to know when a message cannot be delivered: numbers of the sender's own, which come back as they were given.
+/// An opaque token returned to the sender if its message cannot be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
     /// Who it is.
@@ -100,7 +102,8 @@ pub struct Options {
     pub wss: Vec<SocketAddr>,
     /// What TLS is spoken with.
     pub certificates: Option<Certificates>,
-    /// The addresses that peers see instead of ours, behind NAT: at most one of each family. NAT changes IPv4 alone, as a rule.
+    /// The addresses that peers see instead of ours, behind NAT: at most one of each family. NAT changes IPv4 alone, as
+    /// a rule.
     pub advertise: Vec<IpAddr>,
     /// UDP sockets (SO_REUSEPORT) for each address.
     pub workers: usize,
@@ -120,9 +123,9 @@ pub struct Transports {
     connections: Connections,
     streams: ActorHandle<stream::Spawn>,
     tls: Option<Certificates>,
-    /// Each handshake of TLS costs what a hundred messages do.
+    /// Rate limit for handshakes, each of which costs as much as a hundred messages.
     handshakes: Gate,
-    /// Whoever signs one holds a place: one for every two workers.
+    /// Permits for handshake signatures: one per two workers.
     signing: Semaphore,
     notices: Notices,
     /// TLS failures by peer, for requests that have no [`Sender`]. A subscriber that lags waits for its own timeout.
@@ -189,8 +192,8 @@ impl Transports {
         self.udp.first().is_none_or(udp::Listener::has_address)
     }
 
-    /// Host and port that peers are told of a listener that has this address for them: over TLS perhaps a name, since a certificate is
-    /// checked against that.
+    /// Host and port that peers are told of a listener that has this address for them: over TLS perhaps a name, since a
+    /// certificate is checked against that.
     #[must_use]
     pub fn host(&self, transport: Transport, told: SocketAddr) -> String {
         let is_secure = matches!(transport, Transport::Tls | Transport::Wss);
@@ -200,7 +203,7 @@ impl Transports {
         }
     }
 
-    /// Who the peer at the other end of a flow has proved to be by its certificate; none but over TLS.
+    /// The names proven by the peer's certificate; `None` without TLS.
     #[must_use]
     pub fn names(&self, flow: &Flow) -> Option<Names> {
         // A connection of another node may have any number.
@@ -209,13 +212,13 @@ impl Transports {
         names.filter(|names| !names.is_empty())
     }
 
-    /// Says, once in a while, that keys of somebody's audio go this way, on which others can read them.
+    /// Logs a rate-limited warning that SRTP keys are sent unencrypted on this flow.
     pub fn warn_of_keys(&self, to: &Flow) {
         self.notices.tell_readable(to.remote.ip());
     }
 
-    /// Sends one message, without waiting: a datagram goes to the kernel now, a stream's message into its queue. `sender` is told
-    /// should it not be delivered from there.
+    /// Sends one message, without waiting: a datagram goes to the kernel now, a stream's message into its queue.
+    /// `sender` is told should it not be delivered from there.
     pub fn send(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<Sender>) -> Sent {
         match to.transport {
             Transport::Udp => self.send_datagram(&bytes, to),
@@ -242,7 +245,8 @@ impl Transports {
             Ok(()) => return Sent::Handed,
             Err(refused) => refused,
         };
-        // The connection that the message came over is gone: a response may open one to the same address (RFC 3261 §18.2.2).
+        // The connection that the message came over is gone: a response may open one to the same address (RFC 3261
+        // §18.2.2).
         let may_connect = !link::is_web(to.transport) && to.connection != Flow::ANY_CONNECTION;
         let Some(outgoing) = refused.filter(|_| may_connect) else { return Sent::Unreachable };
         if self.streams.tell(stream::Spawn::Connect(*to, outgoing)) { Sent::Handed } else { Sent::Unreachable }

@@ -1,4 +1,4 @@
-//! How a connection comes to be: over TCP, and behind the handshakes of TLS and WebSocket where they are spoken.
+//! Connection setup: TCP, then the TLS and WebSocket handshakes where needed.
 
 use crate::notices::Trouble;
 use crate::tls::{Names, Tls, fault};
@@ -18,7 +18,7 @@ use tokio::time::timeout;
 const CONNECT: Duration = Duration::from_secs(5);
 /// What a handshake of TLS begins with (RFC 8446 §5.1), and no message of SIP.
 pub(crate) const HANDSHAKE: u8 = 0x16;
-/// What whoever begins one hears where TLS is not spoken: the fatal alert `handshake_failure` (RFC 8446 §6).
+/// The reply to a TLS handshake on a plain port: the fatal alert `handshake_failure` (RFC 8446 §6).
 pub(crate) const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 40];
 /// Bytes that are read of a message without TLS, to answer it.
 const FIRST: usize = 8192;
@@ -35,7 +35,7 @@ pub(crate) enum Link {
 pub(crate) struct Open {
     pub(crate) reader: Reader,
     pub(crate) writer: Writer,
-    /// Who the peer has proved to be.
+    /// The names proven by the peer's certificate.
     pub(crate) names: Names,
 }
 
@@ -143,7 +143,7 @@ impl Transports {
 
     async fn decrypt(&self, tls: &Tls, stream: TcpStream, flow: Flow) -> io::Result<Option<(Box<dyn Carrier>, Names)>> {
         let mut first = [0];
-        // Who only looks whether the port is open sends nothing.
+        // A port probe sends nothing.
         if stream.peek(&mut first).await? == 0 {
             return Ok(None);
         }
@@ -160,7 +160,7 @@ impl Transports {
         Ok(Some((Box::new(accepted), names)))
     }
 
-    /// The handshake with a peer that we connect to. Nobody is reached by WebSocket that has not connected to us.
+    /// The outgoing TLS handshake. WebSocket connections are never opened from here.
     async fn greet(&self, flow: Flow, inbox: &dyn Inbox) -> io::Result<Option<Open>> {
         let Some(certificates) = self.tls.as_ref().filter(|_| flow.transport == Transport::Tls) else {
             return Ok(None);
@@ -176,8 +176,8 @@ impl Transports {
         Ok(Some(Open::encrypted(Box::new(opened), names)))
     }
 
-    /// Returns, logs and publishes the cause if TLS broke a connection. With TLS 1.3 a peer rejects our certificate only
-    /// after the handshake, so read errors come here too.
+    /// Returns, logs and publishes the cause if TLS broke a connection. With TLS 1.3 a peer rejects our certificate
+    /// only after the handshake, so read errors come here too.
     pub(crate) fn broken(&self, flow: Flow, error: &io::Error) -> Option<TlsFault> {
         let fault = fault::of(error).filter(|_| is_secure(flow.transport))?;
         self.notices.tell(flow.remote.ip(), Trouble::Handshake, &fault::explain(fault, error));
@@ -200,7 +200,7 @@ impl Transports {
     }
 }
 
-/// Tells whoever asks something without TLS that it is spoken here.
+/// Answers a plain SIP request on a TLS port with 400.
 async fn refuse(mut stream: TcpStream) -> io::Result<()> {
     let mut begun = vec![0; FIRST];
     let length = stream.read(&mut begun).await?;

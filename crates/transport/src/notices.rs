@@ -1,5 +1,4 @@
-//! Why peers are turned away at the edge: counted each time, and said once in a while for each address, so that one that tries every
-//! second fills no log.
+//! Connection rejections: always counted, and logged at a limited rate per address.
 
 use clock::Instant;
 use parking_lot::Mutex;
@@ -55,12 +54,13 @@ impl Trouble {
     }
 }
 
-/// See the module.
+/// Rate-limits warnings by address and cause.
 #[derive(Default)]
 pub(crate) struct Notices(Mutex<FxHashMap<(IpAddr, Trouble), Instant>>);
 
 impl Notices {
-    /// Says that somebody on the way can read keys. One peer stands for all: where one phone has no TLS, thousands may have none.
+    /// Says that somebody on the way can read keys. One peer stands for all: where one phone has no TLS, thousands may
+    /// have none.
     pub(crate) fn tell_readable(&self, peer: IpAddr) {
         let trouble = Trouble::Readable;
         if self.is_news(supervise::now().mono, IpAddr::V4(Ipv4Addr::UNSPECIFIED), trouble) {

@@ -1,7 +1,7 @@
-//! From a host's name to addresses that a request can be sent to (RFC 3263). The only user of DNS.
+//! Resolves host names to SIP targets (RFC 3263). The only user of DNS.
 //!
-//! Which names are asked and in which order targets are tried is [`sip::locate`]'s business; this module asks ([`dns`]), within
-//! limits of time, and remembers what it heard ([`memory`]). A literal address never asks anyone.
+//! [`sip::locate`] decides which names to query and the order of targets. This module queries ([`dns`]) with timeouts
+//! and caches the answers ([`memory`]). A literal address needs no query.
 
 mod dns;
 mod memory;
@@ -20,10 +20,11 @@ use tokio::time::Instant;
 
 /// Targets of one name that a call tries at the most.
 const TARGETS: usize = 8;
-/// How long the search for the targets of one name may take. What was found until then is used, and what is known from before.
+/// How long the search for the targets of one name may take. What was found until then is used, and what is known from
+/// before.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// See the module.
+/// A caching RFC 3263 resolver.
 #[derive(Clone)]
 pub struct Resolver {
     dns: Dns,
@@ -56,8 +57,8 @@ impl fmt::Display for Unresolved {
 }
 
 impl Resolver {
-    /// With these name servers, or the system's if there are none. Targets are of the transports and address families on which this
-    /// node listens.
+    /// With these name servers, or the system's if there are none. Targets are of the transports and address families
+    /// on which this node listens.
     #[must_use]
     pub fn new(name_servers: &[SocketAddr], listeners: impl IntoIterator<Item = (Transport, SocketAddr)>) -> Self {
         // Who is reached by WebSocket has connected to us.
@@ -68,8 +69,8 @@ impl Resolver {
         Self { dns: Dns::new(name_servers, families), reachable }
     }
 
-    /// The targets of `host` (IPv6 without its brackets), best first. Without `transport`, NAPTR and SRV choose among those
-    /// that we speak; without `port`, SRV names it.
+    /// The targets of `host` (IPv6 without its brackets), best first. Without `transport`, NAPTR and SRV choose among
+    /// those that we speak; without `port`, SRV names it.
     ///
     /// # Errors
     /// There is none that we can send to.

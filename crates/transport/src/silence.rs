@@ -1,5 +1,5 @@
-//! What was asked over a connection since its peer last said anything. A firewall that has forgotten a connection, or a peer that
-//! hangs, takes every byte and answers none: a new connection would do.
+//! Tracks requests sent on a connection since the peer last sent anything. A stale firewall or hung peer accepts bytes
+//! without replying, where a new connection would work.
 
 use super::{Inbox, Sender};
 use parking_lot::Mutex;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 /// Requests whose senders are remembered; the others learn it from their own timers.
 const SENDERS: usize = 64;
 
-/// See the module.
+/// The unanswered requests of one connection.
 pub(super) struct Silence {
     /// A request that waits for so long has run out (timers B and F, RFC 3261 §17.1), and its connection with it.
     limit: Duration,

@@ -15,10 +15,11 @@ const BUFFER: usize = 4 << 20;
 const LEAST_MTU: libc::c_int = 1_280;
 /// Connections that wait to be accepted; the kernel allows no more than `somaxconn`.
 const BACKLOG: i32 = 4_096;
-/// What a peer has not acknowledged for so long is lost, and the connection with it. Linux would repeat it for a quarter of an hour.
+/// What a peer has not acknowledged for so long is lost, and the connection with it. Linux would repeat it for a
+/// quarter of an hour.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
-/// A quiet connection is tried after this, and then so often: a firewall that knows it does not forget it, and one that has forgotten
-/// it is noticed before a call is.
+/// A quiet connection is tried after this, and then so often: a firewall that knows it does not forget it, and one that
+/// has forgotten it is noticed before a call is.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(5));
 
 /// For datagrams. `shared`: several sockets have the address.
@@ -34,11 +35,11 @@ pub(super) fn datagrams(address: SocketAddr, shared: bool) -> io::Result<Socket>
     Ok(socket)
 }
 
-/// A datagram that is larger than a link on the way is cut into pieces. By default Linux forbids it, and nobody learns of the loss where
-/// a firewall drops the ICMP answers. `address` says which family the socket is of.
+/// Allows IP fragmentation. Linux forbids it by default, and the loss goes unnoticed if a firewall drops ICMP.
+/// `address` gives the socket's family.
 ///
 /// # Errors
-/// What the system said.
+/// The OS error.
 pub fn may_be_cut(socket: &impl AsFd, address: SocketAddr) -> io::Result<()> {
     if address.is_ipv4() {
         return Ok(set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT)?);

@@ -1,12 +1,11 @@
-//! Whether this process has just stood still, as a stalled hypervisor makes it: the datagrams that waited in its sockets are old
-//! then. Whoever sent an INVITE has gone to another entrance, and would get a second call; whoever waits for an answer within
-//! a call sends again.
+//! Detects process stalls, such as hypervisor pauses, after which queued datagrams are stale. An INVITE's sender has
+//! failed over to another node and would get a second call; in-dialog senders retransmit.
 //!
-//! A machine that was paused as a whole may not see it on the monotonic clock: with kvm-clock that one stands still too. It shows as
-//! soon as somebody sets the wall clock right.
+//! A paused VM may not see the stall on its monotonic clock, since kvm-clock stops too. It shows once the wall clock is
+//! corrected.
 //!
-//! Shorter pauses take no call away, but people hear each of them, and other nodes wait. They are summed up, so that the machine that is
-//! short of processor time is found and not its neighbours.
+//! Shorter pauses lose no calls, but are audible and delay other nodes. They are summed, to identify the machine that
+//! is short of CPU.
 
 use clock::{Instant, Now};
 use parking_lot::Mutex;
@@ -21,12 +20,12 @@ const PAUSE: Duration = Duration::from_millis(100);
 const TOLD: Duration = Duration::from_secs(60);
 /// … where they took so much of it.
 const MUCH: Duration = Duration::from_secs(3);
-/// So long after waking the sockets are emptied.
+/// How long after a stall queued datagrams are dropped.
 const DEAF: Duration = Duration::from_millis(200);
 /// So long after waking a node without a lease is not sure of its calls.
 const UNSURE: Duration = Duration::from_secs(15);
 
-/// See the module.
+/// The stall detector.
 #[derive(Default)]
 pub struct Stall {
     ticked: AtomicU64,
@@ -79,8 +78,8 @@ impl Stalled {
 }
 
 impl Stall {
-    /// Time goes on: to be called many times a second. Answers whether it may have stood still without this clock: nothing that was
-    /// timed by it has run out then.
+    /// Call many times per second. Returns whether a stall may have been missed by the monotonic clock, whose timers
+    /// have then not expired.
     pub fn tick(&self, now: Now) -> bool {
         let Now { mono: now, wall } = now;
         let last = Instant::from_micros(self.ticked.swap(now.as_micros(), Ordering::AcqRel));

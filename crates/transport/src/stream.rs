@@ -33,7 +33,8 @@ impl Listener {
     }
 }
 
-/// Supervises the connections, one actor each. A connection that ends or fails is not restarted: its peer opens another.
+/// Supervises the connections, one actor each. A connection that ends or fails is not restarted: its peer opens
+/// another.
 pub(super) struct Streams;
 
 /// What [`Streams`] is asked.
@@ -115,7 +116,7 @@ impl State {
         let connections = &self.transports.connections;
         let (total, of_source) = connections.count(flow.remote.ip());
         let (limits, is_ours) = (&self.transports.limits, matches!(link, Link::ToOpen));
-        // Strangers who take every place keep us from no carrier.
+        // Outgoing connections have extra room, so that inbound ones cannot block carriers.
         let is_full = if is_ours {
             total >= 2 * limits.connections
         } else {

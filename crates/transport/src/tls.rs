@@ -147,8 +147,8 @@ impl Tls {
         Ok(Self { files: files.clone(), mutual, server_only, client, trust })
     }
 
-    /// The server side of a handshake. Its signature costs as much CPU as a hundred SIP messages, so `signing` limits how
-    /// many run at once: otherwise thousands of reconnecting phones would starve calls.
+    /// The server side of a handshake. Its signature costs as much CPU as a hundred SIP messages, so `signing` limits
+    /// how many run at once: otherwise thousands of reconnecting phones would starve calls.
     pub(crate) async fn accept(
         &self,
         stream: TcpStream,

@@ -11,8 +11,8 @@ use supervise::Task;
 
 /// Messages read before the loop lets others run.
 const BURST: usize = 64;
-/// Messages in a row that the loop sees through itself. Where more wait, the sender may be one that keeps this one socket busy,
-/// and the other workers are to help.
+/// Messages in a row that the loop sees through itself. Where more wait, the sender may be one that keeps this one
+/// socket busy, and the other workers are to help.
 const ALONE: usize = 8;
 
 /// The sockets of one address.
@@ -43,8 +43,8 @@ impl Listener {
         self.sockets[0].has_address()
     }
 
-    /// Hands a datagram to the kernel, to be sent `from` an address of ours. A full buffer drops it, as the network might; the
-    /// transaction sends it again.
+    /// Hands a datagram to the kernel, to be sent `from` an address of ours. A full buffer drops it, as the network
+    /// might; the transaction sends it again.
     pub(super) fn send(&self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> bool {
         let sent = match from.is_unspecified() {
             true => self.sockets[0].try_send(bytes, to),

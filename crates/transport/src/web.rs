@@ -1,5 +1,5 @@
-//! SIP over WebSocket (RFC 7118): each message of it is one of SIP. Only clients connect; the way back to one is the connection that it
-//! has opened.
+//! SIP over WebSocket (RFC 7118), one SIP message per WebSocket message. Only clients connect, and each is reachable
+//! only over its own connection.
 
 use bytes::Bytes;
 use futures_util::stream::{SplitSink, SplitStream};
@@ -15,11 +15,11 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tokio_tungstenite::tungstenite::{Message, Utf8Bytes};
 use tokio_tungstenite::{WebSocketStream, accept_hdr_async};
 
-/// What a client asks for, and is told.
+/// The subprotocol negotiation header.
 const PROTOCOL: &str = "Sec-WebSocket-Protocol";
-/// Bytes that are set aside for reading, for as long as a connection is open.
+/// Size of each connection's read buffer.
 const BUFFER: usize = 8 << 10;
-/// Bytes that may wait to be written: the library answers pings also where their sender reads nothing, and keeps what it could not send.
+/// Limit of the write buffer. The library queues pongs even if the peer reads nothing.
 const UNSENT: usize = 4 * MAX_MESSAGE;
 
 /// What carries it: TCP, or TLS.
@@ -66,7 +66,7 @@ pub(crate) async fn accept(mut carrier: Box<dyn Carrier>) -> io::Result<Option<(
     Ok(Some((Reader(reader), Writer(writer))))
 }
 
-/// SIP has to be among what the client speaks (RFC 7118 §4.1).
+/// Requires the client to offer the `sip` subprotocol (RFC 7118 §4.1).
 #[allow(clippy::result_large_err, reason = "the library's own type, once a connection")]
 fn agree(request: &Request, mut response: Response) -> Result<Response, ErrorResponse> {
     let offered = request.headers().get_all(PROTOCOL).iter().filter_map(|value| value.to_str().ok());
@@ -81,7 +81,7 @@ fn agree(request: &Request, mut response: Response) -> Result<Response, ErrorRes
 }
 
 impl Reader {
-    /// The next message, empty for a sign of life; nothing if the peer has taken its leave.
+    /// The next message; empty for a ping or pong, and `None` once the peer has closed.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Error> {
         match self.0.next().await {
             Some(Ok(Message::Text(text))) => Ok(Some(text.into())),
@@ -89,7 +89,7 @@ impl Reader {
             // The library answers pings.
             Some(Ok(Message::Ping(_) | Message::Pong(_) | Message::Frame(_))) => Ok(Some(Bytes::new())),
             Some(Ok(Message::Close(_)) | Err(Error::ConnectionClosed | Error::AlreadyClosed)) | None => Ok(None),
-            // Who waits for an answer of it is told.
+            // Return an error, so that pending requests are notified.
             Some(Err(Error::Protocol(ProtocolError::ResetWithoutClosingHandshake))) => {
                 Err(Error::Io(io::ErrorKind::UnexpectedEof.into()))
             }
@@ -99,7 +99,7 @@ impl Reader {
 }
 
 impl Writer {
-    /// As text, unless it is none (RFC 7118 §5).
+    /// Sends a text frame, or a binary one if the message is not UTF-8 (RFC 7118 §5).
     pub(crate) async fn send(&mut self, message: &Bytes) -> io::Result<()> {
         let text = Utf8Bytes::try_from(message.clone());
         let message = text.map_or_else(|_| Message::Binary(message.clone()), Message::Text);

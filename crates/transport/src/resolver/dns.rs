@@ -1,4 +1,4 @@
-//! Questions to DNS in the words of [`sip::locate`]. What nobody can answer is told apart from what does not exist.
+//! DNS queries for [`sip::locate`], distinguishing server failure from non-existence.
 
 use super::memory::{Look, Memory, News, Question, Records};
 use super::servers::Servers;
@@ -10,11 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Who knows an older answer waits so long for a newer one.
+/// How long to wait for a fresh answer when a stale one is cached.
 const NEWER: Duration = Duration::from_millis(500);
-/// How long NAPTR records may take: without them SRV records name the same servers, and some name servers swallow the question.
+/// How long NAPTR records may take: without them SRV records name the same servers, and some name servers swallow the
+/// question.
 const NAPTR: Duration = Duration::from_millis(700);
-/// How long the addresses of one family wait for those of the other (RFC 8305 §3): some name servers never answer AAAA (RFC 4074).
+/// How long the addresses of one family wait for those of the other (RFC 8305 §3): some name servers never answer AAAA
+/// (RFC 4074).
 const OTHER: Duration = Duration::from_millis(50);
 
 /// Asks and remembers.
@@ -102,8 +104,8 @@ impl Dns {
         if wanted { self.find(name, kind, until).await } else { Some(Arc::default()) }
     }
 
-    /// Names are taken as fully qualified: a search list would turn a typing error into a call to somebody else. Nothing if nobody
-    /// could say until then.
+    /// Names are taken as fully qualified: a search list would turn a typing error into a call to somebody else.
+    /// Nothing if nobody could say until then.
     async fn find(&self, name: &str, kind: RecordType, until: Instant) -> Option<Records> {
         let Some(name) = rooted(name) else { return Some(Arc::default()) };
         let question = (name, kind);
@@ -117,7 +119,8 @@ impl Dns {
         self.memory.last(&question, Instant::now())
     }
 
-    /// Looks, and asks where nobody does yet. That goes on when whoever wanted to know is gone: the next one finds the answer.
+    /// Checks the cache and starts a query if none is running. The query outlives its requester, so its answer is
+    /// cached.
     fn begin(&self, question: &Question) -> Look {
         match self.memory.look(question, Instant::now()) {
             Look::Ask { old, done, asking } => {

@@ -1,5 +1,5 @@
-//! What DNS has said. An answer is good for its time, and beyond it where nobody can give a newer one (RFC 8767): the carriers are
-//! where they were, whatever has become of the name servers. Records that vanish are used for a while as well.
+//! The DNS cache. Answers are served stale if no server responds (RFC 8767), since a DNS outage does not move carriers.
+//! Records that vanish are also kept for a while.
 
 use super::servers::Reply;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 /// How long an answer may be used beyond its time (RFC 8767 §5: one to three days).
 const OLD: Duration = Duration::from_secs(3 * 86_400);
-/// How long records are used that are said to exist no more: a zone that somebody has spoilt, or a name server that lies, is mended by then.
+/// How long vanished records are still used, to outlast a broken zone or faulty name server.
 const DENIED: Duration = Duration::from_secs(3_600);
 /// What nobody could answer is asked again after this.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ pub(super) type Question = (Name, RecordType);
 /// Records; none if the name has none of this type.
 pub(super) type Records = Arc<[RData]>;
 
-/// See the module.
+/// Cached answers by question.
 #[derive(Default)]
 pub(super) struct Memory(Mutex<FxHashMap<Question, Entry>>);
 

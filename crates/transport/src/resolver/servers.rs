@@ -1,6 +1,5 @@
-//! The name servers: who they are, now, and one question to them. Each stands in for the others: an error of one is no answer, and
-//! neither is that there is nothing where another has it. What they say is followed through aliases, for every type of record
-//! (RFC 1034 §3.6.2).
+//! Queries the configured name servers with failover: an error or negative answer from one does not override another's
+//! records. CNAMEs are followed for every record type (RFC 1034 §3.6.2).
 
 use hickory_resolver::config::{NameServerConfig, ResolverOpts};
 use hickory_resolver::net::runtime::TokioRuntimeProvider;
@@ -21,16 +20,16 @@ use tokio::time::{Instant, timeout};
 const SERVER: Duration = Duration::from_secs(5);
 /// The next server is asked as well after this, or as soon as one has failed.
 const TURN: Duration = Duration::from_millis(300);
-/// What one server does not know, another one may: so long they have to say so, once one has said that there is nothing. Most carriers have no
-/// records of some types, and calls wait for this with each where a server is dead.
+/// How long other servers have to contradict a negative answer. Most carriers lack some record types, and calls wait
+/// this long for each if a server is down.
 const DOUBT: Duration = Duration::from_millis(250);
 /// The files of the system are looked at again after this.
 const LOOK: Duration = Duration::from_secs(1);
 /// Aliases that lead to each other.
 const ALIASES: usize = 8;
-/// What does not exist is asked for again after this, and within that, whatever its zone says.
+/// Bounds of the negative TTL.
 const NEGATIVE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
-/// What exists: a name whose records may not be kept at all is still asked for once a second only.
+/// Bounds of the positive TTL.
 const POSITIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(86_400));
 
 type Pool = NameServerPool<TokioRuntimeProvider>;
@@ -41,7 +40,7 @@ pub(super) struct Reply {
     pub(super) good_for: Duration,
 }
 
-/// See the module.
+/// The current name servers and hosts table.
 pub(super) struct Servers {
     /// Where the system's configuration is; nothing if the servers were named.
     system: Option<System>,
@@ -180,8 +179,8 @@ enum Said {
     Nothing(Duration),
 }
 
-/// The first answer with records. Servers are asked in their order, for the first may know names that others do not; that there are none is
-/// believed if nobody says otherwise.
+/// The first answer with records. Servers are queried in order, since the first may know private names. A negative
+/// answer stands unless another server contradicts it.
 async fn first(pools: &[Pool], query: &Query) -> Option<Said> {
     let (mut asked, mut pools) = (JoinSet::new(), pools.iter());
     loop {

@@ -200,8 +200,8 @@ fn parse<'c>(certificate: &'c CertificateDer<'_>) -> Result<X509Certificate<'c>,
     parsed.map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding.into())
 }
 
-/// The SIP domains of a certificate (RFC 5922 §7.1): its `sip:` URIs, else its DNS names, and the common name only if it
-/// has no subjectAltName at all.
+/// The SIP domains of a certificate (RFC 5922 §7.1): its `sip:` URIs, else its DNS names, and the common name only if
+/// it has no subjectAltName at all.
 fn sip_domains<'c>(certificate: &'c X509Certificate<'_>) -> Vec<&'c str> {
     let names = match certificate.subject_alternative_name() {
         Ok(Some(extension)) => &extension.value.general_names,
