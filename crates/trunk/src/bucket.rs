@@ -1,7 +1,7 @@
-//! A token bucket whose tokens may be lent for a while before they are spent. It never knows who borrowed.
+//! A token bucket whose tokens can be lent before they are spent. It does not track borrowers.
 //!
-//! It holds one second's worth: so many calls may start at once, and no more over time. A lent token counts as one that
-//! is still inside until it is known when it was spent, so that lending never makes a burst longer than the bucket.
+//! Its depth is one second's worth of calls. A lent token occupies the bucket until its spending time is known, so
+//! lending never allows a burst larger than the depth.
 
 use clock::Instant;
 use std::time::Duration;
@@ -9,15 +9,15 @@ use std::time::Duration;
 /// One call in the unit of the level.
 const CALL: u64 = 1_000_000;
 
-/// The bucket. Levels are millionths of a call, which microseconds times calls a second are as well.
+/// The bucket. Levels are in millionths of a call, which equals microseconds times CPS.
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
     per_second: u32,
     level: u64,
     lent: u64,
-    /// Until when the level is reckoned.
+    /// The time up to which the level is computed.
     at: Instant,
-    /// Since when the bucket has gained nothing because of what is lent; `at` if it has gained all along.
+    /// Since when lent tokens have blocked refilling; `at` if they have not.
     held_back_from: Instant,
 }
 
@@ -30,7 +30,7 @@ impl Bucket {
         Self { per_second, level: 0, lent: 0, at: now, held_back_from: now }
     }
 
-    /// Another rate; what is inside stays as far as it fits.
+    /// Changes the rate, keeping as many tokens as fit.
     pub(crate) fn resize(&mut self, now: Instant, per_second: u32) {
         self.settle(now);
         self.per_second = per_second;
@@ -61,7 +61,7 @@ impl Bucket {
         self.lent += tokens;
     }
 
-    /// Some that were lent come back unspent.
+    /// Returns unspent lent tokens.
     pub(crate) fn give_back(&mut self, now: Instant, tokens: u32) {
         self.settle(now);
         let tokens = (u64::from(tokens) * CALL).min(self.lent);
@@ -69,8 +69,7 @@ impl Bucket {
         self.level = (self.level + tokens).min(self.depth().saturating_sub(self.lent));
     }
 
-    /// Some that were lent turn out to be spent, at `when` at the latest: from then on the bucket had room for what it
-    /// has not gained since.
+    /// Records lent tokens as spent no later than `when`, and credits the refill missed since then.
     pub(crate) fn spend(&mut self, now: Instant, tokens: u32, when: Instant) {
         self.settle(now);
         let tokens = (u64::from(tokens) * CALL).min(self.lent);
@@ -80,7 +79,7 @@ impl Bucket {
         let gained = self.gain(self.at - from).min(tokens).min(room);
         if gained > 0 {
             self.level += gained;
-            // What is credited here is not credited again for another token that was spent at the same time.
+            // Do not credit the same interval again for another token spent at the same time.
             self.held_back_from = from + self.time_for(gained);
         }
     }

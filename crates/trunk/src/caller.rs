@@ -1,11 +1,12 @@
-//! Which number and name a call shows: the trunk's caller policy and the caller's wish for privacy. It never writes a header.
+//! Caller ID: the number and name to present, from the trunk's caller policy and the caller's privacy request. This
+//! module writes no headers.
 
 use crate::translate::{MIN_INTERNATIONAL, shown};
 use model::{CallerPolicy, Extension, Ingress};
 use model::{E164, Notation};
 use routing::{Attempt, Origin, View};
 
-/// What the INVITE says about its caller.
+/// The caller identity in the incoming INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Presented<'a> {
     /// User part of From; empty if there is none.
@@ -18,22 +19,22 @@ pub struct Presented<'a> {
     pub notation: Notation,
 }
 
-/// What the INVITE that we send says about its caller.
+/// The caller identity for the outgoing INVITE.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Identity {
     /// User part of From; `None` for `"Anonymous" <sip:anonymous@anonymous.invalid>` (RFC 3323 §4.1).
     pub from: Option<String>,
     /// User part of P-Asserted-Identity; `None` for no such header.
     pub asserted: Option<String>,
-    /// The caller wants not to be known: `Privacy: id` goes with it.
+    /// The caller requests privacy, so `Privacy: id` is sent.
     pub privacy: bool,
-    /// What of the names that the caller gives itself goes with the number.
+    /// Which of the caller's display names are passed on.
     pub names: Names,
-    /// Its short number, which takes the place of `from` within its account.
+    /// The caller's extension, which replaces `from` within its account.
     pub extension: Option<Box<str>>,
 }
 
-/// What of the caller's display names is shown.
+/// Which display names are presented.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Names {
     /// None: the number that they came with is not shown either.
@@ -46,7 +47,7 @@ pub enum Names {
 }
 
 impl Identity {
-    /// The number that an attempt shows in From; `account` is the caller's. Within it a caller is known by its short number.
+    /// The From number for an attempt. Within the caller's `account`, this is its extension.
     #[must_use]
     pub fn shown_to(&self, account: &str, attempt: &Attempt) -> Option<&str> {
         let callees = attempt.target.as_origin().account().map_or("", |account| &**account);
@@ -68,8 +69,8 @@ impl Identity {
     }
 }
 
-/// The telephone numbers in a text, without separators and leading zeros. What stands between two letters is one number,
-/// however it is set out; digits of other scripts come as `?`, since they are read as digits too.
+/// The phone numbers in a text, without separators and leading zeros. All digits between two letters form one number.
+/// Digits of other scripts become `?`, since people read them as digits too.
 fn numbers_in(text: &str) -> impl Iterator<Item = String> {
     text.split(char::is_alphabetic).filter_map(|part| {
         let digits = part.chars().filter(|sign| sign.is_numeric());
@@ -78,7 +79,7 @@ fn numbers_in(text: &str) -> impl Iterator<Item = String> {
     })
 }
 
-/// What a call on behalf of `origin` shows of its caller, by the policy of the trunk or the line.
+/// The caller identity for a call from `origin`, by the policy of its trunk or SIP user.
 #[must_use]
 pub fn of_origin(view: &View, origin: Origin<'_>, presented: &Presented<'_>) -> Identity {
     let owned = |number: E164| origin.account().is_some_and(|account| view.owns(account, number));
@@ -91,7 +92,7 @@ pub fn of_origin(view: &View, origin: Origin<'_>, presented: &Presented<'_>) -> 
     };
     let claimed = || [Some(presented.from), presented.asserted].into_iter().flatten();
     let extension = match origin {
-        // A line shows its own number, or another of its account; without one, its name within the account.
+        // A SIP user presents its own number or another of its account's, or else its user name.
         Origin::User(user) => {
             if identity.from.is_none() && !identity.privacy && identity.asserted.is_none() {
                 identity.from = Some(user.name.to_string());
@@ -110,8 +111,8 @@ pub fn identity(ingress: &Ingress, presented: &Presented<'_>, owned: impl Fn(E16
     identify(ingress.caller_policy, ingress.default_caller, presented, owned)
 }
 
-/// What to show by a policy. A caller who may not show its own number and has no default shows none: better no number
-/// than another's. Anonymous callers stay so towards the called party, while P-Asserted-Identity carries the number.
+/// The caller identity under a policy. A caller with no permitted number and no default presents none, never another
+/// party's. An anonymous caller stays hidden from the callee, while P-Asserted-Identity carries the number.
 #[must_use]
 pub fn identify(
     policy: CallerPolicy,
@@ -129,15 +130,15 @@ pub fn identify(
         CallerPolicy::Owned => shown(claimed).filter(is_owned).or_else(default),
         CallerPolicy::Replace => default(),
     };
-    // Who gives no number at all where any would do, does not want to be known.
+    // A caller that may present any number but gives none wants privacy.
     let is_silent = policy == CallerPolicy::Pass && claimed.is_empty();
     let anonymous = presented.privacy || is_silent || is_anonymous(presented.from);
-    // What From said apart from the asserted identity is believed only where everything is.
+    // A From that differs from the asserted identity is trusted only under the pass policy.
     let from = match policy {
         CallerPolicy::Pass => passed(presented.from).or_else(|| number.clone()),
         CallerPolicy::Owned | CallerPolicy::Replace => number.clone(),
     };
-    // The name of somebody else's number is somebody else's.
+    // Drop a name that came with another party's number.
     let names = match policy {
         CallerPolicy::Pass => Names::All,
         CallerPolicy::Owned | CallerPolicy::Replace if shown(claimed).as_ref().is_none_or(is_owned) => {
@@ -148,7 +149,7 @@ pub fn identify(
     Identity { from: from.filter(|_| !anonymous), privacy: anonymous, asserted: number, names, extension: None }
 }
 
-/// What is there beside a number, such as an extension.
+/// Whether a non-number user part, such as an extension, can be presented.
 fn is_name(user: &str) -> bool {
     !user.is_empty() && !is_anonymous(user)
 }

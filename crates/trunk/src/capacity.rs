@@ -1,7 +1,7 @@
-//! Concurrent calls and calls a second of one trunk on a node that stands alone. It never knows which call holds a
-//! channel.
+//! Channel and CPS limits of one trunk on a standalone node. It does not track which call holds a channel.
 //!
-//! In a cluster [`crate::quota`] holds the same limits over all nodes, with the same bucket. Emergency calls do not ask.
+//! In a cluster, [`crate::quota`] enforces the same limits across nodes, with the same bucket. Emergency calls bypass
+//! them.
 
 use crate::bucket::Bucket;
 use crate::quota::{Limits, Refusal};
@@ -13,7 +13,7 @@ use model::Trunk;
 pub struct Capacity {
     limits: Limits,
     used: u32,
-    /// Made by the first call, since only then a time is known.
+    /// Created on the first call, when the time is first known.
     rate: Option<Bucket>,
 }
 
@@ -80,7 +80,7 @@ impl Capacity {
         self.limits.channels.map(|limit| limit.saturating_sub(self.used))
     }
 
-    /// New calls allowed a second; `None` for no limit.
+    /// The CPS limit; `None` for no limit.
     #[must_use]
     pub const fn cps(&self) -> Option<u32> {
         self.limits.cps

@@ -1,9 +1,9 @@
-//! Causes: SIP status codes and Q.850 in both directions (RFC 3398), and whether a failed attempt goes on to the next.
-//! It never chooses that next one.
+//! Release causes: maps SIP status codes to and from Q.850 (RFC 3398), and decides whether a failed attempt fails over.
+//! It does not choose the next route.
 //!
-//! What happened decides, not the code alone. Carriers write 480, 500 and 503 for many things, and their Reason says which: a
-//! person who is busy or does not answer is the same person through the next carrier, while a carrier without a free circuit
-//! says nothing of anybody.
+//! The meaning decides, not the code alone. Carriers use 480, 500 and 503 for many things, and the Reason header
+//! distinguishes them. A busy or unanswering callee is the same through the next carrier, whereas a carrier without
+//! free circuits implies nothing about the callee.
 
 use crate::Reject;
 use crate::gateway::Outcome;
@@ -30,7 +30,7 @@ pub enum Failure {
     Capacity,
     /// The offer has no codec that the trunk allows; nothing was sent.
     Unfit,
-    /// Nobody is registered there, or whoever is has left without a word.
+    /// The target is not registered, or has disappeared without unregistering.
     Absent,
 }
 
@@ -47,7 +47,7 @@ impl Failure {
         }
     }
 
-    /// Its cause: what the other side said, else by the code.
+    /// The Q.850 cause: the peer's, or else derived from the code.
     #[must_use]
     pub const fn q850(self) -> u8 {
         match self {
@@ -61,8 +61,8 @@ impl Failure {
         }
     }
 
-    /// What the caller gets if this was the last attempt. That a carrier does not accept our credentials is our fault
-    /// and no question to the caller, who could not answer it.
+    /// The response to the caller if this was the last attempt. A carrier's rejection of our credentials is our fault
+    /// and is not passed on as a challenge, which the caller could not answer.
     #[must_use]
     pub const fn reject(self) -> Reject {
         let (code, reason) = match self {
@@ -78,7 +78,7 @@ impl Failure {
         Reject { code, q850: self.q850(), reason }
     }
 
-    /// What it tells about the gateway, with the Retry-After of the response; `None` if nothing was sent there.
+    /// The gateway health outcome, given the response's Retry-After; `None` if nothing was sent.
     #[must_use]
     pub const fn outcome(self, retry_after: Option<Duration>) -> Option<Outcome> {
         match self {
@@ -88,9 +88,9 @@ impl Failure {
         }
     }
 
-    /// True if the next attempt should be made, which calls the same person or number through somebody else: always where the
-    /// carrier was never reached, or refused us rather than the call; else by the trunk's list and by what the refusal means.
-    /// `rang`: the caller has heard it ring, or an announcement.
+    /// Whether to fail over to the next route: always if the carrier was not reached or rejected our credentials,
+    /// otherwise by the trunk's `reroute` list and the rejection's meaning. `rang` means that the caller has heard
+    /// ringing or an announcement.
     #[must_use]
     pub fn reroutes(self, reroute: &[u16], rang: bool) -> bool {
         match self {
@@ -100,14 +100,14 @@ impl Failure {
         }
     }
 
-    /// Whether nobody could be reached, or nobody answered: what a number's `on_failure` is for. Who is busy or declines was
-    /// reached.
+    /// Whether the callee was unreachable or did not answer, which triggers a DID's `on_failure`. Busy and declined
+    /// calls count as reached.
     #[must_use]
     pub fn is_missed(self, rang: bool) -> bool {
         matches!(self.missed(rang), Some(Missed::NoAnswer | Missed::Unreachable))
     }
 
-    /// Whether it says something of the called person or number, and not only that a carrier has failed.
+    /// Whether the failure concerns the callee or called number, rather than only the carrier.
     #[must_use]
     pub fn is_telling(self) -> bool {
         match self {
@@ -118,7 +118,7 @@ impl Failure {
         }
     }
 
-    /// Why somebody did not take the call, where that is what the failure says.
+    /// Why the callee did not take the call, if the failure indicates that.
     #[must_use]
     pub fn missed(self, rang: bool) -> Option<Missed> {
         match self {
@@ -137,17 +137,16 @@ impl Failure {
     }
 }
 
-/// The code that a refusal stands for, as its cause tells; `None` where nobody answers, which another carrier changes as little as
-/// any list.
+/// The effective status code of a rejection, given its Q.850 cause. `None` means no answer, which never fails over.
 const fn meant(code: u16, q850: Option<u8>, rang: bool) -> Option<u16> {
     match q850 {
         // No answer from the user; subscriber absent.
         Some(19 | 20) => None,
-        // Unallocated, busy, rejected, changed, incomplete: of the number or the person.
+        // Unallocated, busy, rejected, changed, incomplete: due to the number or callee.
         Some(cause @ (1 | 17 | 21 | 22 | 28)) => Some(sip_of_q850(cause)),
-        // No route there, no circuit, out of order, congestion: of the carrier.
+        // No route, no circuit, out of order, congestion: due to the carrier.
         Some(2 | 3 | 34 | 38 | 41 | 42 | 44 | 47) => Some(503),
-        // A redirection that leads back to where the call has been.
+        // A redirection loop.
         Some(25) if code / 100 == 3 => Some(500),
         // Time ran out while it rang.
         Some(_) | None if rang && matches!(code, 408 | 480 | 487 | 504) => None,

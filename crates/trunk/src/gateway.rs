@@ -1,8 +1,8 @@
-//! The health of one gateway: OPTIONS pings, and what calls to it tell. It never sends; it says when to ping.
+//! The health of one gateway, from OPTIONS pings and call outcomes. It only schedules pings and sends nothing itself.
 //!
-//! A gateway without pings is judged by its calls alone. After failures in a row it counts as up all the same, since nothing else
-//! would find it alive again, but others are tried before it, and one call in a while finds out. A 503 with Retry-After pauses
-//! any gateway (RFC 3261 §21.5.4).
+//! A gateway without pings is judged by its calls alone. After consecutive failures it still counts as up, since
+//! nothing else would detect its recovery, but others are tried first and an occasional call probes it. A 503 with
+//! Retry-After pauses any gateway (RFC 3261 §21.5.4).
 
 mod set;
 
@@ -17,19 +17,19 @@ use std::time::Duration;
 pub const FAILURES: u32 = 3;
 /// How long an answer to a ping may take.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(4);
-/// After a first failure the gateway is asked again so soon, to tell a lost packet from a lost gateway.
+/// Delay of the ping after a first failure, to distinguish a lost packet from a failed gateway.
 pub const RECHECK: Duration = Duration::from_secs(1);
-/// A gateway that is down is asked at least so often.
+/// Maximum ping interval for a gateway that is down.
 pub const MAX_BACKOFF: Duration = Duration::from_secs(60);
-/// A gateway without pings that has failed is given one call so often.
+/// Interval between probe calls to a failed gateway without pings.
 pub const TRIAL: Duration = Duration::from_secs(30);
-/// A Retry-After is believed up to this.
+/// The longest Retry-After that is honoured.
 pub const MAX_PAUSE: Duration = Duration::from_secs(300);
 
 /// What is known of a gateway.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum State {
-    /// Neither a ping nor a call has told anything yet; calls may go there.
+    /// No ping or call has completed yet. Calls may use the gateway.
     Unknown,
     /// It answers.
     Up,
@@ -42,14 +42,14 @@ pub enum State {
 pub enum Effect {
     /// Send an OPTIONS outside a dialog and report its answer.
     Ping,
-    /// The state is another one: for the metric and the log.
+    /// The state has changed, for metrics and logs.
     Changed(State),
 }
 
 /// How a call attempt or a ping ended, as far as it tells about the gateway.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
-    /// Any response but a 503: whoever answers lives.
+    /// Any response except 503, which shows that the gateway is alive.
     Response,
     /// A 503, with its Retry-After.
     Unavailable {
@@ -75,7 +75,7 @@ pub struct Gateway {
     state: State,
     /// Failures in a row.
     failures: u32,
-    /// Sent, and no answer yet: when it counts as lost.
+    /// The timeout of the outstanding ping.
     ping_lost_at: Option<Instant>,
     next_ping: Option<Instant>,
     paused_until: Option<Instant>,
@@ -85,8 +85,8 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// A gateway of which nothing is known. The first ping is due within a second, when exactly `seed` decides, so that a
-    /// restart does not ping a thousand gateways at once.
+    /// A gateway in unknown state. `seed` jitters the first ping within a second, so that a restart does not ping a
+    /// thousand gateways at once.
     #[must_use]
     pub fn new(row: model::Gateway, now: Instant, seed: u64) -> Self {
         let spread = Duration::from_millis(Seed(seed).below(1000));
@@ -115,22 +115,22 @@ impl Gateway {
         self.state
     }
 
-    /// True if calls should go there: not down, and not paused by its own wish.
+    /// Whether calls should use the gateway: it is neither down nor paused.
     #[must_use]
     pub fn is_usable(&self, now: Instant) -> bool {
         let is_over = |pause: Option<Instant>| pause.is_none_or(|until| until <= now);
         self.state != State::Down && is_over(self.paused_until) && is_over(self.spared_until)
     }
 
-    /// A call is about to go there. Where it is the one that finds out whether the gateway lives again, others do not wait for
-    /// that with it.
+    /// Notes that a call is about to use the gateway. If it is the recovery probe, other calls keep avoiding the
+    /// gateway.
     fn handle_trial(&mut self, now: Instant) {
         if self.spared_until.is_some() {
             self.spared_until = Some(now + TRIAL);
         }
     }
 
-    /// The answer to a ping, or that it could not be sent. One that comes late still tells that the gateway lives.
+    /// Handles a ping's response or send failure. A late response still shows that the gateway is alive.
     pub fn handle_ping(&mut self, now: Instant, outcome: Outcome) {
         let expected = self.ping_lost_at.take().is_some();
         match outcome {
@@ -168,7 +168,7 @@ impl Gateway {
         }
     }
 
-    /// Does what is due.
+    /// Handles due timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.ping_lost_at.is_some_and(|at| at <= now) {
             self.ping_lost_at = None;
@@ -194,7 +194,7 @@ impl Gateway {
         self.effects.pop_front()
     }
 
-    /// A change of the row that leaves the gateway the same: what is known stays, priority and interval may differ.
+    /// Updates the row of the same gateway, keeping its health state. Priority and interval may change.
     fn replace_row(&mut self, row: model::Gateway, now: Instant) {
         if self.row.ping_seconds != row.ping_seconds {
             self.next_ping = (row.ping_seconds > 0).then_some(now);

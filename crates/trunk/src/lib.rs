@@ -1,8 +1,8 @@
-//! What belongs to one trunk and outlives a call: its capacity, on one node or over a cluster, the health of its gateways, how numbers and callers are
-//! written on each side of it, what it may not do, and our registration with its carrier.
+//! Per-trunk logic that outlives a call: local and cluster-wide capacity, gateway health, number translation, caller
+//! ID, screening, and registration with the carrier.
 //!
-//! Pure: no socket, no clock, no randomness. Time comes in as [`clock::Instant`], chance as a seed. Nothing here
-//! sends a message; the machines emit what to send.
+//! Pure: no sockets, clock or randomness. Time is passed in as [`clock::Instant`], and randomness as a seed. The state
+//! machines return the messages to send as effects.
 
 mod bucket;
 pub mod caller;
@@ -25,13 +25,13 @@ pub use gateway::{Gateway, GatewaySet};
 pub use quota::Refusal;
 pub use registration::Registration;
 
-/// A refusal that SIP knows: the final response and the cause that goes with it.
+/// A SIP rejection: the final response and its Q.850 cause.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Reject {
     /// Status code (RFC 3261 §21).
     pub code: u16,
-    /// Cause (Q.850), for the Reason header (RFC 3326) and the call record.
+    /// The Q.850 cause, for the Reason header (RFC 3326) and the CDR.
     pub q850: u8,
-    /// Why, in a few words for the call record: never a number.
+    /// A short reason for the CDR. It never contains a phone number.
     pub reason: &'static str,
 }

@@ -1,8 +1,8 @@
-//! How fast the calls of a dead node are taken over: each of them writes to two peers, and ten thousand re-INVITEs at once
-//! would harm whoever has just lost a site's worth of calls himself.
+//! Paces the takeover of a failed node's calls. Each call sends to two peers, and 10,000 re-INVITEs at once would harm
+//! a peer that has just lost a site's worth of calls itself.
 //!
-//! One rate for each peer, which grows while the peer answers and is halved when it says 503 or nothing, and one for the
-//! node, so that new calls keep their share of it. Emergency calls go first. Pure: the shell asks what is due.
+//! Each peer has a rate that grows while it answers and is halved on 503 or timeout. A node-wide rate leaves capacity
+//! for new calls. Emergency calls go first. Pure: the caller polls for due calls.
 
 use clock::Instant;
 use rustc_hash::FxHashMap;
@@ -10,29 +10,29 @@ use smallvec::SmallVec;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// Calls a second that one peer is sent at first.
+/// Initial takeover rate per peer, in calls per second.
 const FIRST: f64 = 100.0;
-/// … at least, …
+/// Minimum rate per peer.
 const LEAST: f64 = 5.0;
-/// … and at most.
+/// Maximum rate per peer.
 const MOST: f64 = 1_000.0;
-/// So much faster after each good answer: the rate doubles in about the time that it takes to spend it.
+/// Rate increase per good response. The rate doubles in about the time it takes to spend it.
 const GROWTH: f64 = 2.0;
 /// What may go at once, in seconds of the rate.
 const BURST: f64 = 0.5;
-/// A peer in trouble says so for every call: its rate is halved once in this time.
+/// Minimum interval between halvings, since an overloaded peer fails every call.
 const HALVING: Duration = Duration::from_millis(500);
-/// Calls a second that the whole node takes over.
+/// The node-wide takeover rate, in calls per second.
 const NODE: f64 = 500.0;
 /// A blocked call is looked at again after this.
 const AGAIN: Duration = Duration::from_millis(10);
 
-/// What a peer said to a call that was taken over.
+/// A peer's response to a takeover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Said {
-    /// It goes on, or it had ended: it was answered without complaint.
+    /// A normal response: the call continues or had already ended.
     Well,
-    /// 503, or nothing at all.
+    /// 503 or no response.
     Badly,
 }
 
@@ -92,8 +92,8 @@ impl<T> Pacer<T> {
         Self { urgent: Vec::new(), waiting: Vec::new(), peers: FxHashMap::default(), node: Rate::new(NODE, now) }
     }
 
-    /// One more call, which will write to `peers`, not before `not_before`: several nodes take over from one that died, and
-    /// their first requests should not meet at a peer.
+    /// Queues a call that will send to `peers`, no earlier than `not_before`. The jitter keeps several nodes' first
+    /// takeover requests from reaching a peer together.
     pub fn push(&mut self, what: T, peers: SmallVec<[SocketAddr; 2]>, is_emergency: bool, not_before: Instant) {
         let queue = if is_emergency { &mut self.urgent } else { &mut self.waiting };
         queue.push(Waiting { what, peers, not_before });
@@ -134,7 +134,7 @@ impl<T> Pacer<T> {
         (!self.is_empty()).then(|| now + AGAIN)
     }
 
-    /// What a peer said to one of them.
+    /// Adjusts a peer's rate by its response.
     pub fn said(&mut self, now: Instant, peer: SocketAddr, said: Said) {
         if let Some(rate) = self.peers.get_mut(&peer) {
             rate.said(now, said);

@@ -1,15 +1,15 @@
-//! The limits of one trunk over the whole cluster: channels in use and calls started a second.
+//! Cluster-wide channel and CPS limits of one trunk.
 //!
-//! One [`Leader`] a trunk, on the owner of the trunk's shard, lends channels and call starts to one [`Member`] on every
-//! node. A call takes from what its node holds and asks nobody; only a member that has nothing left asks. Pure: both
-//! emit what to send and read no clock. They rest on these rules of their shell:
+//! One [`Leader`] per trunk, on the owner of the trunk's shard, allocates channels and call starts to one [`Member`]
+//! per node. Calls use their node's quota without a request; a member asks only when it has run out. Both are pure:
+//! they return messages to send and read no clock. Their host must guarantee that:
 //!
-//! - A leader is made once for each [`Term`]: a node that starts again, or a leader that is made anew, has a greater one.
-//! - Who has joined, who is fenced and who leads is committed in one order, and each node learns it in that order. So a
-//!   leader of the past does not know members that joined after it was replaced. A member is made when the tables hold
-//!   the join of its own incarnation.
-//! - A node is fenced only when it can use nothing any more. Whoever is made leader hears of each fencing that is
-//!   not older than [`SETTLE`] once more: what it does not know of the dead it waits for.
+//! - A leader is created once per [`Term`]. A restarted node or recreated leader has a greater term.
+//! - Joins, fencings and leader changes are committed in one order, and every node sees them in that order. So a former
+//!   leader does not know members that joined after it was replaced. A member is created once the tables contain its
+//!   own incarnation's join.
+//! - A node is fenced only when it can no longer use any quota. A new leader is notified again of each fencing not
+//!   older than [`SETTLE`], and waits out failed nodes whose usage it does not know.
 
 pub mod leader;
 pub mod member;
@@ -23,32 +23,32 @@ use model::Trunk;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A message without an answer is sent again so often.
+/// Retransmission interval of unanswered messages.
 pub const RETRY: Duration = Duration::from_millis(150);
-/// A leader that does not answer for so long is out of reach. Until then calls wait: a dead one is replaced, and a new one
-/// may have to say nothing for 1.2 s, until nobody before it can be acting.
+/// Timeout after which the leader counts as unreachable. Until then calls wait, since a failed leader is replaced and
+/// its successor may have to stay silent for 1.2 s, until no predecessor can still be acting.
 pub const PATIENCE: Duration = Duration::from_secs(2);
-/// A leader out of reach is asked again so often.
+/// Retry interval for an unreachable leader.
 pub const PROBE: Duration = Duration::from_secs(1);
-/// Longest wait of a call for the leader's answer: longer than [`SETTLE`] and the making of a leader together, so that no
-/// call is refused only because somebody has died.
+/// Maximum time a call waits for the leader. It exceeds [`SETTLE`] plus the time to create a leader, so that a node
+/// failure alone rejects no call.
 pub const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Calls of one node that may wait for the leader at a time.
 pub const MAX_WAITING: usize = 4096;
-/// Call starts expire so long after the member asked for them.
+/// Call starts expire this long after the member requested them.
 pub const VALID: Duration = Duration::from_millis(500);
-/// Starts are told to the leader so soon after the first of them.
+/// Spent starts are reported to the leader this soon after the first.
 pub const TELL: Duration = Duration::from_millis(50);
 /// Channels that were idle for so long are returned.
 pub const IDLE: Duration = Duration::from_secs(5);
-/// What a fenced node held stays counted for so long; then all are asked twice what they hold, so that who takes its calls over is
-/// waited for, even if it cannot be heard.
+/// How long a fenced node's quota stays counted. All members are then queried twice, so that the node taking over its
+/// calls is waited for even if it is unreachable.
 pub const SETTLE: Duration = Duration::from_secs(1);
-/// A member that is not heard any more may be dead. Whoever lacks what it holds waits so long, until it is fenced or heard again.
+/// How long requests that need an unreachable member's quota wait for it to be fenced or to return.
 pub const MISSED: Duration = Duration::from_secs(2);
-/// A member that has never to ask holds at most this share of the limit in stock, …
+/// A member's spare quota, which saves requests, is at most the limit divided by this.
 const STOCK_SHARE: u32 = 16;
-/// … and at most so many.
+/// Absolute cap on a member's spare quota.
 const MAX_STOCK: u32 = 64;
 
 /// Which limit refused a call.
@@ -56,7 +56,7 @@ const MAX_STOCK: u32 = 64;
 pub enum Refusal {
     /// Every channel is in use.
     Channels,
-    /// More calls a second than allowed.
+    /// The CPS limit is exceeded.
     Rate,
     /// The leader of the limits is out of reach, or has not decided in [`MAX_WAIT`].
     Leader,
@@ -69,7 +69,7 @@ pub enum Refusal {
 pub struct Limits {
     /// Concurrent calls.
     pub channels: Option<u32>,
-    /// New calls a second.
+    /// New calls per second.
     pub cps: Option<u32>,
 }
 
@@ -94,22 +94,22 @@ impl Limits {
     }
 }
 
-/// The time in office of one leader; a greater one replaces a smaller one.
+/// A leader's term. A greater term supersedes a smaller one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub struct Term {
     /// The epoch of the trunk's shard.
     pub epoch: u64,
-    /// The incarnation of the leader's node, since a node that starts again knows nothing of what it lent.
+    /// The incarnation of the leader's node, since a restarted node has forgotten its grants.
     pub incarnation: u64,
 }
 
-/// A node in one of its lives, as the tables have it.
+/// One incarnation of a node, according to the tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Peer {
     /// The node.
     pub node: u64,
     /// Rises with each start of its process.
     pub incarnation: u64,
-    /// False while it is held to be dead and not yet fenced: nobody waits for its answer.
+    /// False while the node is presumed dead but not yet fenced. Its replies are not waited for.
     pub alive: bool,
 }

@@ -55,8 +55,8 @@ impl Reports {
         others.any(|other| !other.is_lost && !own.unreachable.is_subset(&other.unreachable))
     }
 
-    /// The candidate that reaches most of a call's `trunks`, if it reaches more of them than `default` does. `seed` spreads
-    /// calls over equal candidates; all nodes choose alike for the same seed.
+    /// The candidate that reaches most of a call's `trunks`, if it reaches more of them than `default` does. `seed`
+    /// spreads calls over equal candidates; all nodes choose alike for the same seed.
     #[must_use]
     pub fn better_than(&self, default: u64, candidates: &[u64], trunks: &[&str], seed: u64) -> Option<u64> {
         let missed = |node: u64| {

@@ -1,5 +1,5 @@
-//! Our registration with a carrier (RFC 3261 §10.2) as a machine that says what to send and when. It never sees a
-//! message: the shell writes the REGISTER, keeps Call-ID, CSeq and the challenge, and tells how it ended.
+//! Our registration with a carrier (RFC 3261 §10.2), as a state machine that decides what to send and when. The caller
+//! builds the REGISTER, keeps Call-ID, CSeq and the challenge, and reports the result.
 
 use crate::seed::Seed;
 use clock::Instant;
@@ -74,7 +74,7 @@ enum Phase {
 #[derive(Clone, Debug)]
 pub struct Registration {
     wanted: u32,
-    /// What is asked for now: more than `wanted` where a 423 said so.
+    /// The expiry to request; more than `wanted` after a 423.
     expires: u32,
     phase: Phase,
     /// Until when the registrar holds our binding.
@@ -86,8 +86,8 @@ pub struct Registration {
 }
 
 impl Registration {
-    /// A registration for `expires` seconds at a time. The first REGISTER is due within a second, when exactly `seed`
-    /// decides, so that a restart does not send a thousand at once.
+    /// A registration with expiry `expires`. `seed` jitters the first REGISTER within a second, so that a restart does
+    /// not send a thousand at once.
     #[must_use]
     pub fn new(expires: u32, now: Instant, seed: u64) -> Self {
         let mut seed = Seed(seed);
@@ -122,7 +122,7 @@ impl Registration {
         matches!(self.phase, Phase::Stopped)
     }
 
-    /// How the REGISTER under way ended. An answer that nobody waits for changes nothing.
+    /// Handles the result of the outstanding REGISTER. An unexpected one is ignored.
     pub fn handle_answer(&mut self, now: Instant, answer: Answer) {
         match self.phase {
             Phase::Trying => self.answered(now, answer),
@@ -132,7 +132,7 @@ impl Registration {
         }
     }
 
-    /// Does what is due.
+    /// Handles due timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.registered_until.is_some_and(|until| until <= now) {
             self.become_registered(None);
@@ -191,7 +191,7 @@ impl Registration {
                 self.challenges += 1;
                 self.send(true);
             }
-            // Only an expiry that is truly longer is worth another try, or two machines would go round for ever.
+            // Retry only with a strictly longer expiry, or the exchange could loop forever.
             Answer::TooBrief { min_expires } if min_expires > self.expires && min_expires <= MAX_EXPIRES => {
                 self.expires = min_expires;
                 self.send(false);
@@ -235,7 +235,7 @@ impl Registration {
         self.share(Duration::from_secs(u64::from(granted)), 50, 90).max(Duration::from_secs(1))
     }
 
-    /// A share of `whole`, between so many percent.
+    /// A random `least` to `most` percent of `whole`.
     fn share(&mut self, whole: Duration, least: u32, most: u32) -> Duration {
         let extra = u32::try_from(self.seed.below(u64::from(most - least + 1))).unwrap_or(0);
         whole * (least + extra) / 100

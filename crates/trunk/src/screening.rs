@@ -1,5 +1,4 @@
-//! What a trunk may call, and the block lists that hold for every call. It never plans a route; a refusal here comes
-//! before any.
+//! Call screening: a trunk's allowed destinations, and the blocklists for all calls. It runs before routing.
 
 use crate::Reject;
 use model::Prefix;

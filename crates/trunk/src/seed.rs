@@ -1,4 +1,4 @@
-//! Chance from a seed, so that every decision can be repeated.
+//! A seeded RNG, so that every decision is reproducible.
 
 /// A sequence of numbers that the seed decides (splitmix64).
 #[derive(Clone, Copy, Debug)]

@@ -1,8 +1,8 @@
-//! How a number is written on each side of a trunk. It never decides whether the number may be called.
+//! Number translation on each side of a trunk. It does not decide whether a number may be called.
 //!
-//! Inside the switch an international number is E.164 with its `+`. A partner may dial and be sent it as usual in its country
-//! ([`dialled`], [`written`]), with a tech prefix or with visual separators (RFC 3966 §5.1.1); what is no international number, such
-//! as `112`, `*21` or a user's name, stays what it is.
+//! Internally, international numbers are E.164 with `+`. A partner may send and receive them in its country's format
+//! ([`dialled`], [`written`]), with a tech prefix or with visual separators (RFC 3966 §5.1.1). Anything else, such as
+//! `112`, `*21` or a user name, is left unchanged.
 
 mod dialled;
 mod written;
@@ -13,7 +13,8 @@ use model::Notation;
 use routing::{Origin, View};
 use std::borrow::Cow;
 
-/// Fewest digits of an international number without `+` or `00`; what is shorter is a short code or an emergency number.
+/// Fewest digits of an international number without `+` or `00`; what is shorter is a short code or an emergency
+/// number.
 pub const MIN_INTERNATIONAL: usize = 7;
 /// Most digits of an international number (E.164 §6.2.1).
 pub const MAX_INTERNATIONAL: usize = 15;
@@ -24,9 +25,10 @@ pub fn has_tech_prefix(dialled: &str, tech_prefix: &str) -> bool {
     without_prefix(&plain(dialled), tech_prefix).is_some()
 }
 
-/// The number that somebody dialled as the switch writes it, and how it was read: the tech prefix taken off if it is there,
-/// separators and a final `#` removed, and with a `+` if it is an international number. A number inside a service code is
-/// normalised in place (`*67+12025550199`). `dialled` is the user part of the Request-URI, a `tel:` URI too.
+/// The number that somebody dialled as the switch writes it, and how it was read: the tech prefix taken off if it is
+/// there, separators and a final `#` removed, and with a `+` if it is an international number. A number inside a
+/// service code is normalised in place (`*67+12025550199`). `dialled` is the user part of the Request-URI, a `tel:` URI
+/// too.
 ///
 /// # Errors
 /// [`Unread`]: nobody who dials as this one can mean a number by it.
@@ -39,7 +41,7 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Un
         Origin::User(_) => "",
     };
     let plain = plain(dialled);
-    // A call without its prefix has been let in by its digest. Nobody has to know one for an emergency call.
+    // A call without the prefix was authenticated by digest. Emergency calls need no prefix.
     let number = without_prefix(&plain, prefix).unwrap_or(&plain);
     let number = dialled::without_terminator(number);
     // A habit of dialling *67 first must not block an emergency call.
@@ -75,36 +77,36 @@ pub fn egress(number: &str, tech_prefix: &str, notation: &Notation, is_emergency
     format!("{tech_prefix}{}", text.strip_prefix('+').unwrap_or(&text))
 }
 
-/// The number that [`egress`] wrote so.
+/// The inverse of [`egress`].
 #[must_use]
 pub fn sent(text: &str, tech_prefix: &str, notation: &Notation) -> String {
     let rest = text.strip_prefix(tech_prefix).unwrap_or(text);
     written::back(rest, notation.called, notation).unwrap_or_else(|| rest.to_owned())
 }
 
-/// The number of a caller as a partner wants it.
+/// Formats a caller number for a partner.
 #[must_use]
 pub fn caller<'n>(number: &'n str, notation: &Notation) -> Cow<'n, str> {
     written::number(number, notation.caller, notation)
 }
 
-/// The number that somebody shows as the switch writes it; `None` if it shows no international number.
+/// Normalises a presented caller number; `None` if it is not an international number.
 #[must_use]
 pub fn shown(number: &str, notation: &Notation) -> Option<String> {
     dialled::shown(&plain(number), notation)
 }
 
-/// A number that one partner wrote, as another one wants it; what is no international number stays as it is.
+/// Converts a number from one partner's format to another's. Non-international numbers are unchanged.
 #[must_use]
 pub fn restated<'n>(number: &'n str, from: &Notation, to: &Notation) -> Cow<'n, str> {
-    // Where neither says anything, nothing is touched.
+    // Leave the number unchanged if neither side configures a format.
     if *from == Notation::default() && *to == Notation::default() {
         return Cow::Borrowed(number);
     }
     shown(number, from).map_or(Cow::Borrowed(number), |number| Cow::Owned(caller(&number, to).into_owned()))
 }
 
-/// Some put their + before the tech prefix.
+/// Strips the tech prefix, which some partners precede with `+`.
 fn without_prefix<'n>(plain: &'n str, tech_prefix: &str) -> Option<&'n str> {
     plain.strip_prefix(tech_prefix).or_else(|| plain.strip_prefix('+')?.strip_prefix(tech_prefix))
 }

@@ -1,8 +1,8 @@
 //! Decides whether a node has lost its uplink: it hears none of its partners, although they answer other nodes.
 //!
-//! Silence alone proves nothing, because the node may be idle or the carrier may be down. It only starts a check, in which
-//! the node sends OPTIONS to its partners. If none answers, the check is repeated while other nodes probe the same
-//! partners. An outage of a partner looks the same from every node, so it never counts.
+//! Silence alone proves nothing, because the node may be idle or the carrier may be down. It only starts a check, in
+//! which the node sends OPTIONS to its partners. If none answers, the check is repeated while other nodes probe the
+//! same partners. An outage of a partner looks the same from every node, so it never counts.
 
 use clock::Instant;
 use std::time::Duration;

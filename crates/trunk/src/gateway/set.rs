@@ -19,7 +19,7 @@ impl GatewaySet {
         set
     }
 
-    /// New rows. A gateway with the same address and transport keeps what is known of it.
+    /// Applies new rows. A gateway with the same address and transport keeps its health state.
     pub fn reconfigure(&mut self, rows: &[model::Gateway], now: Instant, seed: u64) {
         let mut known = std::mem::take(&mut self.gateways);
         let mut seed = Seed(seed);
@@ -47,16 +47,16 @@ impl GatewaySet {
         self.gateways.get_mut(index)
     }
 
-    /// The place of each gateway that a call should try, in order: by priority, then at random by weight as `seed`
-    /// decides. Where none is usable all are tried, since a wrong verdict must not refuse calls that would have passed.
+    /// Indexes of the gateways to try, in order: by priority, then by weighted random choice from `seed`. If none is
+    /// usable all are tried, so that a wrong verdict cannot reject calls that would succeed.
     #[must_use]
     pub fn candidates(&self, now: Instant, seed: u64) -> Vec<usize> {
         let rows: Vec<&model::Gateway> = self.gateways.iter().map(|gateway| &gateway.row).collect();
         arranged(&rows, |index| self.gateways[index].is_usable(now), seed)
     }
 
-    /// As [`GatewaySet::candidates`], of the rows that a call goes by, whichever the set was made for last: what is known of a gateway
-    /// counts for it, and one that the set does not have is taken for usable.
+    /// Like [`GatewaySet::candidates`], but for the call's version of the rows, which may differ from the set's. An
+    /// unknown gateway counts as usable.
     #[must_use]
     pub fn candidates_of<'r>(&self, rows: &'r [model::Gateway], now: Instant, seed: u64) -> Vec<&'r model::Gateway> {
         let known = |row: &model::Gateway| self.gateways.iter().find(|gateway| is_same(&gateway.row, row));
@@ -65,8 +65,8 @@ impl GatewaySet {
         arranged(&rows, usable, seed).into_iter().map(|index| rows[index]).collect()
     }
 
-    /// What a call tries, in order, and tries now: as [`GatewaySet::candidates_of`]; with `all` also those that are not usable, behind the
-    /// others, for a call that must get through.
+    /// Like [`GatewaySet::candidates_of`], and records that the first is being tried. `all` appends the unusable
+    /// gateways, for a call that must get through.
     pub fn trial(&mut self, rows: &[model::Gateway], now: Instant, seed: u64, all: bool) -> Vec<model::Gateway> {
         let mut order = self.candidates_of(rows, now, seed);
         if all {
@@ -126,7 +126,7 @@ fn is_same(one: &model::Gateway, other: &model::Gateway) -> bool {
     one.address == other.address && one.transport == other.transport
 }
 
-/// The places of the rows in the order of trying.
+/// Row indexes in the order to try.
 fn arranged(rows: &[&model::Gateway], usable: impl Fn(usize) -> bool, seed: u64) -> Vec<usize> {
     let fit: Vec<usize> = (0..rows.len()).filter(|index| usable(*index)).collect();
     let mut pool = if fit.is_empty() { (0..rows.len()).collect() } else { fit };
@@ -136,7 +136,7 @@ fn arranged(rows: &[&model::Gateway], usable: impl Fn(usize) -> bool, seed: u64)
     pool.chunk_by(equal).flat_map(|group| shuffled(rows, group, &mut seed)).collect()
 }
 
-/// Draws without putting back, each with a chance in proportion to its weight; weight 0 comes last (RFC 2782).
+/// Weighted random order without replacement; weight 0 comes last (RFC 2782).
 fn shuffled(rows: &[&model::Gateway], group: &[usize], seed: &mut Seed) -> Vec<usize> {
     let weight = |index: usize| u64::from(rows[index].weight);
     let mut left = group.to_vec();

@@ -1,9 +1,9 @@
-//! Lends the limits of a trunk to the members. It never knows a call, and grants nothing that could be in use elsewhere.
+//! Allocates a trunk's limits to the members. It knows no calls, and never grants quota that could be in use elsewhere.
 //!
-//! For each member it keeps what that member may hold *at most*. A request that is newer than all before replaces that
-//! figure, an answer adds to it, a fencing removes it. A leader begins with a census: it lends nothing until everybody
-//! who is not fenced has told what it holds, twice: who is handed calls of the dead may have answered before, but who hands
-//! them on answers after.
+//! For each member it tracks an *upper bound* on what that member holds. A newer request replaces the bound, a grant
+//! raises it, and fencing removes it. A new leader starts with a census and grants nothing until every unfenced member
+//! has reported twice: a node that receives a failed node's calls may have replied before the handover, but the sending
+//! node replies after it.
 
 mod ledger;
 mod sharing;
@@ -14,18 +14,18 @@ use clock::Instant;
 use ledger::{Entry, Key, Settling};
 use std::collections::{BTreeMap, VecDeque};
 
-/// What a leader learns.
+/// An input to the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// A message of a member.
     Request(Request),
-    /// All that have joined and are not fenced. Who is missing here without being fenced still counts, as dead.
+    /// All joined, unfenced members. One that is missing here but not fenced still counts, as dead.
     Members(Vec<Peer>),
-    /// This life of a node is over, and it uses nothing any more.
+    /// This incarnation has ended and uses no more quota.
     Fenced {
         /// The node.
         node: u64,
-        /// Which life.
+        /// The incarnation.
         incarnation: u64,
         /// Since when, by the leader's clock: not before it was fenced.
         at: Instant,
@@ -39,10 +39,10 @@ pub enum Effect {
     Send {
         /// To the member of this trunk on this node.
         to: u64,
-        /// What.
+        /// The message.
         reply: Reply,
     },
-    /// A member obeys another leader: this one lends nothing any more and can go.
+    /// A member follows a newer leader. This one grants nothing more and can be dropped.
     Superseded(Term),
 }
 
@@ -53,13 +53,13 @@ pub struct Leader {
     term: Term,
     limits: Limits,
     members: BTreeMap<Key, Entry>,
-    /// Who waits for an answer, in order.
+    /// Members waiting for a reply, in order.
     queue: VecDeque<Key>,
-    /// The last question. Every question after the first census recalls what is idle.
+    /// The latest query round. Every round after the first census recalls idle quota.
     round: u64,
-    /// Nothing is lent until everybody has answered the last question.
+    /// Nothing is granted until all members have answered the latest round.
     counting: bool,
-    /// Somebody died holding what this leader does not know; nothing is lent before.
+    /// A node failed with unknown usage, so nothing is granted before this time.
     unsettled_until: Option<Instant>,
     settling: Option<Settling>,
     /// Whether no call can have started in the second before the census ended.
@@ -98,7 +98,7 @@ impl Leader {
         leader
     }
 
-    /// Takes in what the leader learns.
+    /// Handles an input.
     pub fn handle_input(&mut self, now: Instant, input: Input) {
         self.forget(now);
         match input {
@@ -113,7 +113,7 @@ impl Leader {
     pub fn resize(&mut self, now: Instant, limits: Limits) {
         let before = std::mem::replace(&mut self.limits, limits);
         if before.channels.is_none() && limits.channels.is_some() || before.is_none() && !limits.is_none() {
-            // Nobody told what it uses while there was no limit.
+            // Members did not report their usage while there was no limit.
             self.counting = true;
             self.open_round(now, |_, _| true);
         }
@@ -128,7 +128,7 @@ impl Leader {
         self.share(now);
     }
 
-    /// Does what is due.
+    /// Handles due timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.retry_at.is_some_and(|at| at <= now) {
             self.retry_at = None;
@@ -142,7 +142,7 @@ impl Leader {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let settling = self.members.values().filter_map(Entry::settles_at).min();
         let missed = self.members.values().filter_map(|entry| entry.missed_until).min();
-        // Whoever waits for starts gets an answer when those that others hold have expired.
+        // Requests for starts can be answered once other members' starts expire.
         let expiry = self.members.values().filter(|entry| entry.lent > 0).map(|entry| entry.lent_until).min();
         let expiry = expiry.filter(|_| !self.queue.is_empty());
         self.retry_at.into_iter().chain(settling).chain(missed).chain(expiry).chain(self.unsettled_until).min()
@@ -165,13 +165,13 @@ impl Leader {
         self.members.values().fold(0, |sum, entry| sum.saturating_add(entry.held))
     }
 
-    /// Channels in use, as members told last.
+    /// Channels in use, as last reported.
     #[must_use]
     pub fn used(&self) -> u32 {
         self.members.values().fold(0, |sum, entry| sum.saturating_add(entry.used))
     }
 
-    /// Whether the census goes on, so that nothing is lent yet.
+    /// Whether the census is still running, so that nothing is granted yet.
     #[must_use]
     pub const fn is_counting(&self) -> bool {
         self.counting
@@ -184,7 +184,7 @@ impl Leader {
         }
         for peer in members {
             let newer = members.iter().any(|other| other.node == peer.node && other.incarnation > peer.incarnation);
-            // After the census only this leader can have given anything to a life that begins: it holds nothing.
+            // After the census only this leader can have granted quota to a new incarnation, so it holds none.
             let answered = if self.counting { 0 } else { self.round };
             let entry = self.members.entry((peer.node, peer.incarnation)).or_insert_with(|| Entry::new(answered));
             let alive = peer.alive && !newer;

@@ -1,6 +1,6 @@
-//! What one node holds of a trunk's limits. It never knows which call has a channel.
+//! One node's quota of a trunk's limits. It does not track which call has a channel.
 //!
-//! Granted = used + free at any time. Calls that find nothing free wait in order while one request is under way for all
+//! Granted = used + free at all times. Calls that find nothing free wait in order, with one outstanding request for all
 //! of them.
 
 mod alone;
@@ -17,7 +17,7 @@ use std::collections::VecDeque;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Ticket(u64);
 
-/// What [`Member::try_acquire`] says.
+/// The result of [`Member::try_acquire`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
 pub enum Acquire {
@@ -29,12 +29,12 @@ pub enum Acquire {
     Ask(Ticket),
 }
 
-/// What a member learns.
+/// An input to the member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// A message of a leader.
     Reply(Reply),
-    /// By the tables this node leads now.
+    /// The tables name a new leader.
     Leader {
         /// The node.
         node: u64,
@@ -50,14 +50,14 @@ pub enum Effect {
     Send {
         /// To the leader of this trunk on this node.
         to: u64,
-        /// What.
+        /// The message.
         request: Request,
     },
     /// The call has its channel; if it is gone meanwhile, the channel is to be released.
     Granted(Ticket),
     /// It gets none.
     Denied(Ticket, Refusal),
-    /// The leader answers, or does not any more: for the metric and the log.
+    /// The leader has become reachable or unreachable, for metrics and logs.
     Reach(bool),
 }
 
@@ -79,9 +79,9 @@ pub struct Member {
     term: Term,
     /// The leader has not answered for too long.
     lost: bool,
-    /// What it goes by without a lease, once a call has come then.
+    /// The limits while isolated, set by the first call without a lease.
     alone: Option<Alone>,
-    /// By the leader's word more is held than the limit allows.
+    /// The leader has reported that more is held than the limit allows.
     over: bool,
     /// Channels of adopted calls that no leader has counted yet: they may be above the limit.
     adopted: u32,
@@ -97,11 +97,11 @@ pub struct Member {
     sequence: u64,
     round: u64,
     open: Option<Open>,
-    /// The leader should hear of us then, whether we need something or not.
+    /// When to report to the leader, even if nothing is needed.
     tell_at: Option<Instant>,
-    /// The pool was found empty: until then nothing is asked for stock.
+    /// The pool was empty, so no spare quota is requested before this time.
     no_stock_until: Instant,
-    /// The end of a span in which at least so many channels were free all the time.
+    /// The end of the idle period, and the fewest free channels during it.
     idle: Option<(Instant, u32)>,
     effects: VecDeque<Effect>,
 }
@@ -216,7 +216,7 @@ impl Member {
         self.settle(now);
     }
 
-    /// Takes in what the member learns.
+    /// Handles an input.
     pub fn handle_input(&mut self, now: Instant, input: Input) {
         match input {
             Input::Leader { node, term } if term > self.term => self.follow(now, node, term),
@@ -233,7 +233,7 @@ impl Member {
         self.settle(now);
     }
 
-    /// Does what is due.
+    /// Handles due timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.check_open(now);
         self.settle(now);
@@ -322,7 +322,7 @@ impl Member {
         }
     }
 
-    /// Gives up what is idle. The request under way says that more is held, so another takes its place.
+    /// Returns idle quota. The outstanding request overstates what is held, so it is replaced.
     fn give_up_idle(&mut self) {
         self.open = None;
         self.granted = self.used;
@@ -342,7 +342,7 @@ impl Member {
         }
     }
 
-    /// Gives what is there to those who wait, in order.
+    /// Grants available quota to waiting calls, in order.
     fn serve(&mut self, now: Instant) {
         if self.starts > 0 && self.starts_until <= now {
             self.starts = 0;
@@ -355,7 +355,7 @@ impl Member {
         }
     }
 
-    /// Returns what nobody needed for a while.
+    /// Returns quota that has been idle for a while.
     fn rest(&mut self, now: Instant) {
         if self.starts > 0 && self.starts_back_at() <= now {
             self.starts = 0;

@@ -1,8 +1,8 @@
-//! What members and leaders say to each other. Plain data: any serde format carries it.
+//! Messages between members and leaders, as plain serde data.
 //!
-//! Messages may be lost, come twice, late or in another order. A [`Request`] tells *all* that its member holds and has a
-//! number; only the answer to the newest number counts, and it counts once. So the leader may replace what it believes
-//! by what the newest request says, and nothing is counted twice.
+//! Messages may be lost, duplicated, delayed or reordered. A [`Request`] reports *all* that its member holds and has a
+//! sequence number. Only the reply to the latest request counts, and only once. So the leader can replace its record
+//! with the latest request, and nothing is counted twice.
 
 use super::{Refusal, Term};
 use serde::{Deserialize, Serialize};
@@ -38,27 +38,27 @@ impl Amount {
 /// From a member to the leader: what it holds, and what it wants. A repetition differs in `round` only.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// The leader that is meant.
+    /// The term of the addressed leader.
     pub term: Term,
-    /// Who asks.
+    /// The requesting node.
     pub node: u64,
-    /// In which of its lives.
+    /// Its incarnation.
     pub incarnation: u64,
-    /// Rises with each new request of this life.
+    /// Increases with each new request of this incarnation.
     pub sequence: u64,
     /// The greatest [`Notice::Ask`] that the member has seen in this term.
     pub round: u64,
-    /// Channels in use or free, and starts not spent. What the member had and is not here it has returned.
+    /// Used and free channels, and unspent starts. Any quota not included is returned.
     pub held: Amount,
     /// Channels in use, for listings.
     pub used: u32,
-    /// Calls started in this life of the node, those without a limit not counted.
+    /// Calls started in this incarnation, excluding those without a limit.
     pub started: u64,
     /// How long ago the last of them was.
     pub last_start: Option<Duration>,
     /// What waiting calls need.
     pub need: Amount,
-    /// What the member would like in stock beyond that.
+    /// Spare quota requested beyond that.
     pub stock: Amount,
 }
 
@@ -69,27 +69,26 @@ pub struct Reply {
     pub term: Term,
     /// The leader's node.
     pub leader: u64,
-    /// Which life of the member is meant.
+    /// The addressed member's incarnation.
     pub incarnation: u64,
-    /// What is said.
+    /// The content.
     pub notice: Notice,
 }
 
-/// What a leader says.
+/// A leader's notice to a member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Notice {
     /// The one answer to a request.
     Answer {
         /// Of the request.
         sequence: u64,
-        /// What the member holds now beyond what the request says.
+        /// Quota granted in addition to what the request reported.
         granted: Amount,
-        /// There is no more for the rest of what was needed, and why.
+        /// Why the rest of the need cannot be met, if so.
         short: Option<Refusal>,
-        /// The last question of the leader when it decided: a later one knows better what follows.
+        /// The leader's round at the time of the decision. A later round overrides `over`.
         round: u64,
-        /// More channels are held than the limit allows: those that become free are not to be used again. A leader that still counts
-        /// cannot tell.
+        /// More channels are held than the limit allows, so freed ones must not be reused. `None` during the census.
         over: Option<bool>,
     },
     /// The request has come and is not decided yet.
@@ -97,11 +96,11 @@ pub enum Notice {
         /// Of the request.
         sequence: u64,
     },
-    /// A request is wanted that says what the member holds.
+    /// A query: the member must send a request that reports its quota.
     Ask {
-        /// Rises with each question; the request repeats it.
+        /// Increases with each query and is echoed in the request.
         round: u64,
-        /// Whatever is idle is to be returned with it.
+        /// Idle quota must be returned.
         recall: bool,
         /// As in `Answer`; `false` where the leader cannot tell.
         over: bool,

@@ -1,5 +1,5 @@
-//! Reads what somebody dialled, by the rules of its country. A number that fits none of them is refused: it would be another
-//! country's, and somebody would pay for that.
+//! Parses dialled numbers by the rules of the caller's country. A number that fits none is rejected, since it could
+//! otherwise become a chargeable call to another country.
 
 use super::{MAX_INTERNATIONAL, MIN_INTERNATIONAL};
 use model::Dials;
@@ -11,9 +11,9 @@ use std::fmt;
 /// A number that was understood.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Read {
-    /// As the switch writes it.
+    /// In the switch's internal format.
     pub number: String,
-    /// As what it was read; nothing if it has a `+`, is a short number or a name.
+    /// The rule that matched; `None` for a number with `+`, a short number or a name.
     pub way: Option<Dials>,
 }
 
@@ -23,13 +23,13 @@ impl Read {
     }
 }
 
-/// Some digits are no number to whoever dialled them.
+/// Why dialled digits are not a valid number for the caller.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unread {
     /// They fit no rule of the partner.
     #[error("{0}")]
     Rule(Rules),
-    /// Nobody says where the partner stands, and only in North America these digits are a number.
+    /// No country is configured, and the digits are a number only in North America.
     #[error("ten digits are a number in North America alone, and no `country` says that the caller stands there")]
     American,
     /// A service code contains a long run of digits that is not a valid number, or more than one number.
@@ -37,7 +37,7 @@ pub enum Unread {
     ServiceCode,
 }
 
-/// What somebody may dial.
+/// A partner's dialling rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rules(Notation);
 
@@ -62,7 +62,7 @@ impl fmt::Display for Rules {
 /// Reads a number without separators and tech prefix.
 pub(super) fn read(text: &str, notation: &Notation) -> Result<Read, Unread> {
     let digits = text.strip_prefix('+').unwrap_or(text);
-    // Names, and codes such as *21, are for the plan to know.
+    // Names and codes such as *21 are left to the routing plan.
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Ok(Read::as_it_is(text));
     }
@@ -94,7 +94,8 @@ pub(super) fn without_terminator(text: &str) -> &str {
     if number.is_empty() || number.contains(SIGNS) { text } else { number }
 }
 
-/// Whether a dial string consists of keypad symbols and has a `*` or `#`. One that begins with `+` claims to be a number.
+/// Whether a dial string consists of keypad symbols and has a `*` or `#`. One that begins with `+` claims to be a
+/// number.
 pub(super) fn is_service_code(text: &str) -> bool {
     text.contains(SIGNS)
         && !text.starts_with('+')
@@ -128,7 +129,7 @@ pub(super) fn service_code(text: &str, notation: &Notation) -> Result<Read, Unre
     Ok(Read { number: normalised, way: None })
 }
 
-/// Where nobody says in which country a partner stands, digits have their country code.
+/// Without a configured country, digits are assumed to include the country code.
 fn anywhere(text: &str, notation: &Notation) -> Result<Read, Unread> {
     if let Some(number) = text.strip_prefix("00").and_then(marked) {
         return Ok(Read { number, way: Some(Dials::International) });
@@ -141,7 +142,7 @@ fn anywhere(text: &str, notation: &Notation) -> Result<Read, Unread> {
     Ok(Read { number: number.unwrap_or_else(|| text.to_owned()), way })
 }
 
-/// The number that a caller shows. ISDN gives numbers of the country without any prefix, and a wrong guess here calls nobody.
+/// Normalises a caller number. ISDN presents national numbers without a prefix, and a wrong guess here places no call.
 pub(super) fn shown(text: &str, notation: &Notation) -> Option<String> {
     let read = read(text, notation).ok().filter(|read| read.number.starts_with('+'));
     // Anything shorter is an extension.
@@ -150,7 +151,7 @@ pub(super) fn shown(text: &str, notation: &Notation) -> Option<String> {
     read.map(|read| read.number).filter(|number| marked(&number[1..]).is_some()).or_else(bare)
 }
 
-/// Marked numbers are believed even where they are short; the least that routing knows is three digits.
+/// Numbers marked as international are accepted even if short. Routing needs at least three digits.
 fn marked(digits: &str) -> Option<String> {
     plausible(digits, 3)
 }
@@ -177,7 +178,7 @@ fn international(text: &str, country: Country, notation: &Notation) -> Option<St
     exits.filter_map(|exit| text.strip_prefix(exit).and_then(unmarked)).next()
 }
 
-/// As people of the country dial, or with its country code alone, which is no other country's either.
+/// Parses the national format, or the country's own code without an exit code, which is unambiguous.
 fn national(text: &str, country: Country, notation: &Notation) -> Option<String> {
     if !notation.understands(Dials::National) {
         return None;

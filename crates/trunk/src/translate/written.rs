@@ -1,4 +1,4 @@
-//! Writes numbers as a partner wants them, and reads them back.
+//! Formats numbers for a partner, and parses them back.
 
 use super::MIN_INTERNATIONAL;
 use model::Notation;
@@ -9,13 +9,13 @@ use std::borrow::Cow;
 /// A number with its `+`; anything else stays as it is.
 pub(super) fn number<'n>(number: &'n str, format: Format, notation: &Notation) -> Cow<'n, str> {
     let Some(digits) = number.strip_prefix('+') else { return Cow::Borrowed(number) };
-    // Tables are not valid without the country that a format needs; a call must not fail by that.
+    // Validation requires a country for formats that need one, but a call must not fail if it is missing.
     let Some(country) = notation.country else {
         return Cow::Borrowed(if format == Format::E164 { digits } else { number });
     };
     let foreign = || Cow::Owned([exit(country), digits].concat());
     let trunk = if format == Format::National { country.trunk_prefix() } else { "" };
-    // What would pass for a foreign number is written as one.
+    // A national form that would look international is written in international form.
     let is_clear = |nsn: &&str| !exit(country).starts_with(trunk) || !nsn.starts_with(&exit(country)[trunk.len()..]);
     let own = digits.strip_prefix(country.code()).filter(|nsn| country.has_length(nsn.len())).filter(is_clear);
     match (format, own) {
@@ -37,7 +37,7 @@ pub(super) fn short<'n>(number: &'n str, how: Short, notation: &Notation) -> Cow
     }
 }
 
-/// The number that [`number`] wrote so; nothing if it was none.
+/// The inverse of [`number`]; `None` if the text is not a number.
 pub(super) fn back(text: &str, format: Format, notation: &Notation) -> Option<String> {
     if text.starts_with('+') {
         return Some(text.to_owned());

@@ -1,14 +1,14 @@
-//! What a leader knows of each member, and how a request or a fencing changes it.
+//! The leader's record of each member, and how requests and fencings update it.
 
 use super::{Effect, Leader};
 use crate::quota::{Amount, MISSED, Notice, Reply, Request, SETTLE, VALID};
 use clock::Instant;
 use std::time::Duration;
 
-/// A node and which life of it.
+/// Node ID and incarnation.
 pub(super) type Key = (u64, u64);
 
-/// The question whose answers settle what the dead held.
+/// The query round that settles a failed node's quota.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settling {
     round: u64,
@@ -21,17 +21,17 @@ impl Settling {
     pub(super) const FIRST: Self = Self { round: 1, is_last: false };
 }
 
-/// One member in one life.
+/// One incarnation of a member.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) alive: bool,
-    /// It was heard a short while ago, and is not any more.
+    /// Set for a while after the member becomes unreachable.
     pub(super) missed_until: Option<Instant>,
-    /// What it held is not lent before [`SETTLE`] is over, …
+    /// When it was fenced. Its quota is not reallocated until [`SETTLE`] has passed.
     pub(super) fenced_at: Option<Instant>,
-    /// … and everybody has answered two questions, asked then one after the other.
+    /// After that, all members must answer two consecutive rounds.
     settling: Option<Settling>,
-    /// Of its newest request.
+    /// The sequence number of its latest request.
     pub(super) sequence: u64,
     /// Channels that it holds at most.
     pub(super) held: u32,
@@ -41,10 +41,10 @@ pub(super) struct Entry {
     pub(super) lent: u32,
     pub(super) lent_until: Instant,
     started: u64,
-    /// The last question that it was asked, and the last that it answered.
+    /// The last round it was asked, and the last it answered.
     pub(super) asked: u64,
     pub(super) answered: u64,
-    /// What its newest request needs and would like, and the question whose answers decide it; 0 for none yet.
+    /// The needed and spare amounts of its latest request, and the round that decides it (0 for none yet).
     pub(super) need: Amount,
     pub(super) stock: Amount,
     pub(super) round: u64,
@@ -74,7 +74,7 @@ impl Entry {
         }
     }
 
-    /// Notes whether it is heard.
+    /// Records whether the member is reachable.
     pub(super) fn hear(&mut self, now: Instant, alive: bool) {
         if alive {
             self.missed_until = None;
@@ -84,12 +84,12 @@ impl Entry {
         self.alive = alive;
     }
 
-    /// Whether what it holds is about to come back, or it is to be heard again.
+    /// Whether its quota is about to be reclaimed, unless it becomes reachable again.
     pub(super) const fn is_uncertain(&self) -> bool {
         self.held > 0 && (self.fenced_at.is_some() || self.missed_until.is_some())
     }
 
-    /// When the question that settles what it held is due.
+    /// When the round that settles its quota is due.
     pub(super) fn settles_at(&self) -> Option<Instant> {
         self.fenced_at.filter(|_| self.settling.is_none()).map(|at| at + SETTLE)
     }
@@ -99,13 +99,13 @@ impl Entry {
         self.fenced_at.is_none() && self.asked > self.answered
     }
 
-    /// Whether it may have something idle of what lacks.
+    /// Whether it may have idle quota of the kind that is lacking.
     pub(super) const fn could_give(&self, lack: Amount) -> bool {
         let holds = lack.channels > 0 && self.held > 0 || lack.starts > 0 && self.lent > 0;
         holds && self.alive && self.fenced_at.is_none()
     }
 
-    /// Whether its newest request was answered with something of which it may not know yet.
+    /// Whether it has a grant that it may not have received yet.
     fn has_grant_under_way(&self) -> bool {
         self.answer.as_ref().is_some_and(|answer| match answer.notice {
             Notice::Answer { granted, .. } => !granted.is_none(),
@@ -125,7 +125,7 @@ impl Leader {
         let key = (request.node, request.incarnation);
         let Some(entry) = self.members.get_mut(&key).filter(|entry| entry.fenced_at.is_none()) else { return };
         if request.term < self.term {
-            // What it says may have been changed by the leader before; the question tells it of this one.
+            // The previous leader may have changed its quota since. The query announces this leader.
             return self.ask(now, key);
         }
         if request.sequence < entry.sequence {
@@ -142,7 +142,7 @@ impl Leader {
         self.say_wait(key);
     }
 
-    /// The newest request once more: the same answer, if there is one.
+    /// Handles a retransmission of the latest request, resending any reply.
     fn on_repetition(&mut self, now: Instant, key: Key, round: u64) {
         let Some(entry) = self.members.get_mut(&key) else { return };
         if !entry.has_grant_under_way() {
@@ -172,7 +172,7 @@ impl Leader {
         }
     }
 
-    /// A newer request replaces what was believed of its member.
+    /// Replaces the member's record with a newer request's figures.
     fn replace(&mut self, now: Instant, key: Key, request: &Request) {
         let Some(entry) = self.members.get_mut(&key) else { return };
         let first = entry.sequence == 0;
@@ -224,13 +224,13 @@ impl Leader {
         }
     }
 
-    /// Somebody is dead whose channels and starts were never told: others may be taking over its calls just now.
+    /// A node failed without reporting its quota, and others may be taking over its calls right now.
     fn wait_for_the_unknown(&mut self, at: Instant) {
         self.unsettled_until = self.unsettled_until.max(Some(at + SETTLE));
         self.rested = false;
     }
 
-    /// Forgets the fenced whose calls have been taken over, who was missed for long enough, and starts that have expired.
+    /// Removes settled fenced members, expired waits for unreachable ones, and expired starts.
     pub(super) fn forget(&mut self, now: Instant) {
         self.settle(now);
         for entry in self.members.values_mut() {
@@ -245,8 +245,8 @@ impl Leader {
         }
     }
 
-    /// Time enough has passed to take over the calls of the dead: everybody is asked, which they answer when they have handed on
-    /// what they kept of them, and then once more, since who was handed something may have answered before.
+    /// Once there has been time for takeovers, queries all members, which reply after handing on the failed node's
+    /// calls. Then queries again, since a recipient may have replied before the handover.
     fn settle(&mut self, now: Instant) {
         let due = |entry: &Entry| entry.settles_at().is_some_and(|at| at <= now);
         let unknown = self.unsettled_until.take_if(|until| *until <= now).is_some();

@@ -1,7 +1,7 @@
-//! Who gets what, and whom to ask for more when nothing is left.
+//! Decides requests, and recalls idle quota when none is left.
 //!
-//! A request that finds too little is refused only when all others have answered a question that was asked after it
-//! came, and with the answer returned what was idle. One question serves all requests that wait.
+//! A request that cannot be met is rejected only after all other members have returned their idle quota in a round
+//! started after it arrived. One round serves all waiting requests.
 
 use super::ledger::{Entry, Key};
 use super::{Effect, Leader};
@@ -54,7 +54,7 @@ impl Leader {
         }
     }
 
-    /// Lets what is idle come back, and not be used again, once more is held than the limit allows.
+    /// Recalls idle quota and stops its reuse when more is held than the limit allows.
     fn watch_limit(&mut self, now: Instant) {
         let held = self.members.values().filter(|entry| entry.fenced_at.is_none()).map(|entry| u64::from(entry.held));
         let over = !self.counting && self.limits.channels.is_some_and(|limit| held.sum::<u64>() > u64::from(limit));
@@ -76,7 +76,7 @@ impl Leader {
         }
     }
 
-    /// What a request gets of what is left; nothing while that cannot be known.
+    /// Decides a request from the remaining quota; `None` if it cannot be decided yet.
     fn judge(&self, key: Key, left: &mut Amount) -> Option<Verdict> {
         let entry = self.members.get(&key)?;
         if entry.need.is_none() {
@@ -87,7 +87,7 @@ impl Leader {
         }
         let lack = entry.need.less(*left);
         if !lack.is_none() && !self.is_exhausted(key, lack, entry.round) {
-            // Kept for it, lest those behind it always come first.
+            // Reserve its need, so that later requests cannot starve it.
             *left = left.less(entry.need);
             return None;
         }
@@ -99,14 +99,14 @@ impl Leader {
         Some(Verdict { key, granted, short: (!lack.is_none()).then_some(refusal) })
     }
 
-    /// Whether nobody else has anything idle of what lacks, by what all said after the request had come.
+    /// Whether no other member has idle quota of the lacking kind, by replies given after the request arrived.
     fn is_exhausted(&self, key: Key, lack: Amount, round: u64) -> bool {
         let silent = |entry: &Entry| entry.could_give(lack) && (round == 0 || entry.answered < round);
         let waits_for = |entry: &Entry| lack.channels > 0 && entry.is_uncertain();
         !self.members.iter().any(|(other, entry)| waits_for(entry) || *other != key && silent(entry))
     }
 
-    /// Adds what members would like in stock, of what nobody needs: each a fair share at most.
+    /// Adds requested spare quota from the remainder, at most a fair share each.
     fn add_stock(&self, verdicts: &mut [Verdict], mut left: Amount) {
         let alive = self.members.values().filter(|entry| entry.alive).count();
         let alive = u32::try_from(alive).unwrap_or(u32::MAX).max(1);
@@ -139,7 +139,7 @@ impl Leader {
         self.effects.push_back(Effect::Send { to: key.0, reply });
     }
 
-    /// Asks all who may have something idle, for all requests that wait, one question after the other.
+    /// Recalls idle quota for all waiting requests, one round at a time.
     fn ask_for_more(&mut self, now: Instant) {
         if self.counting || self.queue.is_empty() {
             return;
@@ -150,7 +150,7 @@ impl Leader {
         let round_of = |key: &Key| self.members.get(key).map_or(0, |entry| entry.round);
         let under_way = self.members.values().any(|entry| entry.alive && entry.owes());
         if under_way || self.queue.iter().all(|key| round_of(key) > 0) {
-            // Whoever has got something since the question was asked is asked the same.
+            // Include members that have received a grant since the round began.
             self.put(now, self.round, holds);
             return;
         }
@@ -162,7 +162,7 @@ impl Leader {
         }
     }
 
-    /// Asks a new question of these members.
+    /// Starts a new query round with these members.
     pub(super) fn open_round(&mut self, now: Instant, whom: impl Fn(&Key, &Entry) -> bool) {
         self.round += 1;
         self.put(now, self.round, whom);

@@ -1,8 +1,9 @@
-//! A node that is left alone: it has no lease, and cannot know whether the others have died or go on without it.
+//! Limits on an isolated node, which has no lease and cannot know whether the others have failed or continue without
+//! it.
 //!
-//! It serves its customers within the share that it had: what it held when it lost them, or its even part of the limits, whichever
-//! is more. Where the others live, they lend the whole of the limit meanwhile: so a cluster that is cut has at most the limit and the
-//! shares of those who are alone. What was spent is told to the leader as soon as there is one.
+//! It uses the quota it held at isolation or an even share of the limits, whichever is greater. Surviving nodes
+//! meanwhile allocate the full limit, so a partitioned cluster uses at most the limit plus the isolated nodes' shares.
+//! Usage is reported as soon as there is a leader.
 
 use super::{Acquire, Member};
 use crate::bucket::Bucket;
@@ -10,7 +11,7 @@ use crate::quota::{Limits, Refusal};
 use clock::Instant;
 use model::WithoutLeader;
 
-/// What a node goes by as long as it is alone.
+/// A node's limits while it is isolated.
 #[derive(Clone, Debug)]
 pub(super) struct Alone {
     /// Channels that it may use; `None` for no limit.
@@ -37,8 +38,8 @@ impl Alone {
 }
 
 impl Member {
-    /// Takes a channel, within the rate, for a new call on a node that has lost its lease for longer than a moment. `nodes` have a part
-    /// in the limits, the dead among them. Nobody waits here.
+    /// Acquires a channel within the CPS limit on an isolated node, without waiting. `nodes` is the number sharing the
+    /// limits, including failed ones.
     pub fn try_alone(&mut self, now: Instant, nodes: u32) -> Acquire {
         if self.policy == WithoutLeader::Refuse {
             return Acquire::Refused(Refusal::Leader);
@@ -52,12 +53,12 @@ impl Member {
             self.started += 1;
             self.last_start = Some(now);
         }
-        // As a call that exists already: the leader has to count it, whatever it has lent.
+        // Treat it as an existing call, which the leader must count regardless of its grants.
         self.adopt(now);
         Acquire::Taken
     }
 
-    /// Channels that this node may use as long as it is alone; nothing while it is not, or where there is no limit.
+    /// Channels that this node may use while isolated; `None` if it is not isolated or there is no limit.
     #[must_use]
     pub fn alone(&self) -> Option<u32> {
         self.alone.as_ref()?.channels

@@ -1,20 +1,20 @@
-//! A member and its leader: one request at a time, and what its answer does.
+//! A member's requests to its leader, one at a time, and the handling of replies.
 
 use super::{Effect, Member, Ticket};
 use crate::quota::{Amount, Notice, PATIENCE, PROBE, RETRY, Refusal, Request, TELL, Term, VALID};
 use clock::Instant;
 use std::time::Duration;
 
-/// After an answer without stock, so long nothing is asked for stock alone.
+/// After a reply without spare quota, no request is made for spare quota alone for this long.
 const NO_STOCK: Duration = Duration::from_secs(1);
 
-/// The request under way.
+/// The outstanding request.
 #[derive(Clone, Debug)]
 pub(super) struct Open {
     request: Request,
     /// When it was sent first: its starts are valid from then on.
     sent: Instant,
-    /// When the leader was heard last, or `sent`.
+    /// The time of the leader's last message, or `sent`.
     heard: Instant,
     pub(super) retry_at: Instant,
     /// The last call that it asks for.
@@ -28,12 +28,12 @@ impl Open {
 }
 
 impl Member {
-    /// Obeys a new leader: no answer of the one before counts any more, and no start that it lent.
+    /// Switches to a new leader, invalidating the previous one's replies and starts.
     pub(super) fn follow(&mut self, now: Instant, node: u64, term: Term) {
         self.term = term;
         self.leader = Some(node);
         self.open = None;
-        // What the one before said of too much being held stands until this one has counted.
+        // The previous leader's over-limit flag stands until this one completes its census.
         self.round = 0;
         self.starts = 0;
         self.heard(now);
@@ -92,7 +92,7 @@ impl Member {
         }
     }
 
-    /// Answers a question of the leader, with everything idle if that is what it wants.
+    /// Answers the leader's query, returning idle quota if it is recalled.
     fn on_ask(&mut self, now: Instant, round: u64, recall: bool, over: bool) {
         if round < self.round {
             return;
@@ -107,7 +107,7 @@ impl Member {
         if self.open.is_some() { self.repeat(now) } else { self.ask(now) }
     }
 
-    /// Repeats the request under way, or finds that nobody answers.
+    /// Retransmits the outstanding request, and detects an unreachable leader.
     pub(super) fn check_open(&mut self, now: Instant) {
         let Some(open) = &self.open else { return };
         if open.lost_at() <= now {
@@ -123,7 +123,7 @@ impl Member {
             && (!self.waiting.is_empty() || self.tell_at.is_some_and(|at| at <= now) || self.wants_stock(now))
     }
 
-    /// Half of the stock is gone and the pool had some when it was asked last.
+    /// Whether half the spare quota is used and the pool was not empty at the last request.
     fn wants_stock(&self, now: Instant) -> bool {
         let stock = self.limits.stock();
         self.used > 0
@@ -134,7 +134,7 @@ impl Member {
                 || self.last_start == Some(now) && self.starts < stock.starts.div_ceil(2))
     }
 
-    /// Sends a new request that says all that is held; the answer to any earlier one counts no more.
+    /// Sends a new request with all held quota. Replies to earlier requests are then ignored.
     pub(super) fn ask(&mut self, now: Instant) {
         let waiting = u32::try_from(self.waiting.len()).unwrap_or(u32::MAX);
         let held = self.held();
@@ -142,7 +142,7 @@ impl Member {
             channels: if self.limits.channels.is_some() { waiting.saturating_sub(self.free()) } else { 0 },
             starts: if self.limits.cps.is_some() { waiting.saturating_sub(self.starts) } else { 0 },
         };
-        // A member at rest keeps no starts: they would only travel to and fro.
+        // An idle member keeps no spare starts, which would only be sent back and forth.
         let active = waiting > 0 || self.last_start.is_some_and(|last| now - last <= TELL);
         let mut stock = self.limits.stock().less(Amount { channels: self.free(), starts: self.starts });
         if self.over || self.used == 0 && waiting == 0 {
@@ -172,7 +172,7 @@ impl Member {
 
     fn repeat(&mut self, now: Instant) {
         if self.open.as_ref().is_some_and(|open| open.request.held.channels < self.granted) {
-            // Calls were adopted since: said once more, it would hide them.
+            // Calls have been adopted since, and a retransmission would omit them.
             return self.ask(now);
         }
         let pause = if self.lost { PROBE } else { RETRY };
