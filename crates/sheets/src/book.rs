@@ -59,7 +59,7 @@ impl Form {
 pub struct Book {
     /// In tab order, without hidden and empty sheets.
     pub sheets: Vec<Sheet>,
-    /// Text outside the grid: cell comments and text boxes (XLSX, ODS).
+    /// Text outside the grid: cell comments and text boxes (XLSX, ODS), page headers and footers (XLSX).
     pub comments: Vec<String>,
 }
 
@@ -97,6 +97,7 @@ impl Book {
                 Form::Ods => ods::read(&mut archive, &mut book)?,
             }
             excel::read_comments(&mut archive, &names, &mut book)?;
+            excel::read_page_headers(&mut archive, &names, &mut book)?;
         }
         if book.sheets.is_empty() {
             return Err(Unreadable::new("the workbook is empty", "check that it is the right file"));

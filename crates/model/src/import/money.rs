@@ -56,6 +56,7 @@ impl Unit {
         let is_pence = words(text).any(|word| PENCE.contains(&&*word));
         let is_cents = text.contains('¢') || words(&text.replace("C$", "")).any(|word| CENTS.contains(&&*word));
         let currency = currency::mentioned(text).first().copied().or(is_pence.then_some("GBP"));
+        let currency = currency.or_else(|| words(text).any(|word| word == "kr").then_some("kr"));
         Self { is_cents: is_cents || is_pence, currency }
     }
 

@@ -315,7 +315,7 @@ impl<F: Form> Sheet<F> {
     }
 }
 
-/// What messages and `--ignore-note` call the cell comments and text boxes of a workbook.
+/// What messages and `--ignore-note` call the cell comments, text boxes, page headers and footers of a workbook.
 const COMMENTS: &str = "cell comments";
 
 fn sheet_path(workbook: &Path, sheet: &str) -> Arc<Path> {

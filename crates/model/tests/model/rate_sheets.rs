@@ -109,6 +109,7 @@ fn a_column_that_may_affect_money_stops_the_import_until_it_is_ignored() {
         ("Description", ["", "from 1 Feb 2027"]),
         ("Region", ["", "from 01/03/2027"]),
         ("ID", ["0.10", "0.25"]),
+        ("ASR", ["38%", "Blocked"]),
         ("", ["", "x"]),
     ] {
         let text = with_column(header, cells);
@@ -137,6 +138,8 @@ fn descriptive_columns_pass() {
         ("Operator", ["3", "O2"]),
         ("MCC-MNC", ["", "268-06"]),
         ("#", ["1", "2"]),
+        ("ASR %", ["38%", "51.5"]),
+        ("ACD (min)", ["2,4", "4:10"]),
         ("Rate ID", ["1001", "1002"]),
         ("Rate Center", ["Block Island", "Pikes Peak"]),
         ("Product", ["Gold", "Silver"]),
@@ -204,6 +207,47 @@ fn mapping_does_not_switch_off_the_other_checks() {
     let error = import("Code,Rate\n44,1\n", &[("ignore_column", "Fee")]).expect_err("a changed layout");
     assert_eq!(error, "r.csv:1: the file has no column `Fee`; correct the option; the columns are `Code`, `Rate`");
     assert!(import("", &[("column", "Barred")]).expect_err("no field").contains("HEADER=FIELD"));
+}
+
+#[test]
+fn an_amount_of_money_is_never_read_as_an_increment() {
+    for header in ["Minimum (EUR)", "First (ct)", "Minimum £", "Billing (cents)"] {
+        let text = with_column(header, ["3", "6"]);
+        let error = import(&text, &[]).expect_err(header);
+        assert!(error.contains("amounts of money, not seconds"), "{header}: {error}");
+        assert_eq!(import(&text, &[("ignore_column", header)]).as_deref(), Ok(PLAIN));
+    }
+}
+
+#[test]
+fn a_fee_needs_a_unit_next_to_a_rate_in_cents() {
+    for text in ["Code,Rate (ct),Setup fee\n44,2,15\n", "Code,Rate,Setup fee\n44,2 ct,15\n"] {
+        for options in [&[][..], &[("column", "Setup fee=connect_fee")][..]] {
+            assert!(import(text, options).expect_err(text).contains("the fee has no unit"), "{text}");
+        }
+    }
+    for (header, fee, expected) in [
+        ("Setup fee (cents)", "15", "44 0.02 0.15 1/1"),
+        ("Setup fee (EUR)", "0.15", "44 0.02 0.15 1/1"),
+        ("Setup fee", "0", "44 0.02 0 1/1"),
+    ] {
+        assert_eq!(import(&format!("Code,Rate (ct),{header}\n44,2,{fee}\n"), &[]).as_deref(), Ok(expected));
+    }
+}
+
+#[test]
+fn a_mapped_price_needs_a_unit_that_is_understood() {
+    let mapped = |header: &str| import(&format!("Code;{header}\n44;0.02\n"), &[("column", &format!("{header}=rate"))]);
+    for header in ["Gold (EUR/6s)", "Cost per 10 min", "Gold 30s", "Gold cpm", "Gold/call", "Gold pesos", "Gold [Ft]"] {
+        let error = mapped(header).expect_err(header);
+        assert!(error.contains("the unit or currency is not understood"), "{header}: {error}");
+    }
+    assert!(mapped("Pris (kr/min)").expect_err("crowns").contains("the file is in kr"));
+    for header in ["Gold", "Gold 2", "Gold (€/min)", "Entgelt in EUR pro Minute"] {
+        assert_eq!(mapped(header).as_deref(), Ok("44 0.02 0 1/1"), "{header}");
+    }
+    let error = import(&with_column("Setup fee per minute", ["0", "1"]), &[]).expect_err("not per call");
+    assert!(error.contains("make sure that the fees are per call"), "{error}");
 }
 
 #[test]

@@ -305,6 +305,22 @@ fn other_sheets_sheet_names_and_comments_are_reviewed() {
 }
 
 #[test]
+fn page_headers_and_footers_are_reviewed() {
+    let import = |tag: &str, text: &str| {
+        let mut parts = xlsx_parts(&[STANDARD]);
+        let end = format!("<headerFooter><{tag}>{}</{tag}></headerFooter></worksheet>", text.replace('&', "&amp;"));
+        let (_, sheet) = parts.last_mut().expect("a sheet");
+        *sheet = sheet.replace("</worksheet>", &end);
+        import_file("r.xlsx", &zipped(&parts), &[])
+    };
+    let said = import("oddFooter", "&LPage &P&R&\"Arial,Bold\"&10&KFF0000Billing 30/6").expect_err("an increment");
+    assert!(said.contains("\"Billing 30/6\" may affect the billing increment"), "{said}");
+    let said = import("firstHeader", "&CCurrency: CHF").expect_err("another currency");
+    assert!(said.contains("the file is in CHF"), "{said}");
+    assert_eq!(import("oddFooter", "&L&A&C&12Page &P of &N").as_deref(), Ok("233 0.2 0 1/1; 23324 0.25 0 1/1"));
+}
+
+#[test]
 fn a_join_keeps_every_column_of_both_sheets() {
     const CODES: Sheet = ("Codes", &[&["Destination", "Code"], &["Ghana", "233"], &["Ghana", "2333"]]);
     const RATES: Sheet =

@@ -142,6 +142,57 @@ pub(super) fn read_comments(archive: &mut Archive<'_>, names: &[String], book: &
     Ok(())
 }
 
+/// Collects page headers and footers (ECMA-376 part 1, §18.3.1.46).
+pub(super) fn read_page_headers(
+    archive: &mut Archive<'_>,
+    names: &[String],
+    book: &mut Book,
+) -> Result<(), Unreadable> {
+    let is_sheet = |name: &&String| name.ends_with(".xml") && name.starts_with("xl/worksheets/");
+    for name in names.iter().filter(is_sheet) {
+        let (mut text, mut is_text) = (String::new(), false);
+        walk(archive, name, |node| {
+            match node {
+                Node::Start(name, _) => is_text = name.ends_with("Header") || name.ends_with("Footer"),
+                Node::Text(piece) if is_text => text.push_str(piece),
+                Node::End(_) if is_text => {
+                    is_text = false;
+                    for section in without_codes(&std::mem::take(&mut text)).lines() {
+                        book.add_comment(section)?;
+                    }
+                }
+                Node::End(_) | Node::Text(_) => {}
+            }
+            Ok(())
+        })?;
+    }
+    Ok(())
+}
+
+/// A page header without its `&` codes for fonts, colours and fields. The left, centre and right section are one line
+/// each.
+fn without_codes(header: &str) -> String {
+    let (mut text, mut rest) = (String::new(), header);
+    while let Some((before, code)) = rest.split_once('&') {
+        text.push_str(&before.replace('\n', " "));
+        let mut signs = code.chars();
+        let (first, after) = (signs.next(), signs.as_str());
+        match first {
+            Some('&') => text.push('&'),
+            Some('L' | 'C' | 'R') => text.push('\n'),
+            Some(_) | None => {}
+        }
+        rest = match first {
+            Some('"') => after.split_once('"').map_or(after, |(_, tail)| tail),
+            Some('K') => after.get(6..).unwrap_or(after),
+            Some('0'..='9') => after.strip_prefix(|sign: char| sign.is_ascii_digit()).unwrap_or(after),
+            Some(_) | None => after,
+        };
+    }
+    text.push_str(&rest.replace('\n', " "));
+    text
+}
+
 /// A cell as its sheet displays it, except that numbers and dates have one notation.
 fn shown(cell: &Data, style: &Style) -> String {
     style.mark(match cell {

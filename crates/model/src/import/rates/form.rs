@@ -46,6 +46,7 @@ pub(super) struct RateForm {
     held: Vec<Draft>,
     /// Of the rate and of the connect fee.
     units: [Unit; 2],
+    has_reported_fee_unit: bool,
     decimal: Option<DecimalSign>,
     /// Whether the end date is the last valid day rather than the day after.
     is_last_day: bool,
@@ -288,6 +289,7 @@ impl RateForm {
             dates: Dates::new(dates),
             held: Vec::new(),
             units: [Unit::default(); 2],
+            has_reported_fee_unit: false,
             decimal,
             is_last_day: false,
             last: None,
@@ -404,6 +406,9 @@ impl RateForm {
         });
         let to = cells.get(TO, mistakes, |text| self.dates.read(1, text));
         let ((initial, next), from, to) = (increment?, from?, to?);
+        if let (Ok(rate), Ok(Some(fee))) = (&rate, &fee) {
+            self.check_fee_unit(rate, fee, cells, mistakes);
+        }
         let rate = self.amount(rate?, 0, cells, mistakes)?;
         let connect_fee = self.amount(fee?.unwrap_or(Money::None), 1, cells, mistakes)?;
         self.blanks.has_undated_row |= from.is_none();
@@ -428,6 +433,18 @@ impl RateForm {
             destination,
         };
         Ok(Draft { price, from, to, is_deleted: status == Status::Deleted, line })
+    }
+
+    /// Next to a rate in cents, a fee without a unit can be in cents or in whole units. Mapping the column does not say
+    /// which.
+    fn check_fee_unit(&mut self, rate: &Money, fee: &Money, cells: &Cells<'_>, mistakes: &mut Mistakes) {
+        let (Money::Amount(_, rate_unit), Money::Amount(amount, fee_unit)) = (rate, fee) else { return };
+        let is_cents = rate_unit.is_cents || self.units[0].is_cents;
+        let is_bare = *fee_unit == Unit::default() && self.units[1] == Unit::default();
+        if is_cents && is_bare && !amount.is_zero() && !std::mem::replace(&mut self.has_reported_fee_unit, true) {
+            let mend = "add the unit to the header of the fee, for example `(cents)` or `(EUR)`";
+            cells.wrong(CONNECT_FEE, mistakes, "the rate is in cents, but the fee has no unit", mend);
+        }
     }
 
     fn read_currency(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(), Told> {

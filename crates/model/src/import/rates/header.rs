@@ -2,8 +2,10 @@
 //! destinations.
 
 use super::spellings::{CONNECT_FEE, RATE};
-use super::vocabulary::ZONES;
-use crate::import::columns::{Layout, words};
+use super::vocabulary::{Concern, OTHER_UNITS, PRICE_UNITS, ZONES};
+use crate::import::columns::{Layout, plain, words};
+use crate::import::currency;
+use crate::import::money::Unit;
 
 /// The error and its fix, if a header names a unit that a deck does not have or that is ambiguous.
 pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &'static str)> {
@@ -17,13 +19,57 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
     if is_money && header.contains('%') {
         return Some(("the values are percentages", "convert them to amounts"));
     }
+    if !is_money && Unit::of_header(header) != Unit::default() {
+        let mend = "a deck has no minimum charge; skip the column with --ignore-column, or correct the header";
+        return Some(("the values are amounts of money, not seconds", mend));
+    }
+    if !is_money && has(&["ms", "msec", "milliseconds"]) {
+        return Some(("the increments are in milliseconds", "convert them to seconds"));
+    }
     if !is_money && has(&["min", "mins", "minute", "minutes", "minuten"]) {
         return Some(("the increments are in minutes", "convert them to seconds"));
     }
     // `Preis p. Min.` is not a price in pence, but `Rate (p/min)` is.
     let is_open = words.windows(2).any(|pair| pair[0] == "p" && pair[1].starts_with("min"));
     let is_unclear = is_money && is_open && !header.to_lowercase().contains("(p");
-    is_unclear.then_some(("`p` can mean pence or per", "write `pence` or `per` in the header"))
+    if is_unclear {
+        return Some(("`p` can mean pence or per", "write `pence` or `per` in the header"));
+    }
+    let mend = if column == RATE {
+        "make sure that the rates are per minute, then write a header such as `Rate (EUR/min)` or `Rate (cents/min)`"
+    } else {
+        "make sure that the fees are per call, then write a header such as `Setup fee (EUR)` or `Setup fee (cents)`"
+    };
+    (is_money && !is_understood(column, header)).then_some(("the unit or currency is not understood", mend))
+}
+
+/// Whether the unit of a price header is understood. The header may begin with any name, because the operator can map
+/// any column. The unit begins at a bracket, a slash or a word such as `per`, and every word of it must be known.
+fn is_understood(column: usize, header: &str) -> bool {
+    let text = header.replace("e(s)", "e").replace('¢', " cent ").replace(['(', '[', '/'], " per ");
+    let is_separator = |sign: char| sign.is_whitespace() || sign.is_ascii_punctuation() && sign != '$';
+    let tokens: Vec<&str> = text.split(is_separator).filter(|token| !token.is_empty()).collect();
+    let mut is_unit = false;
+    for (at, token) in tokens.iter().copied().enumerate() {
+        let word = plain(token);
+        is_unit |= matches!(word.as_str(), "per" | "pro" | "par" | "por" | "je" | "in" | "en" | "x");
+        let is_basis = if column == RATE {
+            matches!(word.as_str(), "min" | "mins" | "minute" | "minutes" | "minuten" | "minuto")
+        } else {
+            matches!(word.as_str(), "call" | "anruf" | "appel" | "llamada")
+        };
+        let is_currency = currency::named(token).is_some() && !currency::mentioned(token).is_empty();
+        // `Rate 2` and `Rate 2027` are names, `Rate 30s` and `Rate 3 min` are not.
+        let is_label = at + 1 == tokens.len() && matches!(word.parse::<u16>(), Ok(1..=9 | 2000..=2099));
+        let is_suspect = word.starts_with(|sign: char| sign.is_ascii_digit()) && !is_label
+            || OTHER_UNITS.has(&word)
+            || Concern::of(std::slice::from_ref(&word)).any(|concern| concern == Concern::Currency);
+        let is_known = is_basis || is_currency || PRICE_UNITS.has(&word);
+        if !is_known && (is_unit || is_suspect) {
+            return false;
+        }
+    }
+    currency::mentioned(header).len() <= 1
 }
 
 /// The time zone that the header of a date column names.

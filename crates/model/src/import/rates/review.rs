@@ -21,6 +21,8 @@ pub(super) enum Kind {
     Name,
     /// Classes of destinations: `Type`, `Product`.
     Category,
+    /// Route quality figures: `ASR`, `ACD`.
+    Statistic,
     /// Nothing that is recognized: the cells decide.
     Unknown,
     /// A term that may affect money.
@@ -105,6 +107,9 @@ impl Kind {
         let words = header_words(header);
         let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(&&**word));
         let is_price = PRICE_HEADERS.has_any(&words);
+        if matches!(words.concat().as_str(), "asr" | "acd" | "acdmin" | "acds" | "acdsec") {
+            return Some(Self::Statistic);
+        }
         if let Some(concern) = Concern::of(&words).next() {
             return Some(Self::Other(concern));
         }
@@ -142,6 +147,9 @@ impl Kind {
             Self::Unknown if is_change(&words) || describes(text, name) => None,
             Self::Unknown => by_figures(text).or_else(by_words).or(Some(Concern::Unknown)),
             Self::Other(concern) => Some(concern),
+            Self::Statistic => text
+                .contains(|sign: char| !matches!(sign, '0'..='9' | '.' | ',' | ':' | '%' | ' '))
+                .then_some(Concern::Unknown),
             _ if is_struck(text) => Some(Concern::Blocking),
             // `NO` is Norway.
             _ if flag(text).is_some() && text != "NO" => Some(Concern::Blocking),

@@ -120,6 +120,17 @@ pub(super) static PRICE_HEADERS: Words = Words::new(
 );
 pub(super) static DATE_HEADERS: Words = Words::new("date* time day since from to datum fecha data");
 
+/// Words that may stand in the unit of a price header, besides currencies and `min` or `call`.
+pub(super) static PRICE_UNITS: Words = Words::new(
+    "per pro par por je in en the us c ct cts cent cents p pence kr net netto ht excl vat new peak off offpeak \
+     standard premium rate price cost fee charge",
+);
+/// Units that a deck does not have or that are ambiguous, wherever they stand in a price header.
+pub(super) static OTHER_UNITS: Words = Words::new(
+    "ppm ppc pps cpm cpc cps mil mill mills millicent* tenths hundredths thousandths centime* centavo* centimo* \
+     centesimi ore øre rappen rp grosz* paise sekunde* seconde* segundo*",
+);
+
 /// Together with a price word: the price before this notice.
 pub(super) static SUPERSEDED: Words =
     Words::new("old previous prev prior former current existing alter bisheriger ancien anterior");
