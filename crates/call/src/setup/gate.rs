@@ -4,12 +4,40 @@
 use crate::context::Env;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
+use model::country::is_american_alone;
 use routing::{Origin, Plan, Query, Refusal};
+use sip::param::Params;
+use sip::uri::unescape;
 
 /// Plans the call that `caller` dialled or asked for by REFER.
 pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     env.view.plan(&Query { caller: shown, ..query(env, numbers::origin(&caller.source), &caller.called, seed) })
+}
+
+/// Whether the portability and trunk group `parameters` of the number that `caller` dialled may be passed on. The
+/// carrier routes and bills by them, but the sell price follows the dialled number, so a paying customer is not trusted
+/// with them (RFC 4694 §5).
+pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str) -> bool {
+    if parameters.is_empty() {
+        return true;
+    }
+    if env.view.account(&caller.source.account()).is_some_and(|account| account.sell_deck.is_some()) {
+        return false;
+    }
+    let Some(parameters) = unescape(parameters) else { return false };
+    let parameters = Params::new(&parameters);
+    let context = parameters.get("rn-context").filter(|context| context.starts_with('+'));
+    let notation = numbers::notation(env, &caller.source);
+    let is_blocked = |rn: &str| {
+        let prefix = context.filter(|_| !rn.starts_with('+')).unwrap_or("");
+        let written = [prefix, rn].concat().replace(['-', '.', '(', ')'], "");
+        // North American carriers send the LRN as ten digits, whatever their format for other numbers.
+        let code = if is_american_alone(&written) { "+1" } else { "" };
+        let number = trunk::translate::shown(&written, &notation).unwrap_or_else(|| format!("{code}{written}"));
+        env.view.blocks_routing_number(numbers::origin(&caller.source), &number)
+    };
+    !parameters.iter().any(|(name, value)| name.eq_ignore_ascii_case("rn") && value.is_some_and(is_blocked))
 }
 
 /// A query for the normalised number `called`, without a caller ID.

@@ -16,7 +16,7 @@ use crate::media::{Codecs, Way, is_shaken};
 use crate::message::body;
 use crate::message::topology_hiding::{TopologyHiding, home, is_trusted};
 use crate::note::Note;
-use crate::setup::redirect;
+use crate::setup::{gate, redirect};
 use bytes::Bytes;
 use model::{Identity, Notation, RequestUri, Srtp, Trunk};
 use routing::{Missed, Target};
@@ -135,7 +135,10 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     let (content_type, body) = body::dress(&invite, offer.as_deref());
     let content = Content { side: MediaSide::B, forwards, content_type, body: &body };
     let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
-    let said = Said::of(&invite);
+    let mut said = Said::of(&invite);
+    if !gate::passes_parameters(env, &caller, &said.parameters) {
+        said.parameters.clear();
+    }
     let callee = Source::at(&attempt.plan.target);
     // A signature contains the caller ID, so omit it if that is withheld from this callee.
     let signatures = redirect::signatures(core, &attempt.plan.called, is_trusted(&callee) || !caller.hidden);

@@ -234,6 +234,15 @@ fn addresses_have_no_port_and_say_that_they_are_numbers() {
 }
 
 #[test]
+fn a_denied_routing_number_is_not_passed_on() {
+    let denying = |toml: String| toml.replacen("caller_policy =", "deny = [\"53\", \"1900\"]\ncaller_policy =", 1);
+    for rn in ["+5371234567", "%2B53-7123", "71234567;rn-context=+53", "9005550000"] {
+        let invite = invited(denying, &[], &format!("sip:+442071230000;npdi;rn={rn}@192.0.2.100"));
+        assert_eq!(invite.uri(), "sip:99442071230000@192.0.2.2:5060", "{rn}");
+    }
+}
+
+#[test]
 fn what_is_known_of_the_called_number_reaches_the_carrier_that_gets_it() {
     let asked = "sip:+442071230000;npdi;rn=+442070000000@192.0.2.100;user=phone";
     let plain = |toml: String| toml.replacen("tech_prefix = \"99\"", "", 1);

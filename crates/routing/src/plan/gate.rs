@@ -6,7 +6,7 @@ use super::{Attempt, BillTo, Origin, Refusal};
 use crate::called::{Called, Kind, NotANumber};
 use crate::view::View;
 use clock::Wall;
-use model::{Destination, Name, Number, Trunk};
+use model::{Destination, Name, Number, Prefix, Trunk};
 use rating::Quote;
 use std::sync::Arc;
 
@@ -81,6 +81,14 @@ pub(super) fn home_trunk<'v>(view: &'v View, row: &Number) -> Option<&'v Trunk> 
 }
 
 impl View {
+    /// Whether a screen, or `deny` or `allow` of `origin`, forbids a routing number (RFC 4694). Only its leading digits
+    /// count, because it need not be an E.164 number.
+    #[must_use]
+    pub fn blocks_routing_number(&self, origin: Origin<'_>, number: &str) -> bool {
+        let called = Called { kind: Kind::International, digits: Prefix::leading(number), number: None };
+        screen(self, origin.trunk(), &called).is_err()
+    }
+
     /// The attempt that follows a carrier's 3xx: `number`, over the same trunk. The payer and the sell price stay those
     /// of `redirected`, and the new number is checked as if it had been dialled. `origin` placed the call.
     ///
