@@ -68,7 +68,7 @@ pub(crate) const WIDE: u8 = 140;
 
 /// The number that is called over a narrow trunk.
 pub(crate) fn number(trunk: usize) -> String {
-    format!("49{trunk:02}30123456")
+    format!("491{trunk:02}3012345")
 }
 
 /// Narrow trunks to the carrier of ten channels, and a PBX whose plan leads to them, with this `cps`.
@@ -80,7 +80,7 @@ pub(crate) fn narrow(cluster: &Cluster<'_>, lab: &Lab, cps: u32) {
              [ {{ address = \"{carrier}:{CARRIER_PORT}\", transport = \"udp\", priority = 1, weight = 100 }} ]\n"
         )
     };
-    let route = |index| format!("[[plan.route]]\nprefix = \"49{index:02}\"\ntrunks = [\"narrow-{index}\"]\n");
+    let route = |index| format!("[[plan.route]]\nprefix = \"491{index:02}\"\ntrunks = [\"narrow-{index}\"]\n");
     let trunks: String = (0..NARROW).map(trunk).collect();
     let routes: String = (0..NARROW).map(route).collect();
     let pbx = format!(

@@ -3,10 +3,12 @@
 
 use super::{MAX_INTERNATIONAL, MIN_INTERNATIONAL};
 use model::Dials;
-use model::country::{Country, is_american_alone};
+use model::country::{Country, has_usual_length, is_american_alone};
 use model::notation::SHORTEST_LOCAL;
-use model::{Notation, Prefix};
+use model::{E164, Notation, Prefix};
+use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::LazyLock;
 
 /// A number that was understood.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -61,6 +63,34 @@ impl fmt::Display for Rules {
 
 /// Reads a number without separators and tech prefix.
 pub(super) fn read(text: &str, notation: &Notation) -> Result<Read, Unread> {
+    let mut found = by_rules(text, notation)?;
+    while let Some(number) = without_trunk_prefix(&found.number) {
+        found.number = number;
+    }
+    Ok(found)
+}
+
+/// The trunk prefix of each country code that has one.
+static TRUNK_PREFIXES: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock::new(|| {
+    let letters = ('A'..='Z').flat_map(|first| ('A'..='Z').map(move |second| format!("{first}{second}")));
+    let countries = letters.filter_map(|letters| letters.parse::<Country>().ok());
+    countries.map(|country| (country.code(), country.trunk_prefix())).filter(|(_, trunk)| !trunk.is_empty()).collect()
+});
+
+/// Removes a trunk prefix that follows the country code, as in `+44 (0)20…`; `None` if there is none. Carriers complete
+/// such numbers, but no blocklist or rate would match them.
+fn without_trunk_prefix(number: &str) -> Option<String> {
+    let digits = number.strip_prefix('+').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
+    let (&code, &trunk) = (1..=3_usize).find_map(|length| TRUNK_PREFIXES.get_key_value(digits.get(..length)?))?;
+    let shorter = ["+", code, digits.strip_prefix(code)?.strip_prefix(trunk)?].concat();
+    let fits = |text: &str| text.parse::<E164>().is_ok_and(has_usual_length);
+    // Real numbers may begin with another trunk prefix (+7 812…), and in rare cases with 0, so the length decides.
+    let is_prefix =
+        if trunk.starts_with('0') { fits(&shorter) || !fits(number) } else { fits(&shorter) && !fits(number) };
+    is_prefix.then_some(shorter)
+}
+
+fn by_rules(text: &str, notation: &Notation) -> Result<Read, Unread> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     // Names and codes such as *21 are left to the routing plan.
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {

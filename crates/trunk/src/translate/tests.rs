@@ -33,6 +33,21 @@ fn international_numbers_come_in_with_their_plus() {
 }
 
 #[test]
+fn a_trunk_prefix_after_the_country_code_is_dropped() {
+    for (dialled, number) in [
+        ("+44(0)9098790123", "+449098790123"),
+        ("004409098790123", "+449098790123"),
+        ("+44009098790123", "+449098790123"),
+        ("+360612345678", "+3612345678"),
+        ("+784951234567", "+74951234567"),
+        ("+78121234567", "+78121234567"),
+        ("+390612345678", "+390612345678"),
+    ] {
+        assert_eq!(anywhere(dialled).as_deref(), Ok(number), "{dialled}");
+    }
+}
+
+#[test]
 fn what_is_no_international_number_stays() {
     for dialled in ["112", "*21", "alice", "a.b-c", "02071230000", "+", "", "0", "1234567890123456", "+0123456"] {
         assert_eq!(anywhere(dialled).as_deref(), Ok(dialled));
