@@ -16,6 +16,7 @@ use crate::core::attempt::{Route, Signature, Try, trunk_of};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::setup::gate;
+use crate::transfer::passing;
 use model::Redirect;
 use routing::{Attempt, Origin, Refusal, Target};
 use sip::addr::NameAddr;
@@ -45,12 +46,32 @@ pub(crate) enum Followed {
     InCircles,
 }
 
-/// Inserts the attempts that a 3xx requests before the remaining ones.
+/// Follows a 3xx or leaves it to the caller. In that case a customer's targets are screened as for a passed REFER.
 pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
-    let policy = trunk_of(&attempt.plan.target).map_or(Redirect::Follow, |trunk| trunk.redirect);
+    let is_passed = trunk_of(&attempt.plan.target).is_some_and(|trunk| trunk.redirect != Redirect::Follow);
+    let is_customer = is_customer(env, &attempt.plan, attempt.urge.is_emergency);
+    let sender = Source::at(&attempt.plan.target);
+    // A carrier would place the new call in its own network, without a CDR of ours.
+    let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !passing::dials_through_us(&caller.source));
+    let is_metered = is_customer && is_for_carrier && passing::is_metered(env, &sender);
+    let followed = if is_passed && !is_metered { Followed::No } else { insert(core, env, attempt, message) };
+    if followed != Followed::No || !is_customer {
+        return followed;
+    }
+    let is_refused = |dialled: String| {
+        let refusal = passing::plan(env, &sender, &dialled).err();
+        is_metered || refusal.is_some_and(|refusal| refusal.is_forbidden() || (is_passed && is_for_carrier))
+    };
+    let contacts = message.values(Name::Contact).filter_map(NameAddr::parse);
+    let mut targets = contacts.filter_map(|contact| contact.parsed_uri()?.number());
+    if targets.any(is_refused) { Followed::Refused(FORBIDDEN) } else { Followed::No }
+}
+
+/// Inserts the attempts that a 3xx requests before the remaining ones.
+fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
     let seed = core.chance.next();
     let (Some(route), Some(caller)) = (core.route.as_mut(), core.caller.as_ref()) else { return Followed::No };
-    if policy != Redirect::Follow || route.redirects >= env.settings.max_redirects {
+    if route.redirects >= env.settings.max_redirects {
         return Followed::No;
     }
     let originator = route.transferor.as_ref().unwrap_or(&caller.source).clone();

@@ -56,11 +56,9 @@ fn judge(core: &Core, env: &Env<'_>, side: MediaSide, path: usize, message: &Mes
         return forbidden.map_or(Ok(Verdict::Pass(None)), |refusal| Err(refused(refusal)));
     }
     let (called, plan) = plan(env, &sender, &refer::read(message)?.number).map_err(refused)?;
-    let payer = env.view.account(&sender.account());
-    let is_metered = payer.is_some_and(|account| account.sell_deck.is_some() && account.is_limited());
     // To a carrier an extension or a user name would mean something else.
     let is_internal = !called.starts_with('+') && plan.attempts.iter().any(|attempt| attempt.plan.is_none());
-    if is_metered || is_internal {
+    if is_metered(env, &sender) || is_internal {
         return Ok(Verdict::Follow);
     }
     // Written in the carrier's format, so that it calls the number that was screened.
@@ -71,14 +69,19 @@ fn judge(core: &Core, env: &Env<'_>, side: MediaSide, path: usize, message: &Mes
 }
 
 /// The normalised target, and the plan that the sender would get by dialling it.
-fn plan(env: &Env<'_>, sender: &Source, number: &str) -> Result<(String, Plan), Refusal> {
+pub(crate) fn plan(env: &Env<'_>, sender: &Source, number: &str) -> Result<(String, Plan), Refusal> {
     let called = refer::called(env, sender, number).ok_or(Refusal::UnknownNumber)?;
     let plan = env.view.plan(&gate::query(env, numbers::origin(sender), &called, 0))?;
     Ok((called, plan))
 }
 
+/// Whether a party's calls count against a spending limit, so that no carrier may place them on its behalf.
+pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
+    env.view.account(&party.account()).is_some_and(|account| account.sell_deck.is_some() && account.is_limited())
+}
+
 /// Whether a party is a customer, whose outgoing calls come to this switch.
-fn dials_through_us(party: &Source) -> bool {
+pub(crate) fn dials_through_us(party: &Source) -> bool {
     party.trunk().is_none_or(|trunk| {
         trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())
             && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())

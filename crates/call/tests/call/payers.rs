@@ -116,6 +116,23 @@ fn a_forbidden_redirect_is_not_handed_to_the_caller() {
 }
 
 #[test]
+fn a_redirect_that_is_passed_to_a_carrier_is_screened_or_followed() {
+    let redirected = |limit: &str, number: &str| {
+        // The buy deck makes the caller a carrier.
+        let tables = tables("", "")
+            .replace("192.0.2.1:5060\"]", "192.0.2.1:5060\"], buy_deck = \"buy\"")
+            .replace("name = \"bravo\"\naccount", "name = \"bravo\"\nredirect = \"pass\"\naccount")
+            .replace("name = \"bravo\"\ncurrency", &format!("name = \"bravo\"\n{limit}\ncurrency"));
+        let mut world = world(&tables);
+        world.agents[BRAVO].script = redirect(number);
+        call(world, "3125550100")
+    };
+    assert_eq!(redirected("", "+14155550123").agents[0].seen.finals, [302]);
+    assert_eq!(redirected("", "+19765550100").agents[0].seen.finals, [403]);
+    assert_eq!(charged(&redirected("credit_limit = \"10\"", "+19005550100")), "bravo 3");
+}
+
+#[test]
 fn a_forbidden_redirect_of_a_carrier_fails_over_with_the_dialled_number() {
     let mut world = world(&tables("", ""));
     world.agents[CARRIER].script = redirect("+19765550100");
