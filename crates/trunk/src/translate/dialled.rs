@@ -150,8 +150,13 @@ pub(super) fn service_code(text: &str, notation: &Notation) -> Result<Read, Unre
             normalised.push_str(field);
             continue;
         }
-        let number = read(digits, notation)?.number;
-        if std::mem::replace(&mut has_number, true) || number.strip_prefix('+').and_then(marked).is_none() {
+        let Read { number, way } = read(digits, notation)?;
+        // After `*`, bare digits may be a second code and its number (`*82*6700…`) instead of a country code.
+        let is_ambiguous = way == Some(Dials::E164) && normalised.ends_with('*');
+        if is_ambiguous
+            || std::mem::replace(&mut has_number, true)
+            || number.strip_prefix('+').and_then(marked).is_none()
+        {
             return Err(Unread::ServiceCode);
         }
         normalised.extend([&number, &field[digits.len()..]]);

@@ -48,6 +48,14 @@ fn a_trunk_prefix_after_the_country_code_is_dropped() {
 }
 
 #[test]
+fn a_second_service_code_is_not_taken_for_a_country_code() {
+    let code = |text: &str| dialled::service_code(text, &Notation::default()).map(|read| read.number);
+    assert_eq!(code("*82*670025261234567"), Err(Unread::ServiceCode));
+    assert_eq!(code("*21*00442071230000#").as_deref(), Ok("*21*+442071230000#"));
+    assert_eq!(code("*67442071230000").as_deref(), Ok("*67+442071230000"));
+}
+
+#[test]
 fn what_is_no_international_number_stays() {
     for dialled in ["112", "*21", "alice", "a.b-c", "02071230000", "+", "", "0", "1234567890123456", "+0123456"] {
         assert_eq!(anywhere(dialled).as_deref(), Ok(dialled));
