@@ -128,3 +128,16 @@ fn what_an_earlier_release_adds_later_is_taken_over_as_well() {
     let both = finish(dir.path()).len();
     assert_eq!(both, rows + finish(another.path()).len());
 }
+
+/// The node was killed with two finished calls that were not yet exported, and one active call.
+#[test]
+fn cdr_log_of_format_version_2_opens_with_its_prices() {
+    let dir = left_by("28cfe83");
+    finish(dir.path());
+    let mut rows: Vec<_> =
+        all(dir.path()).iter().map(|row| format!("{} {}", row["reason"], row["sell_amount"])).collect();
+    rows.sort();
+    let amount = &all(dir.path())[0]["sell_amount"];
+    assert_eq!(amount.parse::<f64>(), Ok(0.06), "one minute at 0.06");
+    assert_eq!(rows, ["bye", "bye", "process_died"].map(|reason| format!("{reason} {amount}")));
+}
