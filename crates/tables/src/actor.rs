@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// Interval of Raft maintenance and of freeing unused old views.
 const TICK: Duration = Duration::from_secs(1);
-/// Proposals that are planned together at most.
+/// Maximum proposals planned in one batch.
 const BATCH: usize = 512;
 
 /// The service: opened once, spawned by a supervisor, spawned again after a failure.

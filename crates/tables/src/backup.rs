@@ -18,7 +18,7 @@ use std::fmt::Write as _;
 
 /// The newest supported format, with ledger lines after the header. Written only when such lines are needed.
 const FORMAT: u32 = 2;
-/// The format with all of the ledger in the head.
+/// The format with the whole ledger in the header.
 const SHORT: u32 = 1;
 /// Maximum line length: a row plus its tag.
 const LINE_MAX: usize = limits::ROW + (1 << 20);
@@ -38,14 +38,14 @@ pub struct Head {
     pub cluster: String,
     /// The revision that was backed up.
     pub revision: Revision,
-    /// When it was made, RFC 3339.
+    /// Creation time, in RFC 3339 format.
     pub made: String,
     /// The ledger at that time. In the file, only its first part.
     #[serde(default, skip_serializing_if = "Statement::is_empty")]
     pub ledger: Statement,
 }
 
-/// The ledger as a backup keeps it: enough to have the same balances and references in another cluster.
+/// The ledger as stored in a backup: enough to restore balances and payment references in another cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Statement {
     /// Each account with its balance.
@@ -155,11 +155,11 @@ fn hex(bytes: &[u8]) -> String {
 /// The contents of a complete backup.
 #[derive(Debug)]
 pub struct Backup {
-    /// Its first line.
+    /// The header line.
     pub head: Head,
     /// Its rows, not checked for consistency.
     pub tables: Tables,
-    /// How many there are.
+    /// The row count.
     pub rows: u64,
 }
 

@@ -24,7 +24,7 @@ const LONGEST: Duration = Duration::from_secs(300);
 const QUESTION: Duration = Duration::from_secs(4);
 /// How long the requester is kept waiting while its request is parsed.
 const READING: Duration = Duration::from_secs(2);
-/// Between two tries.
+/// Delay between retries.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// A request in progress.
@@ -62,7 +62,7 @@ pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>
                     hope = (Instant::now() + PATIENCE).min(began + LONGEST);
                     error
                 }
-                // Another node may lead, or this one a moment later.
+                // Retry: another node may be the leader, or this one may soon be.
                 Err(error @ Error::NoQuorum(_)) => error,
                 Err(error) => return Err(error),
             };
@@ -70,7 +70,7 @@ pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>
                 return Err(error);
             }
             let mut leadership = shared.core.leadership.subscribe();
-            // A new leader may be known at once; else it is tried again soon.
+            // Retry as soon as the leader changes, or after the pause.
             let _ = tokio::time::timeout(PAUSE, leadership.changed()).await;
         }
     })

@@ -4,7 +4,7 @@ use crate::history::Revision;
 use model::Row;
 use std::collections::VecDeque;
 
-/// How many states of the past can be compared with those of other nodes.
+/// Number of past states kept for comparison with other nodes.
 const KEPT: usize = 1024;
 
 /// A summary of a node's tables after a log entry. Nodes that differ after the same entry have diverged.
@@ -12,7 +12,7 @@ const KEPT: usize = 1024;
 pub struct Content {
     /// The last applied entry.
     pub entry: u64,
-    /// Their revision.
+    /// The tables' revision.
     pub revision: Revision,
     /// [`placement::Cluster::version`] of the cluster state.
     pub cluster: u64,

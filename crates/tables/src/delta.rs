@@ -11,9 +11,9 @@ pub(crate) type Take<'t> = &'t mut dyn FnMut(&Step) -> Result<(), Error>;
 /// The steps between two states. The head of a plan or deck comes before its routes or rates; otherwise no step depends
 /// on another.
 pub(crate) trait Difference {
-    /// To the later state.
+    /// Emits the steps from the earlier state to the later one.
     fn there(&self, take: Take<'_>) -> Result<(), Error>;
-    /// To the earlier one.
+    /// Emits the steps from the later state to the earlier one.
     fn back(&self, take: Take<'_>) -> Result<(), Error>;
 }
 
@@ -120,7 +120,7 @@ impl Counts {
     }
 }
 
-/// Makes the change in the tables, unchecked.
+/// Applies a change without validation and returns the diff.
 pub(crate) fn make(tables: &mut Tables, change: &Change) -> Delta {
     let keys = touched(tables, change);
     // Boxed, since for a million new rows all of these are `None`.
@@ -198,7 +198,7 @@ fn without_bodies(steps: &mut Vec<Step>) {
     }
 }
 
-/// The plan of a route and the deck of a rate.
+/// The parent key: a route's plan or a rate's deck.
 pub(crate) fn owner(key: &RowKey) -> Option<RowKey> {
     if let RowKey::Route { plan, .. } = key {
         Some(RowKey::Plan(plan.clone()))

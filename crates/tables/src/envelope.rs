@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
-/// Bytes of one message.
+/// Maximum bytes per message.
 const PART: usize = 768 << 10;
 /// Maximum requests in reassembly. A new one evicts the oldest.
 const OPEN: usize = 4;
@@ -21,7 +21,7 @@ const PARTS: u32 = 512;
 pub(crate) enum Envelope {
     /// A complete request.
     Whole { id: RequestId, ask: Box<Ask> },
-    /// A part of a long one.
+    /// One part of a long request.
     Part { id: RequestId, number: u32, of: u32 },
     /// Polls the status of an earlier request.
     Again { id: RequestId },

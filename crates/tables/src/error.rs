@@ -35,7 +35,7 @@ pub enum Error {
         dir: PathBuf,
         /// Its format.
         found: u32,
-        /// The newest format that is known here.
+        /// The newest format that this version supports.
         known: u32,
     },
     /// The stored data is corrupt. No repair is attempted.
@@ -68,15 +68,15 @@ pub enum Error {
         /// The I/O error.
         source: Arc<std::io::Error>,
     },
-    /// The tables would not be valid: every reason, with file and line where one is known.
+    /// The change would make the tables invalid. Lists every error, with file and line if known.
     #[error("{}", lines(.0))]
     Refused(Vec<model::Error>),
-    /// The tables have moved on since the proposal was made.
+    /// The tables have changed since the revision that the proposal expected.
     #[error("the tables are at revision {found}, not {expected}; review the diff again")]
     Moved {
         /// The revision that the proposal was made for.
         expected: Revision,
-        /// The revision now.
+        /// The current revision.
         found: Revision,
     },
     /// The document was exported from older tables and would revert later changes. One line per row.
@@ -87,22 +87,22 @@ pub enum Error {
     #[error("revision {revision} cannot be undone on its own: {why}")]
     #[serde(skip)]
     Entangled {
-        /// Which one.
+        /// The revision to undo.
         revision: Revision,
         /// The conflict, possibly in several lines.
         why: String,
     },
-    /// There is no such revision, or it is too old to be returned to.
+    /// The revision does not exist, or is too old to roll back to.
     #[error("there is no revision {asked}; those from {oldest} to {newest} are kept")]
     NoRevision {
         /// The requested revision.
         asked: Revision,
-        /// The oldest that can be returned to.
+        /// The oldest revision available for rollback.
         oldest: Revision,
-        /// The current one.
+        /// The current revision.
         newest: Revision,
     },
-    /// Too many proposals wait already.
+    /// The proposal queue is full.
     #[error("too many changes are waiting; try again")]
     Busy,
     /// A disk write failed. The change may still appear once the disk recovers.
@@ -138,7 +138,7 @@ pub enum Error {
     Message {
         /// The sender.
         from: u64,
-        /// What is wrong.
+        /// The decoding error.
         what: String,
     },
     /// A change's author or comment exceeds the history's limit.
@@ -163,7 +163,7 @@ pub enum Error {
     #[error("this node's tables have diverged from the cluster's: {0}")]
     #[serde(skip)]
     Astray(String),
-    /// The tables here lag behind those of the cluster.
+    /// This node's tables lag behind the cluster's.
     #[error("this node's tables are behind the cluster's; it resumes when they have caught up")]
     #[serde(skip)]
     Behind,

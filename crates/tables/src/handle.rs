@@ -27,7 +27,7 @@ use tokio::sync::OwnedSemaphorePermit;
 /// Timeout for this node to catch up with a revision that the leader has.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// Reads the published view, and asks for changes. Cheap to clone.
+/// A handle for reading the published view and proposing changes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(crate) shared: Arc<Shared>,
@@ -67,10 +67,10 @@ impl Handle {
         Tables::open_apart(options, transport).await.map(|(_, handle)| handle)
     }
 
-    /// Starts the actor that takes proposals, under its supervisor; again after it has failed.
+    /// Starts the proposal actor under `supervisor`, or restarts it after a failure.
     ///
     /// # Errors
-    /// [`Error::Stopped`]: the supervisor is going down.
+    /// [`Error::Stopped`] if the supervisor is shutting down.
     pub fn spawn(&self, supervisor: ActorCell) -> BoxFuture<'_, Result<ActorCell, Error>> {
         Box::pin(async move {
             let service = Tables::new(self.shared.clone());
@@ -104,24 +104,24 @@ impl Handle {
         self.load().revision
     }
 
-    /// The revisions that are kept, the oldest first.
+    /// The retained revisions, oldest first.
     #[must_use]
     pub fn history(&self) -> Vec<RevisionInfo> {
         self.shared.core.replica.publisher.history()
     }
 
-    /// The current tables as TOML. Takes a second for a million rows: not for the path of calls.
+    /// The current tables as TOML. Takes a second for a million rows, so keep it off the call path.
     #[must_use]
     pub fn export(&self) -> String {
         self.view().tables().to_toml()
     }
 
-    /// Makes a change as one revision, from any node. When this returns the change is durable on a quorum and
-    /// [`Handle::view`] shows it. A change that changes nothing makes no revision.
+    /// Commits a change as one revision, from any node. On return, the change is durable on a quorum and
+    /// [`Handle::view`] reflects it. A no-op change creates no revision.
     ///
     /// # Errors
     /// [`Error::Refused`] with every reason, [`Error::Moved`], [`Error::Busy`]: nothing has changed. [`Error::Write`],
-    /// [`Error::NoQuorum`]: it is not known to have been made; it may yet be, once.
+    /// [`Error::NoQuorum`]: the outcome is unknown; the change may still be applied, at most once.
     pub async fn propose(&self, proposal: Proposal) -> Result<Revision, Error> {
         let Proposal { change, by, expect } = proposal;
         may_write(&self.cluster(), &change.put, None)?;

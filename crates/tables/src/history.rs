@@ -3,10 +3,10 @@
 use clock::Wall;
 use serde::{Deserialize, Serialize};
 
-/// A state of the tables, counted from 0, which is empty. Every change makes the next one.
+/// A revision number. Revision 0 is the empty tables, and every change increments it.
 pub type Revision = u64;
 
-/// One revision: when, by whom, why, how much.
+/// A revision's metadata: time, author, comment and row counts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RevisionInfo {
     /// Its number.
@@ -17,13 +17,13 @@ pub struct RevisionInfo {
     pub who: String,
     /// The reason, if given.
     pub comment: String,
-    /// Rows that were not there before.
+    /// Number of rows added.
     pub added: u64,
-    /// Rows that were there with other content.
+    /// Number of rows modified.
     pub changed: u64,
-    /// Rows that are gone.
+    /// Number of rows deleted.
     pub deleted: u64,
-    /// The revision that this one returned to.
+    /// The target revision, if this one is a rollback.
     pub rollback_to: Option<Revision>,
     /// [`Content::digest`](crate::Content::digest) at this revision, computed by each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -16,7 +16,7 @@ pub struct Import {
     pub replace: Vec<RowKey>,
     /// Author and comment.
     pub by: Signature,
-    /// Refuse with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision when it is committed.
+    /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision at commit time.
     pub expect: Option<Revision>,
 }
 

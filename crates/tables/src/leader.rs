@@ -147,7 +147,7 @@ async fn stage(running: &Running, import: RequestId, piece: u32, body: Bytes) ->
     running.write(Command::Stage { import, piece, length, body }).await.map(|(index, _)| index)
 }
 
-/// Makes the revisions of a batch, and answers each.
+/// Commits the revisions of a batch and replies to each request.
 pub(crate) async fn run(shared: &Shared, mut batch: VecDeque<Queued>) {
     let mut plans = 0;
     while !batch.is_empty() {
@@ -198,7 +198,7 @@ async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Pl
     for planned in planned {
         let Planned::Revision(revision) = planned else { continue };
         if revision.is_apart {
-            // It is the only one of its plan.
+            // A staged revision is the only one in its plan.
             return commit_staged(shared, running, base, revision).await.map(Some);
         }
         let change = std::mem::take(&mut revision.rows);
@@ -228,7 +228,7 @@ async fn commit_staged(
     if written.is_err() && revision.staged.is_none() {
         // Chunks staged by a client are committed on the next attempt or discarded by that client.
         shared.abandon(import);
-        // If this fails, it is tried again.
+        // A failed discard is retried later.
         let _ = running.write(Command::Discard { import }).await;
     }
     written.map(|(index, _)| index)

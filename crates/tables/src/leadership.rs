@@ -19,7 +19,7 @@ pub struct Leadership {
     pub committed: u64,
     /// The last entry applied to this node's tables.
     pub applied: u64,
-    /// On the leader: for each other node the last entry that it is known to have.
+    /// On the leader, each other node's match index.
     pub matched: Vec<(NodeId, Option<u64>)>,
 }
 

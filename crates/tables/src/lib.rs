@@ -57,12 +57,12 @@ pub use transport::{Alone, Answering, RaftCall, Transport, Unreachable};
 use placement::{Liveness, Member, PROTOCOL};
 use std::path::PathBuf;
 
-/// Where everything is kept.
+/// The storage backend.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Storage {
     /// In RocksDB, in this dedicated directory, which is created if needed.
     Disk(PathBuf),
-    /// In memory, without a thread of its own, and gone with the node: for tests.
+    /// In memory, with no background thread, and lost when the node stops: for tests.
     Memory,
     /// In memory, but surviving a node restart: for crash simulations.
     MemoryStore(MemoryStore),
@@ -75,15 +75,14 @@ impl Storage {
     }
 }
 
-/// Where the tables live and how much of the past they keep.
+/// Storage and history settings for the tables.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Where everything is kept.
+    /// The storage backend.
     pub storage: Storage,
-    /// How many revisions can be listed and returned to; the oldest go. At least 1. The same on every node of a
-    /// cluster.
+    /// Number of revisions retained for history and rollback. At least 1, and the same on every node of a cluster.
     pub revisions_kept: usize,
-    /// How many proposals may wait; one more is refused as [`Error::Busy`]. At least 1.
+    /// Proposal queue capacity; further proposals fail with [`Error::Busy`]. At least 1.
     pub queue: usize,
     /// Set for a standalone node, which creates a single-node cluster as this member. With `None`, the caller must call
     /// [`Handle::found`], [`Handle::start`] or [`Handle::join_as`].
@@ -99,14 +98,14 @@ impl Options {
         Self { alone: Some(member("node", "here", "")), ..Self::meshed(Storage::Disk(dir.into())) }
     }
 
-    /// A node that a mesh connects with others, with the usual limits.
+    /// A cluster node, with the default limits.
     #[must_use]
     pub const fn meshed(storage: Storage) -> Self {
         Self { storage, revisions_kept: 1000, queue: 64, alone: None, seed: None }
     }
 }
 
-/// A member with the least that it needs: its name, its site, and host and port of its gRPC.
+/// A minimal member record: name, site, and gRPC `host:port`.
 #[must_use]
 pub fn member(name: &str, site: &str, mesh: &str) -> Member {
     Member {

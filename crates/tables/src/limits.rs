@@ -19,7 +19,7 @@ pub(crate) const ENTRY: usize = 3 << 20;
 /// Number of items above which a ledger change's size is measured. Each item is under 8 KB.
 const PARTS: usize = ENTRY >> 13;
 
-/// Refuses rows that are too long, with file and line where the document wrote them.
+/// Rejects oversized rows, with their file and line in the document.
 pub(crate) fn check_rows<'r>(
     rows: impl IntoIterator<Item = &'r Row>,
     document: Option<&Document>,
@@ -48,7 +48,7 @@ pub(crate) fn check_signature(by: &Signature) -> Result<(), Error> {
     Ok(())
 }
 
-/// Refuses a change of the ledger that no message between nodes can carry.
+/// Rejects a ledger change too large for an inter-node message.
 pub(crate) fn check_ledger(change: &Change) -> Result<(), Error> {
     let parts = match change {
         Change::Enter(entries) => entries.len(),
@@ -80,14 +80,14 @@ pub(crate) fn portions<T: Serialize>(items: Vec<T>, most: usize) -> Vec<Vec<T>> 
     portions
 }
 
-/// A row that would have to be cut into parts, which members of an older release cannot read.
+/// The error for a row that needs a split chunk, which members of an older release cannot read.
 pub(crate) fn too_long_for_older(key: RowKey, bytes: usize) -> Error {
     let what = format!("it is {} MB when encoded, which nodes of an older release cannot accept", bytes >> 20);
     let mend = "upgrade all nodes first, or write it as several rows".to_owned();
     Error::Refused(vec![model::Error::Row { key, what, mend }])
 }
 
-/// How many values its lists have.
+/// The total number of values in a row's lists.
 fn values(row: &Row) -> usize {
     match row {
         Row::Screen(row) => {

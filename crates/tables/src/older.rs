@@ -3,7 +3,7 @@
 use crate::Error;
 use placement::Cluster;
 
-/// Members from this protocol on keep the ledger.
+/// The first protocol version that supports the ledger.
 const LEDGER: u32 = 6;
 
 /// Fails while any member would permanently miss a ledger change.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A successful result. Other releases depend on the variant names.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
-    /// The revision after it, and the difference as lines if it is of interest.
+    /// The resulting revision, with diff lines where needed.
     Revision(Applied),
     Cluster(ClusterOutcome),
     Nothing,

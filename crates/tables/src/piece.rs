@@ -35,7 +35,7 @@ const _: () = assert!(limits::ROW < LONGEST, "a row fits into a piece");
 /// The first byte of each part of a split chunk: more follow, or this is the last.
 const MORE: u8 = 2;
 const LAST: u8 = 3;
-/// Bytes of a part.
+/// Maximum bytes per part.
 const PART: usize = 384 << 10;
 
 /// The chunk encoding.
@@ -262,7 +262,7 @@ impl Joiner {
         read(&std::mem::take(&mut self.0)).map(|json| Some(Cow::Owned(json.into_owned())))
     }
 
-    /// Whether nothing is left over.
+    /// Whether no incomplete chunk is pending.
     pub(crate) const fn is_done(&self) -> bool {
         self.0.is_empty()
     }

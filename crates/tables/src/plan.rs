@@ -28,7 +28,7 @@ const LINES_BYTES: usize = 1 << 20;
 /// The planned result of one proposal.
 #[derive(Debug)]
 pub(crate) enum Planned {
-    /// Nothing is written for it.
+    /// The proposal is answered without a log entry.
     Answered(Answer),
     Revision(Box<NewRevision>),
 }
@@ -58,18 +58,18 @@ impl Planned {
     }
 }
 
-/// The plan of the first proposals of a queue.
+/// The plan for the proposals at the front of the queue.
 #[derive(Debug)]
 pub(crate) struct Plan {
     /// The revision on which the plan is based.
     pub(crate) base: Revision,
     /// The last entry applied to that revision's tables.
     pub(crate) applied: u64,
-    /// One for each of the first proposals; the others are for the next plan.
+    /// One result per planned proposal, in order. The remaining proposals go into the next plan.
     pub(crate) planned: Vec<Planned>,
 }
 
-/// The tables as they would be after what is planned so far.
+/// The tables with the proposals planned so far applied.
 struct Draft<'r> {
     replica: &'r Replica,
     tables: Tables,
@@ -78,7 +78,7 @@ struct Draft<'r> {
     withheld: Withheld,
 }
 
-/// Plans as many of the proposals as go into one entry.
+/// Plans as many proposals as fit in one entry.
 pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<Plan, Error> {
     let (mut draft, applied, known) = {
         let state = replica.state();
@@ -105,7 +105,7 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<
                 rows += size(&revision.rows);
                 bytes += limits::length(&revision.rows);
             }
-            // Planned again, as the first of the next entry.
+            // Leave this proposal to be replanned as the first of the next entry.
             if !planned.is_empty() && (revision.is_apart || rows > LARGE || bytes > LARGE_BYTES) {
                 break;
             }
@@ -189,7 +189,7 @@ impl Draft<'_> {
         Ok(Planned::Revision(Box::new(NewRevision { id, info, staged: None, rows, is_apart, lines })))
     }
 
-    /// Makes the change in the draft if the tables are valid with it.
+    /// Applies a change to the draft if the result is valid.
     fn checked(&mut self, change: &Change) -> Result<Delta, Error> {
         limits::check_rows(&change.put, None)?;
         let delta = delta::make(&mut self.tables, change);
@@ -258,8 +258,7 @@ pub(crate) fn change_of(before: &Tables, document: &Document, prune: bool) -> Re
     Ok(change)
 }
 
-/// Adds to the change of a merge the routes and rates that the document no longer lists in plans and decks that it
-/// lists.
+/// Extends a merge to delete the routes and rates that the document omits from the plans and decks it lists.
 fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Change) -> Result<(), Error> {
     let mut listed = BTreeMap::<RowKey, BTreeSet<RowKey>>::new();
     for key in document.rows().map(Row::key) {

@@ -17,9 +17,9 @@ use std::cell::Cell;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
-/// The nice value of such work (setpriority(2)); anything else has 0, or what the process was started with.
+/// The nice value for background work (setpriority(2)). Other threads have 0, or the process's initial value.
 const NICE: i32 = 10;
-/// The slice of such work in nanoseconds: longer than the usual one, which is 2.8 ms at most.
+/// The time slice for background work, in nanoseconds. The default is at most 2.8 ms.
 const SLICE: u64 = 3_000_000;
 /// Selects the default slice.
 const USUAL: u64 = 0;
@@ -116,7 +116,7 @@ fn set_both(thread: libc::pid_t, nice: i32, slice: u64) -> bool {
     attributes.sched_flags = libc::SCHED_FLAG_KEEP_POLICY as u64;
     attributes.sched_nice = nice;
     attributes.sched_runtime = slice;
-    // SAFETY: the kernel reads as much of the attributes as their size says.
+    // SAFETY: the kernel reads only `attributes.size` bytes, which is the size of the struct.
     unsafe { libc::syscall(libc::SYS_sched_setattr, thread, &raw const attributes, 0) == 0 }
 }
 

@@ -20,7 +20,7 @@ pub struct Proposal {
     pub change: Change,
     /// Author and comment.
     pub by: Signature,
-    /// Refuse with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
+    /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
     pub expect: Option<Revision>,
 }
 
@@ -36,14 +36,14 @@ pub struct Apply {
     pub dry_run: bool,
     /// Author and comment.
     pub by: Signature,
-    /// Refuse with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
+    /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
     pub expect: Option<Revision>,
     /// Digests of the tables from which the document was exported. Reverting later changes fails with
     /// [`Error::Overtaken`](crate::Error::Overtaken).
     pub since: Vec<u64>,
 }
 
-/// What an apply or a rollback did, or would do.
+/// The result of an apply or rollback, or of its dry run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Applied {
     /// The resulting revision; the current one if nothing changed or in a dry run.

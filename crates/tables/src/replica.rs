@@ -156,21 +156,21 @@ impl Replica {
         self.whole.swap(is_whole, Ordering::SeqCst)
     }
 
-    /// The state itself: only for threads that may block.
+    /// Locks the state. Only for threads that may block.
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock()
     }
 
-    /// What a revision of the past changed, as lines.
+    /// The diff of a past revision, as lines.
     pub(crate) fn show(&self, revision: Revision) -> Result<Vec<String>, Error> {
         let (before, change) = self.change(revision)?;
         Ok(change.lines(&before))
     }
 
-    /// A revision of the past, and the tables that it changed.
+    /// The tables before a past revision, and that revision's change.
     pub(crate) fn change(&self, revision: Revision) -> Result<(Tables, Change), Error> {
         let now = self.publisher.view();
-        // The first state has no change that led to it.
+        // Revision 0 has no change.
         let Some(previous) = revision.checked_sub(1) else { return Ok(Default::default()) };
         let before = self.tables_at(now.tables(), now.revision, previous)?;
         self.known(revision, now.revision)?;
@@ -180,7 +180,7 @@ impl Replica {
     /// The change that undoes a revision.
     pub(crate) fn inverse(&self, revision: Revision, newest: Revision) -> Result<Change, Error> {
         self.known(revision, newest)?;
-        // The first state has no change that led to it.
+        // Revision 0 has no change.
         let Some(previous) = revision.checked_sub(1) else { return Ok(Change::default()) };
         self.known(previous, newest)?;
         store::inverse(&self.engine, revision)
@@ -196,7 +196,7 @@ impl Replica {
         Ok(tables)
     }
 
-    /// The oldest state that can be returned to is the one before the oldest change that is kept.
+    /// Checks that a revision is available. The oldest is the one before the oldest retained change.
     fn known(&self, asked: Revision, newest: Revision) -> Result<(), Error> {
         let oldest = self.publisher.oldest().map_or(newest, |oldest| oldest.saturating_sub(1));
         if (oldest..=newest).contains(&asked) { Ok(()) } else { Err(Error::NoRevision { asked, oldest, newest }) }

@@ -23,10 +23,10 @@ use tokio::time::Instant;
 
 /// How long after an import is abandoned a chunk may still arrive.
 const LATE: Duration = Duration::from_secs(60);
-/// Proposals of other nodes that may wait here.
+/// Queue capacity for proposals forwarded by other nodes.
 const FORWARDED: usize = 1024;
 
-/// What the service and its handles share.
+/// State shared by the service and its handles.
 pub(crate) struct Shared {
     pub(crate) core: Core,
     pub(crate) running: ArcSwapOption<Running>,
@@ -67,7 +67,7 @@ pub struct Message(pub(crate) Request);
 pub(crate) enum Request {
     /// A proposal for the queue.
     Submit(Queued),
-    /// The batch that was under way has ended.
+    /// The running batch has finished.
     Ended,
     /// Start Raft with the directory's current identity.
     Run(oneshot::Sender<Result<(), Error>>),
@@ -143,7 +143,7 @@ impl Shared {
         abandoned.keys().filter(|import| open.contains(import)).copied().collect()
     }
 
-    /// Makes Raft run again if it has stopped by itself, as after a write that failed.
+    /// Restarts Raft if it has stopped on its own, such as after a failed write.
     pub(crate) async fn revive(&self) -> Result<(), Error> {
         if self.running.load().as_ref().is_some_and(|running| running.failed().is_none()) {
             return Ok(());
@@ -172,7 +172,7 @@ impl Shared {
         }
         let replica = &self.core.replica;
         let again = Arc::clone(replica);
-        // RocksDB takes no write after a failed one.
+        // After a failed write, RocksDB rejects all writes until reopened.
         blocking(replica, move || {
             if again.engine.is_failed() {
                 again.engine.reopen()?;

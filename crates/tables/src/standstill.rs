@@ -10,11 +10,11 @@ const LONG: Duration = Duration::from_secs(5);
 /// Interval between repeated log messages.
 const AGAIN: Duration = Duration::from_secs(60);
 
-/// What was last seen of the log.
+/// The stall detector's last observation of the log.
 #[derive(Debug, Default)]
 pub(crate) struct Standstill {
     committed: u64,
-    /// Since when something has waited to be committed.
+    /// Since when uncommitted entries have been waiting.
     since: Option<Instant>,
     told: Option<Instant>,
 }

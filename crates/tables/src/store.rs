@@ -27,14 +27,14 @@ use serde::{Deserialize, Serialize};
 
 /// The storage format that this version writes. Incremented when older versions could no longer read it.
 const FORMAT: u32 = 2;
-/// The key of the format's number, in decimal digits: the one thing that every version reads.
+/// The key of the format number, in decimal digits. Every version can read it.
 const FORMAT_KEY: &[u8] = b"format";
 /// The key of the [`Head`].
 pub(crate) const HEAD_KEY: &[u8] = b"head";
 /// The key of the revision whose rows are being written, if they are too many for one batch.
 const PENDING_KEY: &[u8] = b"pending";
 
-/// What is written with every revision.
+/// The head record, written with every revision.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub(crate) revision: Revision,
@@ -71,7 +71,7 @@ fn put_head(batch: &mut Batch, info: &RevisionInfo, rows: u64, sum: Sum) -> Resu
     Ok(())
 }
 
-/// Forgets the revisions from `first` to before `oldest`.
+/// Deletes the history of revisions `first..oldest`.
 pub(crate) fn forget_revisions(batch: &mut Batch, first: Revision, oldest: Revision) {
     batch.delete_range(Family::History, first.to_be_bytes(), oldest.to_be_bytes());
     batch.delete_range(Family::Changes, first.to_be_bytes(), oldest.to_be_bytes());
@@ -119,7 +119,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
     batch.delete_range(Family::Rows, first, end);
 }
 
-/// JSON, so that a later version reads what an earlier one wrote.
+/// Encodes a value as JSON, so that later versions can read it.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
     serde_json::to_vec(value).map_err(|error| Error::Fault(format!("a value cannot be written: {error}")))
 }

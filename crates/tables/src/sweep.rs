@@ -21,7 +21,7 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
-    /// Looks at the imports.
+    /// Discards abandoned imports and, on the leader, stalled ones.
     pub(crate) fn sweep(&mut self, shared: &Arc<Shared>) {
         let open = shared.core.replica.summary().imports;
         self.discard_abandoned(shared, &open.iter().map(|(import, _)| *import).collect::<Vec<_>>());

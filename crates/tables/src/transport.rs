@@ -5,7 +5,7 @@ use placement::NodeId;
 use std::pin::Pin;
 use std::time::Duration;
 
-/// Which exchange a body belongs to. The number is its code between nodes and never changes its meaning.
+/// The RPC type. The discriminant is its wire code and must never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 #[repr(u8)]
 pub enum RaftCall {
@@ -22,13 +22,13 @@ pub enum RaftCall {
 }
 
 impl RaftCall {
-    /// Its code between nodes.
+    /// The wire code.
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8
     }
 
-    /// The call of a code. Nothing for one that this version does not know.
+    /// The RPC type for a wire code; `None` if this version does not know it.
     #[must_use]
     pub const fn of_code(code: u8) -> Option<Self> {
         match code {

@@ -162,7 +162,7 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
     held.into_iter().chain(free).take(MEASURED).flat_map(sample).collect()
 }
 
-/// For a gauge: it may round.
+/// Converts to currency units for a gauge, possibly with rounding.
 pub(crate) fn units(money: Money) -> f64 {
     money.0 as f64 / 1_000_000.0
 }

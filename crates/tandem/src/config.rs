@@ -71,7 +71,7 @@ pub(crate) struct Config {
 pub(crate) struct Problem {
     /// The file.
     pub path: PathBuf,
-    /// The line, if one is to blame.
+    /// The line number, if the error has one.
     pub line: Option<usize>,
     /// The error and a hint.
     pub what: String,

@@ -32,7 +32,7 @@ pub(crate) struct Arguments {
 /// The site that is killed.
 const VICTIM: usize = 1;
 
-/// How often the view is drawn.
+/// The redraw interval.
 const FRAME: Duration = Duration::from_millis(500);
 
 /// Runs the demo. Exits with 0 only if the sites formed one cluster and every call had its expected outcome, clean

@@ -20,7 +20,7 @@ pub(crate) fn raise_open_files() -> u64 {
 /// Exits immediately. With exit(3), RocksDB would wait for its threads, forever if one still has a store open. The
 /// stored data is crash-safe.
 pub(crate) fn leave(code: u8) -> ! {
-    // SAFETY: it takes no pointer, and nothing of this process runs after it.
+    // SAFETY: `_exit` takes no pointer, and no code of this process runs after it.
     unsafe { libc::_exit(code.into()) }
 }
 

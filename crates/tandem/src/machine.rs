@@ -13,7 +13,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Knows of no certificate yet.
+    /// Creates the source with no certificates recorded.
     pub(crate) fn new(data_dir: &Path) -> Self {
         Self { data_dir: data_dir.to_owned(), certificates: Mutex::default() }
     }

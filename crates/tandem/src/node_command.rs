@@ -97,7 +97,7 @@ fn check(path: &Path, config: &Config, warnings: &[String]) -> anyhow::Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// Whether this machine has an address now.
+/// Whether the address is currently assigned to this machine.
 fn is_here(ip: IpAddr) -> bool {
     let bound = UdpSocket::bind((ip, 0));
     !bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
@@ -166,7 +166,7 @@ fn options(config: &Config) -> anyhow::Result<switch::Options> {
     })
 }
 
-/// Reads the certificates.
+/// Builds the SIP transport options, loading the certificates.
 fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, transport::Error> {
     let (sip, tls) = (&config.sip, config.sip.tls.table());
     let files = |tls: &crate::config::SipTls| transport::tls::Files {
@@ -190,7 +190,7 @@ fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, tr
     })
 }
 
-/// Reads the certificates.
+/// Builds the mesh options, loading the certificates.
 fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, mesh::Error> {
     let read = |tls: &crate::config::ClusterTls| {
         let files = mesh::Files { ca: tls.ca.clone(), cert: tls.cert.clone(), key: tls.key.clone() };

@@ -36,7 +36,7 @@ pub(crate) struct Renewal {
 
 /// A set of related certificate files, and the function that reloads them.
 struct Certificates {
-    /// Those that hold certificates first, the key last.
+    /// Certificate files first, the key file last.
     files: Vec<PathBuf>,
     /// Peers' CA files, loaded with them. Their expiry is not reported: bundles always contain expired CAs, which the
     /// operator cannot renew.
@@ -53,7 +53,7 @@ struct Certificates {
 type Marks = Vec<Option<(i64, i64, u64, u64)>>;
 
 impl Certificates {
-    /// Those that the node has just read.
+    /// Tracks files that the node has just loaded.
     fn new(
         files: Vec<PathBuf>,
         partners: Vec<PathBuf>,
@@ -96,10 +96,10 @@ fn marks<'p>(files: impl Iterator<Item = &'p PathBuf>) -> Marks {
 }
 
 impl Renewal {
-    /// For a node that is about to start with this file.
+    /// Creates the reloader for a node that is about to start with this file.
     ///
     /// # Errors
-    /// The file has gone since it was checked.
+    /// The file has disappeared since it was validated.
     pub(crate) fn new(
         path: &Path,
         config: &Config,
@@ -139,7 +139,7 @@ impl Renewal {
         Arc::clone(&self.drain_seconds)
     }
 
-    /// Goes on for as long as the node runs.
+    /// Runs the reload loop for the lifetime of the node.
     pub(crate) async fn run(mut self, Hangup { mut signal, had_terminal }: Hangup) {
         let mut looks = tokio::time::interval(LOOK);
         loop {

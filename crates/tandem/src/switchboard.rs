@@ -83,7 +83,7 @@ impl Board {
         Ok(Heard { told, missing })
     }
 
-    /// Pages of this node alone.
+    /// Collects pages from this node only.
     async fn own<T>(
         &self,
         limit: usize,

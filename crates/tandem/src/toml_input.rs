@@ -6,13 +6,13 @@ use sheets::End;
 use std::io::Read as _;
 use std::path::Path;
 
-/// Bytes that are read at a time.
+/// Read buffer size in bytes.
 const PIECE: usize = 64 << 10;
 
-/// The text of a file of at most so many bytes.
+/// Reads the text of a file of at most `most` bytes.
 ///
 /// # Errors
-/// Why it cannot be read, and what to do.
+/// A message that explains why the file cannot be read, with a hint.
 pub(crate) fn text(path: &Path, most: u64) -> Result<String, String> {
     let mut text = String::new();
     each(path, most, |piece| {

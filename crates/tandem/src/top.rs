@@ -110,7 +110,7 @@ fn key(pressed: KeyEvent) -> Option<Key> {
     }
 }
 
-/// One frame as lines, as high as it has to be.
+/// Renders one frame as text lines, tall enough to show everything.
 fn frame(view: &View, columns: u16) -> Vec<String> {
     let area = Rect::new(0, 0, columns, draw::height(view));
     let mut buffer = Buffer::empty(area);

@@ -97,7 +97,7 @@ fn watch(limit: Duration, end: impl FnOnce() + Send + 'static) -> std::io::Resul
     Ok(())
 }
 
-/// What each thread does: its name, its state and where in the kernel it waits (`man 5 proc`).
+/// Each thread's name, state and kernel wait channel (`man 5 proc`).
 fn threads(tasks: &Path) -> String {
     let Ok(tasks) = std::fs::read_dir(tasks) else { return String::new() };
     let read = |path: std::path::PathBuf| std::fs::read_to_string(path).unwrap_or_default();

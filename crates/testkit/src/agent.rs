@@ -25,7 +25,7 @@ pub struct Seen {
     pub finals: Vec<u16>,
     /// 401s that it answered.
     pub challenges: u32,
-    /// Final responses to the INVITE that made the call.
+    /// Number of final responses to the initial INVITE.
     pub setup_finals: u32,
     /// Final responses to its other requests.
     pub replies: Vec<(Method, u16)>,
@@ -35,7 +35,7 @@ pub struct Seen {
     pub within: Vec<Message>,
     /// The last SDP.
     pub sdp: Option<Bytes>,
-    /// The last message of all.
+    /// The last message received.
     pub last: Option<Message>,
     /// The last initial INVITE.
     pub invite: Option<Message>,
@@ -88,7 +88,7 @@ struct ServerEntry {
     request: Message,
 }
 
-/// Something to do later.
+/// A scheduled action.
 #[derive(Clone, Debug)]
 pub(crate) enum Plan {
     Ring(Ring),
@@ -104,11 +104,11 @@ pub struct Agent {
     pub address: SocketAddr,
     /// Used in its Call-ID and branches. Agents that share an address need distinct names.
     pub name: String,
-    /// What it does.
+    /// The agent's scripted behaviour.
     pub script: Script,
-    /// What it saw.
+    /// The agent's observations.
     pub seen: Seen,
-    /// The switch that it knows.
+    /// The switch's address.
     pub(crate) peer: SocketAddr,
     timers: Timers,
     pub(crate) dialogs: Vec<Dialog>,
@@ -191,10 +191,10 @@ impl Agent {
         Some(SocketAddr::new(word("c=IN IP4 ")?.parse().ok()?, word("m=audio ")?.parse().ok()?))
     }
 
-    /// Its dialog as Replaces names it (RFC 3891), for the URI of a Refer-To.
+    /// The agent's dialog as an escaped Replaces value (RFC 3891), for a Refer-To URI.
     ///
     /// # Panics
-    /// It has none.
+    /// The agent has no dialog.
     #[must_use]
     pub fn replaces(&self) -> String {
         let dialog = &self.dialogs[0];

@@ -1,5 +1,5 @@
-//! A whole call in virtual time: two user agents, a network that loses, delays, repeats and reorders, and the switch's
-//! call between them. Everything follows from a seed; nothing here sleeps, opens a socket or reads a clock.
+//! Simulates a whole call in virtual time: two user agents, the switch's call between them, and a network that drops,
+//! delays, duplicates and reorders. It is deterministic for a seed, and never sleeps, opens a socket or reads a clock.
 
 pub mod agent;
 pub mod linear;

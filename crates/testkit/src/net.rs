@@ -7,12 +7,12 @@ use std::collections::BinaryHeap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// What the network does to datagrams.
+/// Network fault settings.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Faults {
-    /// Of a thousand datagrams, this many are lost.
+    /// Datagrams lost per thousand.
     pub loss: u64,
-    /// Of a thousand datagrams, this many arrive twice.
+    /// Datagrams duplicated per thousand.
     pub duplication: u64,
     /// Longest extra delay in milliseconds, so that datagrams overtake each other.
     pub jitter_ms: u64,
@@ -28,7 +28,7 @@ pub struct Datagram {
     pub from: SocketAddr,
     /// Its receiver.
     pub to: SocketAddr,
-    /// What it carries.
+    /// The payload.
     pub bytes: Bytes,
 }
 
@@ -44,13 +44,13 @@ pub struct Net {
 }
 
 impl Net {
-    /// A network without faults but those given.
+    /// Creates a network with the given faults.
     #[must_use]
     pub fn new(seed: u64, faults: Faults) -> Self {
         Self { queue: BinaryHeap::new(), order: 0, seed, faults, trace: Vec::new() }
     }
 
-    /// From now on the network does this.
+    /// Changes the faults for later datagrams.
     pub fn set_faults(&mut self, faults: Faults) {
         self.faults = faults;
     }

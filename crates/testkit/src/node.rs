@@ -29,7 +29,7 @@ pub struct Books {
     pub admitted: i64,
     /// Channels at targets in use.
     pub seized: i64,
-    /// Calls with ports.
+    /// Calls that hold media ports.
     pub anchored: i64,
 }
 
@@ -48,13 +48,13 @@ pub struct Policy {
     pub admit: Option<Refused>,
     /// Trunks that have no channel.
     pub full: Vec<&'static str>,
-    /// Trunks whose gateways are known to take no call.
+    /// Trunks whose gateways are known to be down.
     pub down: Vec<&'static str>,
     /// Credit available per call to an account with credit control.
     pub credit: Option<Money>,
     /// No media port is free.
     pub no_ports: bool,
-    /// Its relay has an IPv6 address beside the other one.
+    /// The relay also has an IPv6 address.
     pub has_v6: bool,
     /// Contacts of SIP users and registered trunks, best first.
     pub contacts: Vec<SocketAddr>,
@@ -64,9 +64,10 @@ pub struct Policy {
     pub over: Option<Transport>,
     /// The node that holds their connections; 0 for this one.
     pub edge: u64,
-    /// That node is gone.
+    /// The node that holds the connections is down.
     pub is_edge_down: bool,
-    /// A party that only one edge node reaches, as behind NAT: its address and that node. All else to it is lost.
+    /// A party reachable only through one edge node, as behind NAT: its address and that node. Messages sent to it any
+    /// other way are lost.
     pub nat: Option<(SocketAddr, u64)>,
     /// The number of the node that calls are taken over from, and whether it still runs.
     pub previous: Option<(u64, bool)>,
@@ -83,9 +84,9 @@ pub struct Policy {
 /// A received BYE.
 #[derive(Clone, Copy, Debug)]
 pub struct Bye {
-    /// Who sent it.
+    /// The sender.
     pub from: SocketAddr,
-    /// When it came.
+    /// The arrival time.
     pub at: Wall,
     /// The call was answered and not yet ended.
     pub is_first: bool,
@@ -107,11 +108,11 @@ pub struct Node {
     pub policy: Policy,
     /// The live calls.
     pub calls: Vec<Call>,
-    /// Initial INVITEs that made a call, by Call-ID, tag and number.
+    /// Initial INVITEs that created a call, keyed by Call-ID, From tag and CSeq number.
     known: Vec<(String, CallId)>,
     /// Resources in use.
     pub books: Books,
-    /// Final responses to each call's first INVITE: Call-ID and number of the INVITE, code, tag; each once.
+    /// Distinct final responses to each call's initial INVITE: Call-ID with CSeq number, status code and To tag.
     pub finals: BTreeSet<(String, u16, String)>,
     /// Opened CDR rows, in order.
     pub opened: Vec<Row>,
@@ -135,7 +136,7 @@ pub struct Node {
     pub outcomes: Vec<(String, Outcome)>,
     /// Metric events.
     pub events: Vec<Event>,
-    /// Calls that were made.
+    /// Number of calls created.
     pub made: u64,
     /// Calls that reported their end.
     pub ended: u64,
@@ -155,9 +156,9 @@ pub struct Node {
     pub is_dead: bool,
     /// The node fails after this many more effects, possibly in the middle of a turn.
     pub fuse: Option<u64>,
-    /// After every turn a call is replaced by what its checkpoint restores, where it has one.
+    /// After every turn, replace each call with one restored from its checkpoint, if it has one.
     pub restores: bool,
-    /// How many were replaced.
+    /// Number of calls replaced that way.
     pub restored: u64,
     seed: u64,
 }
@@ -165,9 +166,9 @@ pub struct Node {
 /// The last checkpoint of a call, and when it was written.
 #[derive(Debug)]
 struct Kept {
-    /// On its own node.
+    /// The local copy.
     own: (Now, Vec<u8>),
-    /// As its backup has it.
+    /// The standby's copy.
     told: (Now, Vec<u8>),
     /// The call has requested no checkpoint since.
     is_newest: bool,
@@ -364,7 +365,7 @@ impl Node {
         self.kept.insert(id, Kept { own, told, is_newest: true });
     }
 
-    /// Every call is lost, and comes back from the last checkpoint that it asked for.
+    /// Simulates a crash: restores every call from its last requested checkpoint.
     ///
     /// # Panics
     /// A checkpoint cannot be read.
@@ -522,7 +523,7 @@ impl Node {
         self.events.push(event);
     }
 
-    /// Remembers what was sent: the method or the code, and to which party.
+    /// Records a sent message's method or status code.
     fn note(&mut self, bytes: &Bytes, outline: Outline) {
         let Ok(message) = Message::parse(bytes.clone()) else { return };
         self.wire.note(&message, outline);
@@ -534,7 +535,7 @@ impl Node {
         self.done.push(what);
     }
 
-    /// Remembers a final response to an INVITE of a caller of the test kit, whose numbers begin with 1 or 2.
+    /// Records a final response to a test caller's initial INVITE, whose CSeq number is 1 or 2.
     fn note_final(&mut self, bytes: &Bytes) {
         let Ok(message) = Message::parse(bytes.clone()) else { return };
         let (Some(code), Some(cseq)) = (message.code().filter(|code| *code >= 200), message.cseq()) else { return };

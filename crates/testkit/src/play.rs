@@ -1,4 +1,4 @@
-//! Random calls over a random network, with switches that die: everything follows from the seed.
+//! Random calls over a faulty network with switch failures, deterministic for a seed.
 
 use crate::agent::{Answer, Ring, Script};
 use crate::net::{Faults, Net};
@@ -6,14 +6,14 @@ use crate::tables;
 use crate::world::World;
 use std::time::Duration;
 
-/// How a random call is played.
+/// Settings for a random call.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Play {
-    /// What the network does.
+    /// The network faults.
     pub faults: Faults,
-    /// After every turn a call is replaced by what its checkpoint restores, where it has one.
+    /// After every turn, replace each call with one restored from its checkpoint, if it has one.
     pub restores: bool,
-    /// The switch dies at most so often, and is replaced by another one.
+    /// Maximum number of switch failures, each followed by a takeover.
     pub deaths: u32,
     /// The switch fails in the middle of a turn rather than after it.
     pub torn: bool,
@@ -143,7 +143,7 @@ pub fn play(seed: u64, how: &Play) -> World {
     world
 }
 
-/// Lets time pass; perhaps the switch dies meanwhile, and another one takes over.
+/// Advances time, possibly with switch failures and takeovers.
 fn pass(world: &mut World, dice: &mut Net, how: &Play, deaths: &mut u32, mut time: Duration) {
     while *deaths > 0 && dice.random(3) != 0 {
         *deaths -= 1;

@@ -1,4 +1,4 @@
-//! Which seeds a test plays.
+//! Selects the seeds that a test runs.
 
 use std::ops::Range;
 

@@ -4,8 +4,8 @@ use model::{Document, Scope, Tables};
 use routing::View;
 use std::path::PathBuf;
 
-/// Two trunks, a plan, a number of ours and a line. `ingress` comes from 192.0.2.1, `egress` and `second` go to
-/// 192.0.2.2 and 192.0.2.3.
+/// Test tables with trunks and a routing plan. `ingress` comes from 192.0.2.1; `egress` and `second` go to 192.0.2.2
+/// and 192.0.2.3.
 pub const PARTNERS: &str = r#"
 [[account]]
 name = "acme"
@@ -45,14 +45,14 @@ prefix = "33"
 trunks = ["egress"]
 "#;
 
-/// Four partners who may all call each other and whose REFER is followed: `one` to `four` at 192.0.2.1 to 192.0.2.4. 44
-/// leads to `two`, 49 to `three`, 33 to `three` and then `four`; 7 is denied to all, 8 leads nowhere.
+/// Four partners that may all call each other and whose REFERs are followed: `one` to `four` at 192.0.2.1 to 192.0.2.4.
+/// Prefix 44 routes to `two`, 49 to `three`, and 33 to `three` and then `four`; 7 is denied to all, and 8 has no route.
 #[must_use]
 pub fn transfers() -> View {
     transfers_with("")
 }
 
-/// [`transfers`], with further lines of each trunk.
+/// [`transfers`], with extra TOML lines in each trunk.
 #[must_use]
 pub fn transfers_with(more: &str) -> View {
     let mut toml = String::from("[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n");

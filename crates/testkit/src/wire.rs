@@ -4,14 +4,14 @@
 use sip::{Message, Method, Name, Outline};
 use std::collections::{HashMap, HashSet};
 
-/// Remembers what was sent.
+/// Records sent messages and checks the invariants.
 #[derive(Clone, Debug, Default)]
 pub struct Wire {
     /// The highest request CSeq of each dialog, as its peer sees it.
     numbers: HashMap<String, u32>,
     /// Branches of sent requests, to recognise retransmissions.
     branches: HashSet<String>,
-    /// Of each session: every version with its body.
+    /// Every SDP version and its body, per session.
     sessions: HashMap<String, Vec<(u64, Vec<u8>)>>,
     /// The violations found.
     pub faults: Vec<String>,
@@ -40,7 +40,7 @@ impl Wire {
         if !self.branches.insert(format!("{} {}", via.branch(), via.host)) {
             return;
         }
-        // An INVITE that opens a dialog stands for all dialogs that come of it.
+        // An initial INVITE's CSeq applies to all dialogs that it creates.
         let opening = format!("{} {} ", message.call_id(), message.from_tag().unwrap_or(""));
         let key = format!("{opening}{}", message.to_tag().unwrap_or(""));
         let last = self.numbers.get(&key).or_else(|| self.numbers.get(&opening)).copied().unwrap_or(0);

@@ -19,7 +19,7 @@ pub struct World {
     pub node: Node,
     /// The caller first, then the callees.
     pub agents: Vec<Agent>,
-    /// The first line of everything that was sent to a switch that was gone.
+    /// The first line of each message sent to a failed switch.
     pub undelivered: Vec<String>,
 }
 
@@ -61,7 +61,7 @@ impl World {
         self.flush();
     }
 
-    /// An agent does something now.
+    /// Runs an action on an agent at the current time.
     pub fn act(&mut self, agent: usize, act: impl FnOnce(&mut Agent, Now)) {
         let now = self.now;
         act(&mut self.agents[agent], now);
@@ -144,10 +144,10 @@ impl World {
         self.assert_settled_for(0);
     }
 
-    /// [`Self::assert_settled`], naming the seed that has to be tried again.
+    /// Like [`Self::assert_settled`], but a failure names the seed to reproduce it.
     ///
     /// # Panics
-    /// It does not hold.
+    /// An invariant is violated.
     pub fn assert_settled_for(&self, seed: u64) {
         let (node, trace) = (&self.node, format!("seed {seed}\n{}", self.trace()));
         let made = node.made - node.lost;

@@ -1,4 +1,4 @@
-//! The files of `cluster/` as they were when this was built: the demo must run from the binary alone.
+//! The files of `cluster/`, embedded at build time so that the demo needs only the binary.
 
 use crate::{Error, Plan, Topology};
 

@@ -1,9 +1,9 @@
 //! Errors in `cluster/` files, with location and hint.
 
-/// Everything that can be wrong.
+/// All errors of this crate.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    /// The text is no TOML, or has a key that is not known here.
+    /// The text is not valid TOML, or has an unknown key.
     #[error("{file}:{line}: {what}")]
     Toml {
         /// The file.
@@ -25,10 +25,10 @@ pub enum Error {
         /// How to fix it.
         mend: String,
     },
-    /// The files do not fit each other.
+    /// The files conflict with each other.
     #[error("{file}: {what}; {mend}")]
     Clash {
-        /// The file that does not fit.
+        /// The conflicting file.
         file: String,
         /// What is wrong.
         what: String,

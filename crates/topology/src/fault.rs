@@ -12,7 +12,7 @@ use std::fmt;
 pub struct Plan {
     /// The name of its file.
     pub name: String,
-    /// What it shows, in a sentence.
+    /// A one-sentence description.
     pub about: String,
     /// The steps, the earliest first.
     pub steps: Vec<Step>,
@@ -25,20 +25,20 @@ pub struct Plan {
 pub struct Step {
     /// Milliseconds from the start of the run.
     pub at_ms: u64,
-    /// What happens.
+    /// The step's action.
     pub action: Action,
 }
 
 /// A fault or recovery, with its target.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Action {
-    /// The process ends at once, as with its machine.
+    /// The process is killed, as in a machine failure.
     Kill(Target),
     /// The process is paused (SIGSTOP).
     Stop(Target),
     /// The process resumes (SIGCONT).
     Continue(Target),
-    /// It starts again on its data.
+    /// The node restarts with its existing data.
     Restart(Target),
     /// The link drops all traffic in both directions.
     Cut(Link),
@@ -71,18 +71,18 @@ pub struct Link {
 }
 
 impl Plan {
-    /// Reads a plan; `name` is for messages.
+    /// Parses a plan; `name` is used in error messages.
     ///
     /// # Errors
-    /// The first thing that is wrong with it.
+    /// The first error in the plan.
     pub fn parse(name: &str, text: &str) -> Result<Self, Error> {
         read::plan(name, text)
     }
 
-    /// Whether every node and site that it names is in the topology.
+    /// Checks that every node and site in the plan exists in the topology.
     ///
     /// # Errors
-    /// The first that is not.
+    /// The first unknown node or site.
     pub fn check(&self, topology: &Topology) -> Result<(), Error> {
         let named = self.steps.iter().flat_map(|step| step.action.targets());
         for target in named {
@@ -129,7 +129,7 @@ impl Target {
 }
 
 impl Link {
-    /// Each pair of nodes between which it runs, once.
+    /// The distinct node pairs that the link connects.
     #[must_use]
     pub fn pairs<'t>(&self, topology: &'t Topology) -> Vec<(&'t Node, &'t Node)> {
         let [ones, others] = [&self.one, &self.other].map(|end| end.nodes(topology, None, &[]));

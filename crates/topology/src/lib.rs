@@ -1,8 +1,8 @@
-//! Topologies and fault plans as data: which nodes a cluster has, and what breaks when. The demo, the tests and the
-//! simulator all read the same files of `cluster/` through it.
+//! Topologies and fault plans as data: a cluster's nodes, and which faults occur when. The demo, the tests and the
+//! simulator all read the files in `cluster/` through this crate.
 //!
-//! Text comes in, values go out: it opens no file and starts nothing. What a node.toml means beyond its names and
-//! addresses is the binary's business; the rest of such a file passes through as it is.
+//! It only parses text; it opens no file and starts nothing. It interprets only the names and addresses in a node.toml,
+//! and passes the rest through unchanged for the binary.
 
 pub mod bundled;
 mod error;

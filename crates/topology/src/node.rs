@@ -16,27 +16,27 @@ pub struct Node {
     pub site: String,
     /// It votes and carries no calls.
     pub witness: bool,
-    /// Where it takes SIP over UDP.
+    /// Its SIP UDP listeners.
     pub udp: Vec<SocketAddr>,
-    /// Where it takes SIP over TCP.
+    /// Its SIP TCP listeners.
     pub tcp: Vec<SocketAddr>,
     /// Where other nodes reach it.
     pub mesh: SocketAddr,
     /// The nodes to join; empty for the node that creates the cluster.
     pub join: Vec<SocketAddr>,
-    /// Where its API is.
+    /// Its HTTP API address.
     pub http: SocketAddr,
-    /// Where its data are.
+    /// Its data directory.
     pub data_dir: String,
     file: String,
     document: Table,
 }
 
 impl Node {
-    /// Reads a node.toml; `file` is for messages only.
+    /// Parses a node.toml; `file` is used only in error messages.
     ///
     /// # Errors
-    /// It is no TOML, or names no name, site, data folder or address of the cluster.
+    /// The text is not valid TOML, or lacks the name, site, data directory or cluster address.
     pub fn parse(file: &str, text: &str) -> Result<Self, Error> {
         let document: Table = toml::from_str(text).map_err(|error| Error::toml(file, text, &error))?;
         Self::read(file, document)
@@ -71,22 +71,22 @@ impl Node {
         self.document.to_string()
     }
 
-    /// With its data elsewhere.
+    /// Sets the data directory.
     #[must_use]
     pub fn with_data_dir(self, data_dir: &str) -> Self {
         self.with("node", "data_dir", Value::from(data_dir)).expect("a folder is what was asked for")
     }
 
-    /// With its API elsewhere.
+    /// Sets the HTTP API address.
     #[must_use]
     pub fn with_http(self, http: SocketAddr) -> Self {
         self.with("http", "listen", Value::from(http.to_string())).expect("an address is what was asked for")
     }
 
-    /// With another key of its node.toml set; a section that is missing is made.
+    /// Sets any key of the node.toml, creating its section if needed.
     ///
     /// # Errors
-    /// The key is one of those that [`Node`] shows, and the value is none that it can have.
+    /// The key is one that [`Node`] exposes, and the value is invalid for it.
     pub fn with(self, section: &str, key: &str, value: Value) -> Result<Self, Error> {
         let Self { file, mut document, .. } = self;
         let table = document.entry(section).or_insert_with(|| Value::Table(Table::new()));
@@ -97,7 +97,7 @@ impl Node {
         Self::read(&file, document)
     }
 
-    /// With every address in its document moved.
+    /// Maps every IP address in the document through `to`.
     #[must_use]
     pub fn on_addresses(self, to: &impl Fn(IpAddr) -> IpAddr) -> Self {
         let Self { file, document, .. } = self;
@@ -113,13 +113,13 @@ impl Node {
         self.udp.first().or(self.tcp.first()).unwrap_or(&self.mesh).ip()
     }
 
-    /// The base of its API.
+    /// The base URL of its API.
     #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}", self.http)
     }
 
-    /// Every address on which it listens, with the key that says so.
+    /// Every listen address, with its configuration key.
     pub(crate) fn listens(&self) -> Vec<(&'static str, SocketAddr)> {
         let udp = self.udp.iter().map(|address| ("sip.udp", *address));
         let tcp = self.tcp.iter().map(|address| ("sip.tcp", *address));

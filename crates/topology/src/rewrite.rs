@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 use toml::Value;
 
-/// Replaces each address in each string that is one: alone, with a port, or with the length of a prefix.
+/// Rewrites every string that is an IP address, a socket address or a CIDR block.
 pub(crate) fn addresses(value: &mut Value, to: &impl Fn(IpAddr) -> IpAddr) {
     match value {
         Value::String(text) => {

@@ -1,11 +1,11 @@
-//! A whole topology: its nodes, its tables, and that they fit each other.
+//! A topology: its nodes and tables, checked for consistency.
 
 use crate::{Error, Node, rewrite};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use toml::Value;
 
-/// Where the files of nodes are, in the folder of a topology.
+/// The subdirectory of a topology that holds the node files.
 const NODES: &str = "nodes/";
 /// The file of the tables.
 const TABLES: &str = "tables.toml";
@@ -13,18 +13,18 @@ const TABLES: &str = "tables.toml";
 /// Nodes that make one cluster, in the order of their files.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Topology {
-    /// The name of its folder.
+    /// The name of its directory.
     pub name: String,
     /// The nodes.
     pub nodes: Vec<Node>,
-    /// What is applied to them, if the topology has tables.
+    /// The tables to apply, if any.
     pub tables: Option<Tables>,
 }
 
-/// A file of tables; what its rows mean is decided elsewhere.
+/// A tables file. Its rows are not interpreted here.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Tables {
-    /// For messages.
+    /// The file name, for error messages.
     pub file: String,
     /// TOML.
     pub text: String,
@@ -119,7 +119,7 @@ impl Topology {
         sites
     }
 
-    /// With the data of each node in a folder of its name below `folder`.
+    /// Puts each node's data directory under `folder`, named after the node.
     #[must_use]
     pub fn with_data_dir(mut self, folder: &str) -> Self {
         let below = |node: Node| {

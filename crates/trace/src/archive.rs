@@ -60,7 +60,7 @@ impl Archive {
         gone.iter_mut().for_each(|entries| entries.leave(ring));
     }
 
-    /// Forgets what is too old.
+    /// Evicts expired traces.
     pub(super) fn expire(&self, ring: &Ring, now: Instant) {
         let mut gone = Vec::new();
         {
@@ -96,7 +96,7 @@ impl Inside {
         oldest.is_some_and(|(entries, _)| entries.is_hollow(ring))
     }
 
-    /// Takes the oldest out.
+    /// Removes the oldest trace.
     fn forget(&mut self) -> Option<Box<Entries>> {
         let (life, _) = self.order.pop_front()?;
         let (entries, size) = self.kept.remove(&life)?;

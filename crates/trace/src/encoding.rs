@@ -16,7 +16,7 @@ const HEAD: usize = 1 + 4 + 4 + hop::LENGTH;
 pub(super) enum Written<'a> {
     /// A message.
     Passed { at: Tick, way: Way, hop: Hop, length: u32, bytes: &'a [u8] },
-    /// What becomes a [`What::Row`].
+    /// A CDR row, which is decoded as [`What::Row`].
     Row { at: Tick, row: &'a Row },
     /// Anything else.
     Noted { at: Tick, what: &'a What },

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// Maximum uncompressed bytes of a call's messages.
 const BYTES: usize = 48 << 10;
-/// Bytes of one message that are kept.
+/// Maximum bytes stored per message.
 const MESSAGE: usize = 6 << 10;
 /// Idle time after which a trace is compressed. Compression costs a fifth of a call's signalling, so short and failed
 /// calls skip it.
@@ -28,7 +28,7 @@ const FRAME: usize = 256;
 
 /// The compressed part of a trace.
 struct Packed {
-    /// A [`Section`], written and compressed.
+    /// A serialised and compressed [`Section`].
     block: Box<[u8]>,
     /// Entries in it.
     count: usize,
@@ -67,11 +67,11 @@ pub(super) struct Entries {
 /// A decoded SIP trace.
 #[derive(Clone, Debug)]
 pub struct Ladder {
-    /// When it began; its ticks count from there.
+    /// The start time, from which the ticks count.
     pub began: Now,
-    /// In their order.
+    /// The entries in order, each with its hop if it is a message.
     pub entries: Vec<(Entry, Option<Hop>)>,
-    /// Entries that were left out, between the first and the newest.
+    /// Number of entries dropped from the middle.
     pub left_out: u32,
 }
 
@@ -164,7 +164,7 @@ impl Entries {
         let (mut all, missing) = self.read(ring);
         self.left_out = self.left_out.saturating_add(missing);
         let bytes = |section: &Section| section.message_bytes();
-        // Room for the newest has to be left.
+        // Leave room for new entries.
         while all.entries.len() > most * 3 / 4 || bytes(&all) > BYTES * 3 / 4 {
             all.entries.remove((most / 2).min(all.entries.len() - 1));
             self.left_out = self.left_out.saturating_add(1);
@@ -188,7 +188,7 @@ impl Entries {
         self.packed.is_none() && ring.has_lost(&self.fresh.held)
     }
 
-    /// Everything, in order, and how many of the fresh entries are gone.
+    /// All entries in order, and the number of uncompressed ones that the ring has evicted.
     fn read(&self, ring: &Ring) -> (Section, u32) {
         let mut all = self.packed.as_ref().map(|packed| packed.read()).unwrap_or_default();
         let (fresh, missing) = self.fresh.read(ring);

@@ -25,12 +25,12 @@ impl Tick {
         Self(u32::try_from(micros / TICK_MICROS).unwrap_or(u32::MAX))
     }
 
-    /// As a number.
+    /// Returns the raw tick count.
     pub(super) const fn to_bits(self) -> u32 {
         self.0
     }
 
-    /// Of such a number.
+    /// Creates a tick from a raw count.
     pub(super) const fn of_bits(bits: u32) -> Self {
         Self(bits)
     }
@@ -49,18 +49,18 @@ pub enum Way {
     In,
     /// From this node.
     Out,
-    /// It should have gone out, and could not be handed to the network.
+    /// Outgoing, but the send failed.
     Unsent,
 }
 
-/// Between which addresses a message went.
+/// The transport and addresses of a message.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hop {
     /// The transport.
     pub transport: Transport,
     /// This node's address.
     pub local: SocketAddr,
-    /// The peer's.
+    /// The peer's address.
     pub remote: SocketAddr,
 }
 
@@ -75,24 +75,24 @@ impl Hop {
 pub struct Passed {
     /// The direction.
     pub way: Way,
-    /// Between which addresses: an index among those of its section.
+    /// Index into the section's hops.
     pub(super) hop: u8,
-    /// Retransmissions of it.
+    /// Number of retransmissions.
     pub repeats: u16,
-    /// The last of these.
+    /// Time of the last retransmission.
     pub last: Tick,
     /// The original length, since `bytes` may be truncated.
     pub length: u32,
-    /// Without secrets.
+    /// The message, with secrets masked.
     pub bytes: Bytes,
 }
 
-/// What happened.
+/// The content of a trace entry.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum What {
-    /// A message passed.
+    /// A message was sent or received.
     Passed(Passed),
-    /// The call decided something.
+    /// A decision made by the call.
     Note(Note),
     /// The CDR row of a finished attempt or call, in the outbox's encoding.
     Row(#[serde(with = "serde_bytes")] Box<[u8]>),
@@ -100,25 +100,25 @@ pub enum What {
     Gateway {
         /// Its trunk.
         trunk: Arc<str>,
-        /// As the tables name it.
+        /// The gateway's name in the tables.
         gateway: Arc<str>,
         /// The failure.
         fault: Fault,
     },
     /// The first audio from a side arrived on this node.
     Heard(MediaSide),
-    /// The media figures of the whole call, as far as this node relayed it.
+    /// Media statistics for the part of the call that this node relayed.
     Media(Box<MediaStats>),
     /// The call came from another node.
     Came {
-        /// From which.
+        /// The previous node.
         from: NodeId,
-        /// Why.
+        /// The reason for the move.
         why: Why,
     },
     /// The call went to another node.
     Went {
-        /// To which, where that is known.
+        /// The new node, if known.
         to: Option<NodeId>,
     },
     /// A party was sent a takeover request to move the call to this node.
@@ -159,9 +159,9 @@ impl Fault {
 /// Why a call came from another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Why {
-    /// That node is lost.
+    /// The previous node failed.
     NodeLost,
-    /// That node is draining.
+    /// The previous node is draining.
     Drain,
 }
 
@@ -170,7 +170,7 @@ pub enum Why {
 pub enum Reply {
     /// It accepted.
     Follows,
-    /// Not now: 503.
+    /// Temporarily unavailable (503).
     Busy,
     /// No response.
     Silent,
@@ -189,17 +189,17 @@ impl Reply {
     }
 }
 
-/// One thing that happened, and when.
+/// A timestamped trace event.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Entry {
-    /// When.
+    /// Time since the trace began.
     pub at: Tick,
-    /// What.
+    /// The event.
     pub what: What,
 }
 
 impl Entry {
-    /// Bytes of a message, if it is one.
+    /// The stored message size in bytes; 0 for other entries.
     pub(super) fn message_bytes(&self) -> usize {
         match &self.what {
             What::Passed(passed) => passed.bytes.len(),
@@ -215,7 +215,7 @@ impl Entry {
     }
 }
 
-/// Entries in their order, with the addresses that their messages name.
+/// Ordered entries, with the hops that their messages refer to.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(super) struct Section {
     hops: Vec<Hop>,
@@ -247,7 +247,7 @@ impl Section {
         self.hops.get(usize::from(passed.hop)).copied()
     }
 
-    /// Puts another section behind this one.
+    /// Appends another section.
     pub(super) fn append(&mut self, other: Self) {
         let places: Vec<u8> = other.hops.iter().map(|hop| self.hop(*hop)).collect();
         self.entries.extend(other.entries.into_iter().map(|mut entry| {
@@ -258,7 +258,7 @@ impl Section {
         }));
     }
 
-    /// Bytes of all its messages.
+    /// Total size of the section's messages in bytes.
     pub(super) fn message_bytes(&self) -> usize {
         self.entries.iter().map(Entry::message_bytes).sum()
     }

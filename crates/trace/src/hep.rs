@@ -23,7 +23,7 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::Instant;
 use transport::may_be_cut;
 
-/// Messages and reports that may wait to be sent.
+/// Queue capacity, in messages and reports.
 const WAITING: usize = 4_096;
 /// Interval for resolving the collector's name again.
 const LOOK_UP: Duration = Duration::from_secs(60);
@@ -54,13 +54,13 @@ impl std::fmt::Debug for Options {
 /// One message, or one packet of RTCP.
 #[derive(Clone, Debug)]
 pub(crate) struct Captured {
-    /// Of which call.
+    /// The call that the capture belongs to.
     id: CallId,
     correlation: Correlation,
     from: SocketAddr,
     to: SocketAddr,
     is_stream: bool,
-    /// When, in microseconds since 1970.
+    /// Capture time in Unix microseconds.
     unix_us: u64,
     what: What,
 }
@@ -70,14 +70,14 @@ pub type Correlation = Arc<str>;
 
 #[derive(Clone, Debug)]
 enum What {
-    /// Without secrets.
+    /// A SIP message with secrets masked.
     Sip(Bytes),
-    /// As it came.
+    /// An RTCP packet as received.
     Rtcp(Bytes),
 }
 
 impl Captured {
-    /// A SIP message without secrets that passed at this time, in microseconds since 1970.
+    /// Captures a masked SIP message. The time is in Unix microseconds.
     pub(crate) fn message(
         (id, correlation): (CallId, Correlation),
         way: Way,
@@ -90,7 +90,7 @@ impl Captured {
         Self { id, correlation, from, to, is_stream: transport.is_reliable(), unix_us, what: What::Sip(bytes) }
     }
 
-    /// RTCP that came just now.
+    /// Captures an RTCP packet with the current time.
     fn reports((id, correlation): (CallId, Correlation), rtcp: &relay::Rtcp<'_>) -> Self {
         let (relay::Rtcp { from, to, packet }, now) = (*rtcp, supervise::now());
         let unix_us = now.wall.0.saturating_mul(1_000);
@@ -106,7 +106,7 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// For the collector that `options` name.
+    /// Creates a queue for the collector in `options`.
     #[must_use]
     pub fn new(options: Options) -> Self {
         Self { options, waiting: Waiting::new(WAITING) }
@@ -117,7 +117,7 @@ impl Queue {
         is_chosen(id, self.options.percent)
     }
 
-    /// Takes a message, if its call is among those that are sent and there is room.
+    /// Queues a capture if its call is sampled and the queue is not full.
     pub(crate) fn offer(&self, captured: Captured) {
         if self.wants(captured.id) {
             wait(&self.waiting, captured);
@@ -140,10 +140,10 @@ fn wait(waiting: &Waiting<Captured>, captured: Captured) {
     }
 }
 
-/// Starts the actor that sends what waits.
+/// Starts the actor that exports queued captures.
 ///
 /// # Errors
-/// Of ractor.
+/// Returns ractor's error if the actor fails to start.
 pub async fn spawn(queue: Queue, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
     let work = async move {
         let mut held = queue.waiting.take().await;

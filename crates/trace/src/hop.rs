@@ -10,7 +10,7 @@ const ADDRESS: usize = 16 + 2 + 4 + 1;
 pub(super) const LENGTH: usize = 1 + 2 * ADDRESS;
 const TRANSPORTS: [Transport; 5] = [Transport::Udp, Transport::Tcp, Transport::Tls, Transport::Ws, Transport::Wss];
 
-/// Writes it.
+/// Encodes a hop.
 pub(super) fn write(hop: &Hop) -> [u8; LENGTH] {
     let mut bytes = [0; LENGTH];
     bytes[0] =

@@ -48,9 +48,9 @@ pub use sweeper::{LiveCalls, sweep};
 pub struct Options {
     /// Messages and decisions kept per call; 0 disables traces.
     pub messages: usize,
-    /// Bytes of all calls that have ended.
+    /// Memory limit for the traces of ended calls, in bytes.
     pub kept_bytes: usize,
-    /// For how long these are kept.
+    /// Retention time for the traces of ended calls.
     pub kept_for: Duration,
 }
 
@@ -65,11 +65,11 @@ impl Default for Options {
 pub struct Sent<'a> {
     /// The whole message.
     pub bytes: &'a Bytes,
-    /// Where to.
+    /// The destination.
     pub to: &'a Flow,
-    /// Its outline.
+    /// A summary of the message, which avoids parsing it.
     pub outline: Outline,
-    /// It was handed to the network.
+    /// Whether the message was handed to the network.
     pub handed: bool,
 }
 
@@ -109,14 +109,14 @@ pub struct Traces {
 }
 
 impl Traces {
-    /// With room for what `options` say, and queues to collectors where there are any.
+    /// Creates the state with the limits in `options` and optional collector queues.
     #[must_use]
     pub fn new(options: Options, hep: Option<hep::Queue>, otlp: Option<otlp::Queue>) -> Self {
         let (ring, archive) = (Ring::new(options.kept_bytes), Archive::new(options.kept_bytes / 2, options.kept_for));
         Self { options, ring, archive, hep, otlp }
     }
 
-    /// Whether any trace is kept.
+    /// Whether SIP traces are enabled.
     #[must_use]
     pub const fn is_kept(&self) -> bool {
         self.options.messages > 0
@@ -190,7 +190,7 @@ impl Traces {
         }
     }
 
-    /// Adds to the phases of a call that has them.
+    /// Updates the call's OTLP phases, if it is sampled.
     fn phased(&self, trace: &mut CallTrace, add: impl FnOnce(&mut Phases, &otlp::Queue)) {
         if let (Some(queue), Some(phases)) = (&self.otlp, &mut trace.phases) {
             add(phases, queue);
@@ -217,7 +217,7 @@ impl Traces {
         self.note(trace, now, || What::Note(note));
     }
 
-    /// An attempt, or the call, is over.
+    /// Records a CDR event of an attempt or call.
     pub fn recorded(&self, trace: &mut CallTrace, now: Now, record: &Record) {
         self.phased(trace, |phases, queue| phases.recorded(queue, now, record));
         if let Record::Close(row) = record
@@ -249,7 +249,7 @@ impl Traces {
         }
     }
 
-    /// The call came from another node.
+    /// Records that the call was taken over from another node.
     pub fn came(&self, call: &Call, trace: &mut CallTrace, now: Now, (from, why): (NodeId, Why)) {
         self.begin(call.id(), trace, || Phases::taken_over(&call.summary(now), now, from, why));
         if self.hep.as_ref().is_some_and(|hep| hep.wants(call.id())) {
@@ -258,7 +258,7 @@ impl Traces {
         self.note(trace, now, || What::Came { from, why });
     }
 
-    /// The call went to another node.
+    /// Records that the call moved to another node.
     pub fn went(&self, trace: &mut CallTrace, now: Now, to: Option<NodeId>) {
         self.phased(trace, |phases, queue| phases.went(queue, now, to));
         self.note(trace, now, || What::Went { to });

@@ -8,16 +8,16 @@ use memchr::memmem::Finder;
 use memchr::{memchr, memchr2_iter};
 use std::sync::LazyLock;
 
-/// What stands in the place of each byte that is hidden.
+/// The replacement for each masked byte.
 const BLANK: u8 = b'x';
 /// Headers that carry credentials.
 const SECRET: [&[u8]; 2] = [b"authorization", b"proxy-authorization"];
-/// Before a key (RFC 4568 §9.1).
+/// The prefix of an SRTP key (RFC 4568 §9.1).
 const INLINE: &[u8] = b"inline:";
-/// In `a=crypto`, and in lines that wrap it, such as `a=acap` (RFC 5939).
+/// Occurs in `a=crypto`, and in lines that wrap it, such as `a=acap` (RFC 5939).
 const KEY_LINE: &[u8] = b"crypto";
 
-/// A copy of the message without its secrets; nothing if it has none.
+/// Returns a copy of the message with its secrets masked, or `None` if it has none.
 pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
     let mut secrets = Vec::new();
     // Only requests carry credentials.
@@ -118,7 +118,7 @@ fn find_keys(message: &[u8], secrets: &mut Vec<Range>) {
         let start = at + line + KEY_LINE.len();
         let end = memchr(b'\n', &message[start..]).map_or(message.len(), |length| start + length);
         let mut from = start;
-        // Some write it in capital letters.
+        // Some peers write `inline:` in upper case.
         let is_key = |word: &[u8]| word.eq_ignore_ascii_case(INLINE);
         while let Some(inline) = message[from..end].windows(INLINE.len()).position(is_key) {
             let key = from + inline + INLINE.len();

@@ -28,30 +28,29 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// Spans that may wait to be sent.
+/// Queue capacity, in spans.
 const WAITING: usize = 4_096;
-/// Spans of one request at the most, …
+/// Maximum spans per request.
 const BATCH: usize = 512;
-/// … and how long the first of them waits for more.
+/// Maximum time to wait for a batch to fill.
 const GATHER: Duration = Duration::from_secs(1);
-/// How long the collector may take to be reached, …
+/// Connect timeout.
 const CONNECT: Duration = Duration::from_secs(5);
-/// … and to answer.
+/// Response timeout.
 const ANSWER: Duration = Duration::from_secs(10);
-/// A collector that cannot take a batch now is asked again after these, unless it names another time; then the batch is
-/// given up.
+/// Retry delays for a batch, unless the collector specifies its own. After the last retry the batch is dropped.
 const PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
-/// The longest time that a collector may ask for.
+/// Upper bound on a retry delay requested by the collector.
 const LONGEST_PAUSE: Duration = Duration::from_secs(30);
-/// A firewall that has forgotten a quiet connection is noticed by this.
+/// TCP keepalive time, to detect a firewall that has dropped an idle connection.
 const KEEPALIVE: Duration = Duration::from_secs(30);
-/// How long the end of a node waits for what has not been sent.
+/// How long shutdown waits for unsent spans.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Where traces go.
+/// The OTLP settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// `http://host:port` of the collector's gRPC.
+    /// The collector's gRPC endpoint, as `http://host:port`.
     pub endpoint: String,
     /// Percentage of calls traced, 0 to 100. Every node samples the same calls.
     pub percent: u8,
@@ -65,18 +64,18 @@ pub struct Queue {
 }
 
 impl Queue {
-    /// For the collector that `options` name.
+    /// Creates a queue for the collector in `options`.
     #[must_use]
     pub fn new(options: Options) -> Self {
         Self { options, waiting: Waiting::new(WAITING) }
     }
 
-    /// Whether a call is among those that are traced.
+    /// Whether a call is sampled.
     pub(crate) fn wants(&self, id: CallId) -> bool {
         is_chosen(id, self.options.percent)
     }
 
-    /// Takes a phase, if there is room.
+    /// Queues a phase, or drops it if the queue is full.
     fn offer(&self, phase: Phase) {
         if !self.waiting.put(phase) {
             metrics::counter!("tandem_queue_full_total", "queue" => "otlp").increment(1);
@@ -84,22 +83,22 @@ impl Queue {
     }
 }
 
-/// Sends what waits.
+/// The actor that exports queued spans.
 struct Exporter;
 
-/// The task that sends has ended.
+/// Reports that the export task has ended.
 struct Ended(String);
 
-/// That task, and how it is told to end.
+/// The export task and its shutdown signal.
 struct Exporting {
     task: Task,
     end: Option<oneshot::Sender<()>>,
 }
 
-/// Starts the actor that sends what waits, as `origin`; `name_of` knows the names of nodes.
+/// Starts the actor that exports queued spans on behalf of `origin`. `name_of` resolves node names.
 ///
 /// # Errors
-/// Of ractor.
+/// Returns ractor's error if the actor fails to start.
 pub async fn spawn(
     queue: Queue,
     origin: Origin,
@@ -136,7 +135,7 @@ impl Actor for Exporter {
     }
 
     async fn post_stop(&self, _: ActorRef<Ended>, exporting: &mut Exporting) -> Result<(), ActorProcessingErr> {
-        // The calls have just ended: their spans wait.
+        // Flush the spans of the calls that have just ended.
         let _ = exporting.end.take().map(|end| end.send(()));
         if timeout(FAREWELL, exporting.task.ended()).await.is_err() {
             exporting.task.stop().await;
@@ -145,10 +144,10 @@ impl Actor for Exporter {
     }
 }
 
-/// Knows the names of nodes.
+/// Maps a node ID to its name.
 pub type Names = dyn Fn(NodeId) -> String + Send + Sync;
 
-/// Sends for as long as anything may come, and what waits when that ends.
+/// Exports batches until shutdown or until the queue closes, then flushes the rest.
 async fn export(
     mut collector: Collector,
     name_of: &Names,
@@ -177,7 +176,7 @@ async fn export(
     }
 }
 
-/// Waits for a phase, and a moment for more; `false` where none will come any more.
+/// Waits for one phase, then briefly for more. Returns `false` if the queue is closed.
 async fn gather(waiting: &mut Receiver<Phase>, phases: &mut Vec<Phase>) -> bool {
     if waiting.recv_many(phases, BATCH).await == 0 {
         return false;
@@ -192,7 +191,7 @@ async fn gather(waiting: &mut Receiver<Phase>, phases: &mut Vec<Phase>) -> bool 
     true
 }
 
-/// The way to the collector.
+/// The gRPC client for the collector.
 struct Collector {
     client: TraceServiceClient<Channel>,
     endpoint: Endpoint,
@@ -202,7 +201,7 @@ struct Collector {
 }
 
 impl Collector {
-    /// Nothing is connected before there is something to send.
+    /// Creates a client that connects on first use.
     fn new(options: &Options, origin: Origin) -> Result<Self, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(options.endpoint.clone())?
             .connect_timeout(CONNECT)
@@ -212,7 +211,7 @@ impl Collector {
         Ok(Self { client, endpoint, origin, is_away: false })
     }
 
-    /// Sends a batch, and counts what became of it.
+    /// Sends a batch and counts sent and failed spans.
     async fn send(&mut self, phases: &[Phase], name_of: &Names) {
         let spans = span::batch(&self.origin, phases, name_of);
         let request = ExportTraceServiceRequest { resource_spans: vec![spans] };
@@ -236,7 +235,7 @@ impl Collector {
         metrics::counter!("tandem_otlp_spans_total", "result" => "failed").increment(refused);
     }
 
-    /// Answers how many spans the collector has refused.
+    /// Sends a request with retries. Returns the number of spans that the collector rejected.
     async fn try_send(&mut self, request: ExportTraceServiceRequest) -> Result<u64, Status> {
         let mut pauses = PAUSES.iter();
         loop {
@@ -247,8 +246,7 @@ impl Collector {
                 }
                 Err(status) => {
                     if is_mute(&status) {
-                        // The way may have forgotten the connection; a new one costs nothing before there is something
-                        // to send.
+                        // The network may have silently dropped the connection. A new one is free until first used.
                         self.client = TraceServiceClient::new(self.endpoint.connect_lazy());
                     }
                     match (again(&status), pauses.next()) {
@@ -272,7 +270,7 @@ fn again(status: &Status) -> Option<Option<Duration>> {
     match status.code() {
         Code::Unavailable | Code::Cancelled | Code::DeadlineExceeded => Some(pause),
         Code::Aborted | Code::OutOfRange | Code::DataLoss => Some(pause),
-        // It is full: for good, unless it says for how long.
+        // Retryable only if the collector specifies a delay.
         Code::ResourceExhausted => pause.map(Some),
         Code::Ok | Code::Unknown | Code::InvalidArgument | Code::NotFound | Code::AlreadyExists => None,
         Code::PermissionDenied | Code::Unauthenticated | Code::FailedPrecondition | Code::Unimplemented => None,

@@ -19,20 +19,19 @@ use std::collections::BTreeMap;
 use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Bytes of a block.
+/// Block size in bytes.
 const BLOCK: usize = 256 << 10;
-/// Blocks that are kept however little room is allowed: one that is written, and what was written just before.
+/// Minimum number of blocks regardless of the limit: the active block and its predecessor.
 const LEAST: usize = 2;
-/// Of the room, one part of so many may be blocks that are written and not full.
+/// Active, partly filled blocks may use at most `1 / WRITTEN` of the memory limit.
 const WRITTEN: usize = 4;
-/// Blocks without entries that are kept for the next ones: they go in bursts, and to have one cleared by the kernel
-/// takes a while.
+/// Empty blocks kept for reuse. Blocks are freed in bursts, and the kernel is slow to zero a new one.
 const SPARE: usize = 4;
-/// Before what was written: where the entry before it of the same trace is, and the length.
+/// Entry header size: the position of the trace's previous entry, and the length.
 const HEAD: usize = 12;
-/// Where the entry before the first one is.
+/// The previous-entry position stored in a trace's first entry.
 const NONE: u64 = u64::MAX;
-/// Bytes that are fetched ahead: more than most entries take.
+/// Prefetch distance in bytes; larger than most entries.
 const AHEAD: usize = 1 << 10;
 
 thread_local! {
@@ -40,7 +39,7 @@ thread_local! {
     static LANE: Cell<usize> = const { Cell::new(0) };
 }
 
-/// Where an entry is: bytes from the beginning of the first block, those of blocks included that are gone.
+/// An entry's position: the byte offset from the start of the first block, counting freed blocks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Place(u64);
 
@@ -54,8 +53,8 @@ impl Place {
     }
 }
 
-/// What a trace has in the ring: its newest entry, and the blocks that it has written to, each once. By the time that
-/// it lets go of them its entries have gone cold, so they are not asked.
+/// A trace's handle into the ring: its newest entry and the distinct blocks it wrote to. The blocks are listed so that
+/// releasing them need not read entries that have left the CPU cache.
 #[derive(Default, Debug)]
 pub(super) struct Held {
     newest: Option<Place>,
@@ -63,7 +62,7 @@ pub(super) struct Held {
 }
 
 impl Held {
-    /// Whether it has nothing there.
+    /// Whether the trace has no entries in the ring.
     pub(super) const fn is_empty(&self) -> bool {
         self.newest.is_none()
     }
@@ -73,7 +72,7 @@ impl Held {
         self.blocks.first().copied()
     }
 
-    /// Notes the newest entry; whether it is the first one in its block.
+    /// Records the newest entry. Returns whether it is the trace's first in that block.
     fn add(&mut self, place: Place) -> bool {
         self.newest = Some(place);
         let is_first = !self.blocks.contains(&place.block());
@@ -89,7 +88,7 @@ pub(super) struct Ring {
     lanes: Box<[Lane]>,
     shared: Mutex<Shared>,
     limit: usize,
-    /// Bytes that others take of the same room.
+    /// Bytes of the memory limit used outside the ring.
     elsewhere: AtomicUsize,
 }
 
@@ -101,15 +100,15 @@ struct Lane(Mutex<Option<Block>>);
 /// The state of all blocks, except the contents of those being written. Lock order: lane first, then this.
 #[derive(Default)]
 struct Shared {
-    /// Those that are full, by their numbers, which are given once each.
+    /// Full blocks by number. Numbers are never reused.
     full: BTreeMap<u64, Block>,
-    /// Those that are written.
+    /// The blocks being written.
     written: Vec<Written>,
     /// The number of the next block.
     next: u64,
     /// At most [`SPARE`].
     spare: Vec<MmapMut>,
-    /// Traces that began in blocks that had to go.
+    /// Number of traces whose first block was evicted.
     lost: u64,
 }
 
@@ -117,26 +116,26 @@ struct Block {
     number: u64,
     bytes: MmapMut,
     used: usize,
-    /// Bytes that are fetched already.
+    /// Offset up to which the block has been prefetched.
     fetched: usize,
-    /// Traces that have anything here.
+    /// Number of traces with entries in this block.
     holds: usize,
-    /// Those of them that begin here.
+    /// Number of traces that begin in this block.
     begun: usize,
 }
 
-/// What is known of a block while a lane has it.
+/// Bookkeeping for a block while a lane owns it.
 struct Written {
     number: u64,
     lane: usize,
-    /// Traces that need it no more; the block still counts them.
+    /// Traces that have released the block but are still counted in it.
     left: usize,
-    /// Those of them that began there.
+    /// How many of those traces began in the block.
     left_begun: usize,
 }
 
 impl Ring {
-    /// Of so many bytes.
+    /// Creates a ring limited to `limit` bytes.
     pub(super) fn new(limit: usize) -> Self {
         let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
         Self::with_lanes(limit, (limit / BLOCK / WRITTEN).clamp(1, threads))
@@ -147,8 +146,8 @@ impl Ring {
         Self { lanes, shared: Mutex::default(), limit, elsewhere: AtomicUsize::new(0) }
     }
 
-    /// Appends what `write` makes of the room that it is given, behind what the trace has; whether it did. Nothing is
-    /// appended if it needs more than a block.
+    /// Appends an entry to a trace; `write` fills the given buffer and returns the length. Returns whether the entry
+    /// was appended. An entry larger than a block is not.
     pub(super) fn append(&self, held: &mut Held, mut write: impl FnMut(&mut [u8]) -> Option<usize>) -> bool {
         let (lane, mut block) = self.lane();
         for is_full in [false, true] {
@@ -174,25 +173,25 @@ impl Ring {
         (next, self.lanes[next].0.lock())
     }
 
-    /// Blocks that there may be.
+    /// The maximum number of blocks.
     fn room(&self) -> usize {
         (self.limit.saturating_sub(self.elsewhere.load(Ordering::Relaxed)) / BLOCK).max(LEAST)
     }
 
-    /// Begins the next block of a lane; the oldest may have to go for it.
+    /// Starts a lane's next block, evicting the oldest if necessary.
     fn renew(&self, lane: usize, block: &mut Option<Block>) {
         let (number, spare, gone) = self.shared.lock().renew(lane, block.take(), self.room());
-        // The kernel is asked while nobody else waits.
+        // Unmap and map memory outside the shared lock.
         drop(gone);
         let bytes = spare.or_else(|| MmapMut::map_anon(BLOCK).ok());
         if bytes.is_none() {
-            // A kernel without memory costs the ladder what would have been written, and nothing else.
+            // If the mapping fails, only the trace entry is lost.
             self.shared.lock().written.retain(|written| written.number != number);
         }
         *block = bytes.map(|bytes| Block { number, bytes, used: 0, fetched: 0, holds: 0, begun: 0 });
     }
 
-    /// The entries of a trace from the newest back to the first, or to the last that is still here.
+    /// Visits a trace's entries from the newest to the oldest that has not been evicted.
     pub(super) fn walk(&self, held: &Held, mut visit: impl FnMut(&[u8])) {
         let mut next = held.newest;
         while let Some(place) = next {
@@ -200,7 +199,7 @@ impl Ring {
         }
     }
 
-    /// Looks into a block, wherever it is; nothing if it is gone.
+    /// Runs `look` on an active or full block. Returns `None` if the block was freed.
     fn look<R>(&self, number: u64, look: impl FnOnce(&Block) -> R) -> Option<R> {
         let lane = self.shared.lock().written(number).map(|written| written.lane);
         if let Some(lane) = lane
@@ -208,21 +207,21 @@ impl Ring {
         {
             return Some(look(block));
         }
-        // It is full, perhaps since a moment ago.
+        // The block is full, possibly only since the check above.
         self.shared.lock().full.get(&number).map(look)
     }
 
-    /// A trace needs what it wrote no more.
+    /// Releases a trace's blocks.
     pub(super) fn leave(&self, held: &Held) {
         let gone: SmallVec<[MmapMut; 2]> = {
             let mut shared = self.shared.lock();
             held.blocks.iter().filter_map(|number| shared.leave(*number, held.origin() == Some(*number))).collect()
         };
-        // The kernel has them back once the lock is free.
+        // Unmap after releasing the lock.
         drop(gone);
     }
 
-    /// Whether the block that a trace begins in is gone, if it begins in any.
+    /// Whether the trace's first block was evicted, or the trace has none.
     pub(super) fn has_lost(&self, held: &Held) -> bool {
         held.origin().is_none_or(|origin| {
             let shared = self.shared.lock();
@@ -234,34 +233,34 @@ impl Ring {
     pub(super) fn is_pressing(&self, held: &Held) -> bool {
         let Some(origin) = held.origin() else { return false };
         let (shared, room) = (self.shared.lock(), self.room());
-        // In half of the room there is no haste, and of the rest it is the oldest blocks.
+        // Below half the limit nothing is urgent; above it, the oldest blocks are.
         let more = shared.count().saturating_sub(room / 2);
         more > 0 && shared.written(origin).is_none() && shared.full.range(..=origin).count() <= more
     }
 
-    /// Bytes of the same room are taken elsewhere.
+    /// Sets how many bytes of the memory limit are used outside the ring.
     pub(super) fn taken_elsewhere(&self, bytes: usize) {
         self.elsewhere.store(bytes, Ordering::Relaxed);
     }
 
-    /// Bytes that it takes.
+    /// Memory use in bytes.
     pub(super) fn size(&self) -> usize {
         self.shared.lock().count() * BLOCK
     }
 
-    /// Traces that lost their beginning since this was last asked.
+    /// Returns and resets the number of traces whose first block was evicted.
     pub(super) fn lost(&self) -> u64 {
         std::mem::take(&mut self.shared.lock().lost)
     }
 }
 
 impl Block {
-    /// Appends what `write` makes of the room that is left, behind what the trace has; whether there was enough.
+    /// Appends an entry to a trace; `write` fills the remaining space. Returns whether the entry fit.
     fn append(&mut self, held: &mut Held, write: &mut impl FnMut(&mut [u8]) -> Option<usize>) -> bool {
         let Some((head, body)) = self.bytes[self.used..].split_at_mut_checked(HEAD) else { return false };
         let written = write(body).and_then(|length| Some((length, u32::try_from(length).ok()?)));
         let Some((length, written)) = written else { return false };
-        // A first entry points to where none will ever be.
+        // A trace's first entry stores a sentinel as its predecessor.
         head[..8].copy_from_slice(&held.newest.map_or(NONE, |place| place.0).to_le_bytes());
         head[8..].copy_from_slice(&written.to_le_bytes());
         let at = Place(self.number * BLOCK as u64 + self.used as u64);
@@ -272,8 +271,8 @@ impl Block {
         true
     }
 
-    /// Has what comes next fetched while others do something else: whoever wrote it would wait for it before letting go
-    /// of the lock.
+    /// Prefetches the space for the next entry. Otherwise its writer would stall on a cache miss while holding the
+    /// lock.
     fn fetch_ahead(&mut self) {
         let end = (self.used + AHEAD).min(self.bytes.len());
         if let Some(ahead) = self.bytes.get(self.used.max(self.fetched)..end) {
@@ -282,7 +281,7 @@ impl Block {
         }
     }
 
-    /// Visits the entries of a trace from one back, as far as they are here; answers where the one before them is.
+    /// Visits a trace's entries in this block, backwards from `from`. Returns the position of the preceding entry.
     fn walk(&self, from: Place, visit: &mut impl FnMut(&[u8])) -> Option<Place> {
         let mut next = Some(from);
         while let Some(place) = next.filter(|place| place.block() == self.number) {
@@ -293,7 +292,7 @@ impl Block {
         next
     }
 
-    /// What was written to a place, and where the entry before it of the same trace is.
+    /// Returns the position of the trace's previous entry, and the body of the entry at `place`.
     fn entry(&self, place: Place) -> Option<(Option<Place>, &[u8])> {
         let entry = self.bytes[..self.used].get(place.offset()..)?;
         let (before, rest) = entry.split_first_chunk::<8>()?;
@@ -308,17 +307,17 @@ impl Shared {
         self.full.len() + self.written.len()
     }
 
-    /// What is known of a block, if it is one that is written.
+    /// The bookkeeping for a block, if it is being written.
     fn written(&self, number: u64) -> Option<&Written> {
         self.written.iter().find(|written| written.number == number)
     }
 
-    /// Puts the full block of a lane aside, and the oldest ones away for which there is no room. Answers the number of
-    /// the next one, memory for it if some is at hand, and what the kernel gets back.
+    /// Retires a lane's full block and evicts the oldest blocks over the limit. Returns the next block number, spare
+    /// memory for it if any, and the memory to unmap.
     fn renew(&mut self, lane: usize, full: Option<Block>, room: usize) -> (u64, Option<MmapMut>, Vec<MmapMut>) {
         let mut gone = Vec::new();
         gone.extend(full.and_then(|block| self.put_aside(block)));
-        // Those that are written take their part of the room, and what was written just before stays in any case.
+        // Active blocks count towards the limit, and the newest full block is always kept.
         let most = room.saturating_sub(self.written.len() + 1).max(LEAST - 1);
         while self.full.len() > most
             && let Some((_, block)) = self.full.pop_first()
@@ -332,7 +331,7 @@ impl Shared {
         (number, self.spare.pop(), gone)
     }
 
-    /// Takes a block from its lane; answers its memory if nobody needs it any more.
+    /// Retires a block from its lane. Returns its memory if that should be unmapped.
     fn put_aside(&mut self, mut block: Block) -> Option<MmapMut> {
         if let Some(at) = self.written.iter().position(|written| written.number == block.number) {
             let Written { left, left_begun, .. } = self.written.swap_remove(at);
@@ -345,15 +344,15 @@ impl Shared {
         None
     }
 
-    /// A trace needs what it wrote to a block no more, and perhaps began there; answers its memory if nobody else needs
-    /// it.
+    /// Releases one trace's hold on a block; `has_begun` is set if the trace began there. Returns the block's memory if
+    /// that should be unmapped.
     fn leave(&mut self, number: u64, has_begun: bool) -> Option<MmapMut> {
         let begun = usize::from(has_begun);
         if let Some(written) = self.written.iter_mut().find(|written| written.number == number) {
             (written.left, written.left_begun) = (written.left + 1, written.left_begun + begun);
             return None;
         }
-        // One that had to go is not there.
+        // The block may have been evicted.
         let block = self.full.get_mut(&number)?;
         (block.holds, block.begun) = (block.holds - 1, block.begun - begun);
         if block.holds > 0 {
@@ -363,7 +362,7 @@ impl Shared {
         self.keep(block.bytes)
     }
 
-    /// Keeps memory for the next block, or answers it.
+    /// Keeps memory as a spare block, or returns it if there are enough spares.
     fn keep(&mut self, bytes: MmapMut) -> Option<MmapMut> {
         if self.spare.len() == SPARE {
             return Some(bytes);

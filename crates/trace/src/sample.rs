@@ -1,4 +1,4 @@
-//! Which calls are sent to collectors.
+//! Sampling of calls for export to collectors.
 
 use call::CallId;
 

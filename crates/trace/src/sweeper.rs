@@ -7,24 +7,24 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
-/// How often it looks at a part of the calls.
+/// The interval between sweeps, each of which covers some of the calls.
 const LOOK: Duration = Duration::from_millis(100);
-/// Traces packed in one look, so that what packing costs is bounded: a thousand a second.
+/// Maximum traces compressed per sweep, which bounds the cost at 1,000 per second.
 const PACKED: usize = 100;
 
-/// The calls of a node, in parts that are looked at one after the other.
+/// A node's live calls, in partitions that are swept in turn.
 pub trait LiveCalls: Send + Sync + 'static {
-    /// How many parts there are; always the same, and at least one.
+    /// The number of partitions: constant, and at least one.
     fn parts(&self) -> usize;
 
-    /// Shows the trace of each call of a part; who is busy may be passed over.
+    /// Visits the trace of each call in a partition. Busy calls may be skipped.
     fn each(&self, part: usize, see: &mut dyn FnMut(&mut CallTrace));
 }
 
-/// Starts the actor that goes round.
+/// Starts the sweeper actor.
 ///
 /// # Errors
-/// Of ractor.
+/// Returns ractor's error if the actor fails to start.
 pub async fn sweep(
     traces: Arc<Traces>,
     calls: Arc<dyn LiveCalls>,
@@ -42,7 +42,7 @@ pub async fn sweep(
     supervise::tasked(Box::pin(work), supervisor).await
 }
 
-/// Looks at some parts from `next` on; answers where to go on.
+/// Sweeps some partitions, starting at `next`. Returns the partition to resume from.
 fn look(traces: &Traces, calls: &dyn LiveCalls, next: usize) -> usize {
     let now = supervise::now().mono;
     publish(traces.expire(now));

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 use tokio::time::sleep;
 
-/// How often it is looked whether an earlier exporter has ended.
+/// Poll interval while waiting for the previous exporter to return the receiver.
 const BACK: Duration = Duration::from_millis(20);
 
-/// The end that is put back.
+/// The slot that holds the receiver between exporters.
 type Taken<T> = Arc<Mutex<Option<Receiver<T>>>>;
 
 /// A bounded queue whose receiver passes from one exporter to the next.
@@ -25,19 +25,19 @@ impl<T> Clone for Waiting<T> {
 }
 
 impl<T> Waiting<T> {
-    /// With room for so many.
+    /// Creates a queue with capacity `room`.
     pub(crate) fn new(room: usize) -> Self {
         let (sender, taken) = channel(room);
         Self { sender, taken: Arc::new(Mutex::new(Some(taken))) }
     }
 
-    /// Adds one more; `false` if there is no room. Nobody waits for any.
+    /// Queues an item without blocking. Returns `false` if the queue is full.
     pub(crate) fn put(&self, one: T) -> bool {
         self.sender.try_send(one).is_ok()
     }
 
-    /// The receiving end. An earlier exporter puts it back at its end, which may be a moment after its successor
-    /// begins.
+    /// Takes the receiver, waiting for the previous exporter to return it. That exporter may end shortly after its
+    /// successor starts.
     pub(crate) async fn take(&self) -> Held<T> {
         loop {
             let receiver = self.taken.lock().take();
@@ -48,7 +48,7 @@ impl<T> Waiting<T> {
         }
     }
 
-    /// Everything that waits, for whoever tests.
+    /// Removes and returns all queued items, for tests.
     #[cfg(test)]
     pub(crate) fn drain(&self) -> Vec<T> {
         let mut taken = self.taken.lock();
@@ -57,7 +57,7 @@ impl<T> Waiting<T> {
     }
 }
 
-/// The receiving end, which goes back when its task ends, however that is.
+/// A guard that returns the receiver to the queue, however its task ends.
 pub(crate) struct Held<T> {
     taken: Taken<T>,
     receiver: Option<Receiver<T>>,

@@ -1,5 +1,5 @@
-//! A UDP socket on all addresses of the machine. The kernel would answer from the address of the route; a response has
-//! to leave from the one that was asked (RFC 3581 §4), or the peer's firewall drops it.
+//! A UDP socket bound to the wildcard address. The kernel would pick the source address by route, but a response must
+//! be sent from the address that received the request (RFC 3581 §4), or the peer's firewall drops it.
 
 use super::net::Datagrams;
 use relay::pktinfo;
@@ -45,7 +45,7 @@ impl Datagrams for Anywhere {
         match sent {
             Ok(length) => Ok(length),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => Err(error),
-            // An address that this machine has no more, or that was another node's.
+            // The source address was removed from this machine, or belonged to another node.
             Err(_) => self.try_send(bytes, to),
         }
     }

@@ -21,22 +21,21 @@ use supervise::Task;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// A peer that does not take our bytes for so long is gone.
+/// Write timeout, after which the peer is considered dead.
 const STALL: Duration = Duration::from_secs(10);
-/// How long a peer is told that we leave.
+/// Timeout for a graceful close.
 const FAREWELL: Duration = Duration::from_secs(1);
 
 /// Connection timeouts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patience {
-    /// From the first byte of a message to its last: who sends slower holds the connection for nothing.
+    /// Maximum time from a message's first byte to its last, so that a slow sender cannot tie up the connection.
     pub(super) message: Duration,
-    /// A connection over which nothing came for so long is closed; RFC 5626 keep-alives come every two minutes.
+    /// Idle timeout. RFC 5626 keep-alives arrive every two minutes.
     pub(super) idle: Duration,
-    /// A request over it is given up after this (64 × T1, RFC 3261 §17.1), and so is a connection over which nothing
-    /// came since.
+    /// Request timeout (64 × T1, RFC 3261 §17.1). The connection is also closed if nothing was received in that time.
     pub(super) answer: Duration,
-    /// To agree on TLS.
+    /// TLS handshake timeout.
     pub(super) handshake: Duration,
     /// An idle WebSocket is pinged this often (RFC 7118 §6); reverse proxies close it after 30 to 60 s.
     pub(super) ping: Duration,
@@ -62,7 +61,7 @@ struct Entry {
     names: Arc<OnceLock<Names>>,
 }
 
-/// What the table and the actor of a connection share.
+/// State shared between the connection table and a connection's actor.
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) silence: Arc<Silence>,
@@ -70,7 +69,7 @@ pub(super) struct Shared {
     pub(super) names: Arc<OnceLock<Names>>,
 }
 
-/// Two connections to one address differ where one of them is encrypted.
+/// A connection key. It includes the transport, since plain and TLS connections to one address are distinct.
 type Remote = (Transport, SocketAddr);
 
 #[derive(Default)]
@@ -83,7 +82,7 @@ struct Table {
     by_actor: FxHashMap<ActorId, u64>,
 }
 
-/// The living connections.
+/// The open connections.
 pub(super) struct Connections {
     table: Mutex<Table>,
     last: AtomicU64,
@@ -98,12 +97,12 @@ impl Default for Connections {
 }
 
 impl Connections {
-    /// A number that no connection of this node had before.
+    /// Returns a connection ID that this node has never used.
     pub(super) fn mint(&self) -> u64 {
         self.last.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// `is_ours`: we have opened it, and know who is there.
+    /// Registers a connection. `is_ours` means that this node opened it, so the peer is known.
     pub(super) fn add(&self, flow: Flow, actor: ActorRef<Act>, Shared { silence, names }: Shared, is_ours: bool) {
         let (mut table, remote) = (self.table.lock(), (flow.transport, flow.remote));
         // Connecting from a carrier's address does not prove identity (RFC 5923 §9), so an inbound TLS connection is
@@ -141,18 +140,18 @@ impl Connections {
         }
     }
 
-    /// Drops what an earlier supervisor left: its connections ended with it.
+    /// Clears the entries of a previous supervisor, whose connections ended with it.
     pub(super) fn clear(&self) {
         *self.table.lock() = Table::default();
     }
 
-    /// All connections, and those of one source.
+    /// The number of connections in total, and with one source.
     pub(super) fn count(&self, source: IpAddr) -> (usize, usize) {
         let table = self.table.lock();
         (table.by_id.len(), table.by_source.get(&network(source)).copied().unwrap_or(0))
     }
 
-    /// Who the peer at the other end has proved to be.
+    /// The names proven by the peer's certificate.
     pub(super) fn names(&self, connection: u64) -> Option<Names> {
         self.table.lock().by_id.get(&connection).and_then(|entry| entry.names.get().cloned())
     }
@@ -160,7 +159,8 @@ impl Connections {
     /// Queues a message on the flow's own connection, else on any to the same address.
     ///
     /// # Errors
-    /// The message, if no connection leads there; nothing, if its queue is full (the message is dropped and counted).
+    /// Returns the message if there is no such connection, or `None` if the queue is full (the message is dropped and
+    /// counted).
     pub(super) fn tell(&self, flow: &Flow, outgoing: Outgoing) -> Result<(), Option<Outgoing>> {
         let table = self.table.lock();
         let living = |id: &u64| table.by_id.get(id).filter(|entry| !entry.is_given_up());
@@ -178,7 +178,7 @@ impl Connections {
         let permit = Permit(Arc::clone(&entry.pending));
         match entry.actor.send_message(Act::Write(outgoing, permit)) {
             Ok(()) => Ok(()),
-            // It has just ended and is not yet forgotten.
+            // The connection has just ended but is still in the table.
             Err(MessagingErr::SendErr(Act::Write(outgoing, _))) => Err(Some(outgoing)),
             Err(_) => Err(None),
         }
@@ -186,7 +186,7 @@ impl Connections {
 }
 
 impl Entry {
-    /// Whether a request over it has run out and nothing came since: it ends, and another one may do better.
+    /// Whether a request timed out with nothing received since. If so, closes the connection, as a new one may work.
     fn is_given_up(&self) -> bool {
         let is_final = self.silence.is_final();
         if is_final {
@@ -196,7 +196,7 @@ impl Entry {
     }
 }
 
-/// A place in a connection's queue; given back when dropped.
+/// A slot in a connection's write queue, released on drop.
 pub(super) struct Permit(Arc<AtomicUsize>);
 
 impl Drop for Permit {
@@ -205,16 +205,16 @@ impl Drop for Permit {
     }
 }
 
-/// What a connection is asked.
+/// A message to a connection actor.
 pub(super) enum Act {
-    /// Begin: connect if need be, agree on TLS, then read. What is to be written waits behind it, in its order.
+    /// Connect if necessary, complete the TLS handshake, then start reading. Writes queue behind this in order.
     Begin(Link),
     Write(Outgoing, Permit),
     /// Answer a keep-alive (RFC 5626 §4.4.1).
     Pong,
     /// Ping an idle WebSocket.
     Ping,
-    /// Tell a peer that begins with TLS that it is not spoken here.
+    /// Send a TLS alert to a peer that starts TLS on a plain port.
     Alert,
     /// Reading has ended.
     Closed,
@@ -303,7 +303,7 @@ impl Actor for Connection {
                 }
             }
             Act::Pong => {
-                // What comes from now on has an answer of its own.
+                // A keep-alive that arrives from now on gets its own reply.
                 state.pong_waits.store(false, Ordering::Release);
                 if !state.write(&Bytes::from_static(b"\r\n")).await {
                     state.give_up(&myself)?;
@@ -352,7 +352,7 @@ impl State {
         matches!(timeout(STALL, writer.send(bytes)).await, Ok(Ok(())))
     }
 
-    /// The peer takes nothing any more: whoever waits for it is told.
+    /// Closes the connection after a failed write, and notifies the senders of pending requests.
     fn give_up(&mut self, myself: &ActorRef<Act>) -> Result<(), ActorProcessingErr> {
         self.shared.silence.fail(self.inbox.as_ref(), self.tls_fault);
         self.writer = None;
@@ -388,7 +388,7 @@ async fn read(
         silence.is_broken();
         framer.push(&buffer[..length]);
         let Ok(messages) = take(&mut framer, flow, inbox, pongs) else { return reject("framing") };
-        // A message that goes on keeps the deadline that it had when it began.
+        // An incomplete message keeps the deadline set at its first byte.
         if !framer.is_partial() {
             deadline = Instant::now() + patience.idle;
         } else if !partial || messages > 0 {
@@ -398,7 +398,7 @@ async fn read(
     }
 }
 
-/// The same where each message comes whole.
+/// The read loop for WebSocket, where messages arrive already framed.
 async fn listen(
     mut reader: web::Reader,
     flow: Flow,
@@ -415,7 +415,7 @@ async fn listen(
                 if let web::Error::Io(error) = &error {
                     transports.broken(flow, error);
                 } else {
-                    // What it says is no WebSocket, or too long.
+                    // A WebSocket protocol error or an oversized message.
                     reject("framing");
                 }
                 return silence.fail(inbox, None);
@@ -440,7 +440,7 @@ fn reject(reason: &'static str) {
     metrics::counter!("tandem_sip_rejected_total", "reason" => reason).increment(1);
 }
 
-/// Hands over every whole message. Answers how many.
+/// Delivers every complete message to the inbox and returns the count.
 fn take(framer: &mut Framer, flow: Flow, inbox: &dyn Inbox, pongs: &Pongs) -> Result<usize, FrameError> {
     let mut messages = 0;
     while let Some(frame) = framer.next_frame()? {

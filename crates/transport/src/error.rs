@@ -1,21 +1,21 @@
-//! Why the edge cannot start.
+//! Transport startup errors.
 
 use std::net::SocketAddr;
 
 /// Transport startup errors.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A listener's address is taken or not ours.
+    /// A listener's address is in use or not local.
     #[error("cannot listen on {transport} {address}: {source}")]
     Listen {
         /// `udp`, `tcp` or `tls`.
         transport: &'static str,
-        /// The address of node.toml.
+        /// The address from node.toml.
         address: SocketAddr,
-        /// What the system said.
+        /// The OS error.
         source: std::io::Error,
     },
-    /// A file of `[sip.tls]` is of no use.
+    /// A file in `[sip.tls]` is unusable.
     #[error(transparent)]
     Certificate(#[from] certificates::Unfit),
     /// An actor did not start.

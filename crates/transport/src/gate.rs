@@ -12,12 +12,11 @@ use std::net::{IpAddr, Ipv6Addr};
 
 /// Requests per second and burst for a trunk's source. The trunk's `cps` is the finer limit.
 const KNOWN: (f64, f64) = (20_000.0, 20_000.0);
-/// Of any other source: enough for a site full of phones behind one address.
+/// Rate and burst for any other source: enough for a site full of phones behind one address.
 const UNKNOWN: (f64, f64) = (100.0, 400.0);
-/// Sources remembered at once.
+/// Maximum number of tracked sources.
 const SOURCES: usize = 65_536;
-/// Into so many parts they fall, each with a lock of its own: who asks for one source does not wait for who asks for
-/// another.
+/// Number of separately locked partitions of the source table, to reduce contention.
 const PARTS: usize = 16;
 
 struct Bucket {
@@ -25,7 +24,7 @@ struct Bucket {
     at: Instant,
 }
 
-/// Sources, and when it was last looked which of them are idle.
+/// One partition's buckets, and the time of its last scan for idle sources.
 #[derive(Default)]
 struct Part {
     buckets: FxHashMap<IpAddr, Bucket>,
@@ -42,9 +41,9 @@ impl Gate {
     /// Whether one more message of `source` may pass now.
     pub fn admit(&self, now: Instant, source: IpAddr, known: bool) -> bool {
         let (rate, burst) = if known { KNOWN } else { UNKNOWN };
-        // A trunk names its addresses; anybody else may send from each of his own.
+        // A trunk's addresses are configured. Any other sender could use every address in its network.
         let source = if known { source } else { network(source) };
-        // Of a hash the lowest 26 bits are well mixed, and the first of them choose places within a part.
+        // The low 26 bits of the hash are well mixed, and the lowest of those select the slot within a partition.
         let part = usize::try_from(FxBuildHasher.hash_one(source) >> 20).unwrap_or(0) % PARTS;
         let mut part = self.parts[part].lock();
         let key = if part.buckets.len() >= SOURCES / PARTS && !part.buckets.contains_key(&source) {
@@ -64,8 +63,8 @@ impl Gate {
     }
 }
 
-/// What counts as one source. Who has one IPv6 address has all of its network (RFC 4291 §2.5.1). A socket for both
-/// families shows each IPv4 address as one of IPv6, all in one network.
+/// The key that identifies one source. IPv6 addresses are grouped by /64, since a host controls its whole network (RFC
+/// 4291 §2.5.1). IPv4-mapped addresses from a dual-stack socket are unmapped first, or they would all share one /64.
 #[must_use]
 pub fn network(source: IpAddr) -> IpAddr {
     match source.to_canonical() {
@@ -75,8 +74,8 @@ pub fn network(source: IpAddr) -> IpAddr {
 }
 
 impl Part {
-    /// A bucket untouched for ten seconds is full again, so nothing is lost with it. Looked for once a second: a flood
-    /// from ever new sources asks each time.
+    /// Removes buckets idle for ten seconds, which are full again anyway. Scans at most once per second, because a
+    /// flood from ever new sources calls this for every message.
     fn forget_idle(&mut self, now: Instant) {
         if self.looked.is_none_or(|looked| now.since(looked).as_secs() >= 1) {
             self.looked = Some(now);

@@ -1,9 +1,8 @@
-//! The edge of a node towards SIP peers: listeners and connections, DNS, and what a source may ask before anything is
-//! parsed.
+//! A node's SIP transport layer: listeners, connections, DNS, and per-source rate limits applied before parsing.
 //!
-//! Bytes come in to the [`Inbox`] and go out by [`Transports::send`]. Sockets are bound before any actor starts, so
-//! that a wrong address is an error at start, not a restart loop. This crate frames messages; it never looks into one,
-//! and knows no call.
+//! Messages are delivered to the [`Inbox`] and sent with [`Transports::send`]. Sockets are bound before any actor
+//! starts, so that a wrong address is a startup error, not a restart loop. This crate frames messages, but does not
+//! interpret them and knows nothing of calls.
 
 mod anywhere;
 mod connection;
@@ -40,14 +39,14 @@ pub use system::System;
 use tls::{Certificates, Names};
 use tokio::sync::{Semaphore, broadcast};
 
-/// What may wait to be sent on one connection.
+/// Write queue capacity per connection.
 const WRITES: usize = 1024;
 
-/// Connections at once; more are refused and counted.
+/// Limits on concurrent connections. Excess connections are refused and counted.
 struct Limits {
-    /// As many again may be there that we have opened.
+    /// The total limit. Outgoing connections may raise the total to twice this.
     connections: usize,
-    /// With one source; none that we open is refused for it.
+    /// The limit per source. It never blocks an outgoing connection.
     of_source: usize,
 }
 
@@ -59,35 +58,35 @@ impl Default for Limits {
 
 /// The receiver of incoming messages.
 pub trait Inbox: Send + Sync + 'static {
-    /// One datagram or one message of a stream. Called from a reading loop: it must not wait.
+    /// Delivers one datagram or one framed message. Called from a read loop, so it must not block.
     fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling);
     /// A message could not be delivered; `tls` is the cause if TLS failed.
     fn unreachable(&self, sender: Sender, tls: Option<TlsFault>);
     /// A connection that delivered messages to [`Inbox::receive`] has closed.
     fn closed(&self, _: Flow) {}
-    /// The names by which the tables know a peer that we connect to over TLS: its certificate has to have one of them.
+    /// The names in the tables for a peer that this node connects to over TLS. Its certificate must match one of them.
     fn names_of(&self, peer: SocketAddr) -> Pin<Box<dyn Future<Output = Vec<Box<str>>> + Send + '_>>;
 }
 
-/// Who handles a message that was read.
+/// Where a received message is processed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Handling {
-    /// The reading loop itself, at once: nothing else waits to be read.
+    /// In the read loop, immediately, because there is no backlog.
     Inline,
-    /// Somebody else, out of a queue: much waits to be read, and other workers may help.
+    /// Through a queue, so that other workers can help with a backlog.
     Queued,
 }
 
 /// An opaque token returned to the sender if its message cannot be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sender {
-    /// Who it is.
+    /// Identifies the sender.
     pub who: u128,
-    /// Which of its messages.
+    /// Identifies the message among the sender's.
     pub mark: u32,
 }
 
-/// Where SIP is listened for.
+/// The SIP listener settings.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// UDP addresses.
@@ -100,25 +99,24 @@ pub struct Options {
     pub ws: Vec<SocketAddr>,
     /// Secure WebSocket addresses; none without [`Options::certificates`].
     pub wss: Vec<SocketAddr>,
-    /// What TLS is spoken with.
+    /// The TLS certificates.
     pub certificates: Option<Certificates>,
-    /// The addresses that peers see instead of ours, behind NAT: at most one of each family. NAT changes IPv4 alone, as
-    /// a rule.
+    /// Public addresses to advertise behind NAT, at most one per address family. Usually only IPv4 is translated.
     pub advertise: Vec<IpAddr>,
     /// UDP sockets (SO_REUSEPORT) for each address.
     pub workers: usize,
 }
 
-/// What one message to a connection is.
+/// A message queued on a connection.
 struct Outgoing {
     bytes: Bytes,
     sender: Option<Sender>,
 }
 
-/// The bound sockets and the living connections.
+/// The bound sockets and open connections.
 pub struct Transports {
     udp: Vec<udp::Listener>,
-    /// Of all but UDP.
+    /// The listeners for all transports except UDP.
     listeners: Vec<stream::Listener>,
     connections: Connections,
     streams: ActorHandle<stream::Spawn>,
@@ -170,12 +168,12 @@ impl Transports {
         }
     }
 
-    /// Every listener: transport, bound address, and the address that peers are told.
+    /// Every listener's transport, bound address and advertised address.
     #[must_use]
     pub fn locals(&self) -> Vec<(Transport, SocketAddr, SocketAddr)> {
         let told = |bound: SocketAddr| {
             let mut seen = self.options.advertise.iter();
-            // A socket on all addresses of IPv6 may have those of IPv4 as well.
+            // An IPv6 wildcard socket may also serve IPv4.
             let fits = |ip: &&IpAddr| ip.is_ipv4() == bound.is_ipv4();
             let seen = seen.clone().find(fits).or_else(|| seen.next().filter(|_| bound.ip().is_unspecified()));
             SocketAddr::new(seen.copied().unwrap_or(bound.ip()), bound.port())
@@ -192,8 +190,8 @@ impl Transports {
         self.udp.first().is_none_or(udp::Listener::has_address)
     }
 
-    /// Host and port that peers are told of a listener that has this address for them: over TLS perhaps a name, since a
-    /// certificate is checked against that.
+    /// The `host:port` to advertise for a listener with the advertised address `told`. For TLS this may be a host name,
+    /// since peers verify the certificate against it.
     #[must_use]
     pub fn host(&self, transport: Transport, told: SocketAddr) -> String {
         let is_secure = matches!(transport, Transport::Tls | Transport::Wss);
@@ -206,7 +204,7 @@ impl Transports {
     /// The names proven by the peer's certificate; `None` without TLS.
     #[must_use]
     pub fn names(&self, flow: &Flow) -> Option<Names> {
-        // A connection of another node may have any number.
+        // Another node's connection ID could collide with a local one.
         let is_ours = flow.edge == 0 && matches!(flow.transport, Transport::Tls | Transport::Wss);
         let names = if is_ours { self.connections.names(flow.connection) } else { None };
         names.filter(|names| !names.is_empty())
@@ -217,8 +215,8 @@ impl Transports {
         self.notices.tell_readable(to.remote.ip());
     }
 
-    /// Sends one message, without waiting: a datagram goes to the kernel now, a stream's message into its queue.
-    /// `sender` is told should it not be delivered from there.
+    /// Sends one message without blocking: a datagram goes straight to the kernel, a stream message into the
+    /// connection's queue. `sender` is notified if delivery from that queue fails.
     pub fn send(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<Sender>) -> Sent {
         match to.transport {
             Transport::Udp => self.send_datagram(&bytes, to),
@@ -253,16 +251,16 @@ impl Transports {
     }
 }
 
-/// What became of a message.
+/// The result of a send.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Sent {
-    /// The kernel or the connection's queue has it.
+    /// The message was handed to the kernel or the connection's queue.
     Handed,
-    /// There is no way there.
+    /// The destination is unreachable.
     Unreachable,
 }
 
-/// The supervision plan of the listeners: each on its own, none depends on another.
+/// The supervision plan for the listeners, each of which restarts independently.
 pub fn plan(transports: &Arc<Transports>, inbox: &Arc<dyn Inbox>) -> Plan {
     let mut children = Vec::new();
     let (shared, taker) = (Arc::clone(transports), Arc::clone(inbox));

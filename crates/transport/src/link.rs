@@ -14,20 +14,20 @@ use tokio::net::{TcpSocket, TcpStream};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::timeout;
 
-/// How long connecting may take; the call's own timers are longer (timer B).
+/// Connect timeout, shorter than the call's own timers (timer B).
 const CONNECT: Duration = Duration::from_secs(5);
-/// What a handshake of TLS begins with (RFC 8446 §5.1), and no message of SIP.
+/// The first byte of a TLS handshake (RFC 8446 §5.1). No SIP message starts with it.
 pub(crate) const HANDSHAKE: u8 = 0x16;
 /// The reply to a TLS handshake on a plain port: the fatal alert `handshake_failure` (RFC 8446 §6).
 pub(crate) const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 40];
-/// Bytes that are read of a message without TLS, to answer it.
+/// Bytes read from a plain-text message on a TLS port, in order to respond to it.
 const FIRST: usize = 8192;
 
-/// Whether the peer connected, or we must.
+/// The direction of a connection.
 pub(crate) enum Link {
-    /// It did.
+    /// Incoming, already accepted.
     Accepted(TcpStream),
-    /// We do.
+    /// Outgoing, still to be opened.
     ToOpen,
 }
 
@@ -39,19 +39,19 @@ pub(crate) struct Open {
     pub(crate) names: Names,
 }
 
-/// Where messages come from.
+/// The read half of a connection.
 pub(crate) enum Reader {
-    /// Bytes, out of which messages have to be cut.
+    /// A byte stream that needs framing.
     Stream(Box<dyn AsyncRead + Send + Unpin>),
-    /// Whole messages.
+    /// WebSocket messages, already framed.
     Web(web::Reader),
 }
 
-/// Where messages go.
+/// The write half of a connection.
 pub(crate) enum Writer {
-    /// One behind the other.
+    /// A byte stream.
     Stream(Box<dyn AsyncWrite + Send + Unpin>),
-    /// Each by itself.
+    /// One WebSocket message per SIP message.
     Web(web::Writer),
 }
 
@@ -99,7 +99,7 @@ impl Transports {
     /// Opens a connection.
     ///
     /// # Errors
-    /// It failed; with the cause if that was TLS, which is also logged.
+    /// Returns the cause if TLS failed, which is also logged, and `None` for any other failure.
     pub(crate) async fn open(&self, link: Link, flow: Flow, inbox: &dyn Inbox) -> Result<Open, Option<TlsFault>> {
         let shaking = async {
             match link {
@@ -109,7 +109,7 @@ impl Transports {
                 Link::ToOpen => self.greet(flow, inbox).await,
             }
         };
-        // Whoever only connects has a limit of its own.
+        // Plain TCP has no handshake, and `connect` has its own timeout.
         let patience = if flow.transport == Transport::Tcp { 2 * CONNECT } else { self.patience.handshake };
         match timeout(patience, shaking).await.unwrap_or_else(|_| Err(io::Error::other("timed out"))) {
             Ok(open) => open.ok_or(None),
@@ -117,7 +117,8 @@ impl Transports {
         }
     }
 
-    /// The handshakes with a peer that has connected; nothing if it wants none.
+    /// Performs the TLS and WebSocket handshakes on an incoming connection. Returns `None` if the peer does not speak
+    /// the expected protocol.
     async fn accept(&self, stream: TcpStream, flow: Flow) -> io::Result<Option<Open>> {
         let (stream, names): (Box<dyn Carrier>, Names) = match self.tls.as_ref().filter(|_| is_secure(flow.transport)) {
             None => (Box::new(stream), Names::default()),
@@ -217,12 +218,12 @@ const fn is_secure(transport: Transport) -> bool {
     matches!(transport, Transport::Tls | Transport::Wss)
 }
 
-/// Whether it is a WebSocket, over which we reach only who has connected to us.
+/// Whether the transport is WebSocket, where a peer is reachable only over a connection that it opened.
 pub(crate) const fn is_web(transport: Transport) -> bool {
     matches!(transport, Transport::Ws | Transport::Wss)
 }
 
-/// Connects from the address that we listen on: the peer knows us by that one.
+/// Connects from the listening IP address, by which the peer identifies this node.
 async fn connect(flow: Flow) -> io::Result<TcpStream> {
     let socket = if flow.remote.is_ipv4() { TcpSocket::new_v4()? } else { TcpSocket::new_v6()? };
     socket::stream(&socket, flow.remote);

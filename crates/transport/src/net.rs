@@ -1,31 +1,31 @@
-//! Sockets of SIP over UDP as the switch sees them, so that a simulation can put others in the place of the system's.
+//! An abstraction of the UDP sockets for SIP, so that a simulation can replace the OS sockets.
 
 use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
 
-/// Where datagrams come from and go to.
+/// A factory for UDP sockets.
 pub trait Net: Debug + Send + Sync + 'static {
-    /// So many sockets on one address, between which what comes in is spread.
+    /// Binds `sockets` sockets to one address. Incoming datagrams are spread across them.
     ///
     /// # Errors
-    /// What the system said; also where somebody else has the address.
+    /// Returns the OS error, including when the address is already in use.
     fn bind(&self, at: SocketAddr, sockets: usize) -> io::Result<Vec<Box<dyn Datagrams>>>;
 
-    /// A socket that speaks with one peer only, from a port of its own.
+    /// Opens a socket connected to one peer, on its own port.
     ///
     /// # Errors
-    /// What the system said.
+    /// Returns the OS error.
     fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn Datagrams>>;
 }
 
-/// A bound socket. It never waits but in [`Datagrams::poll_readable`], of which one task at a time is woken.
+/// A bound, non-blocking socket. Only [`Datagrams::poll_readable`] waits, and it wakes one task at a time.
 pub trait Datagrams: Send + Sync + 'static {
-    /// Where it is bound.
+    /// The bound address.
     ///
     /// # Errors
-    /// What the system said.
+    /// Returns the OS error.
     fn local(&self) -> io::Result<SocketAddr>;
 
     /// Whether the address that it is bound to is assigned to this machine now. With `ip_nonlocal_bind` it need not be.
@@ -33,16 +33,16 @@ pub trait Datagrams: Send + Sync + 'static {
         true
     }
 
-    /// Whether something may be there to be read.
+    /// Polls for read readiness, which may be spurious.
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>>;
 
-    /// Takes what is there; how long it is, and who sent it.
+    /// Receives a datagram and returns its length and source.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`]: nothing is there.
+    /// Returns [`io::ErrorKind::WouldBlock`] if none is queued.
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
-    /// As [`Datagrams::try_receive`], with the address of ours that it was sent to, where the socket has several.
+    /// Like [`Datagrams::try_receive`], but also returns the destination address if the socket has several.
     ///
     /// # Errors
     /// As [`Datagrams::try_receive`].
@@ -50,13 +50,13 @@ pub trait Datagrams: Send + Sync + 'static {
         self.try_receive(buffer).map(|(length, from)| (length, from, None))
     }
 
-    /// Sends now.
+    /// Sends a datagram without blocking.
     ///
     /// # Errors
-    /// [`io::ErrorKind::WouldBlock`]: there is no room.
+    /// Returns [`io::ErrorKind::WouldBlock`] if the send buffer is full.
     fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize>;
 
-    /// As [`Datagrams::try_send`], from this address of ours where the socket has several.
+    /// Like [`Datagrams::try_send`], but with the given source address if the socket has several.
     ///
     /// # Errors
     /// As [`Datagrams::try_send`].
@@ -65,10 +65,10 @@ pub trait Datagrams: Send + Sync + 'static {
     }
 }
 
-/// Waits until something may be there to be read.
+/// Waits until the socket may be readable.
 ///
 /// # Errors
-/// What the system said.
+/// Returns the OS error.
 pub async fn readable(socket: &dyn Datagrams) -> io::Result<()> {
     std::future::poll_fn(|cx| socket.poll_readable(cx)).await
 }

@@ -7,30 +7,30 @@ use std::fmt::Display;
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-/// The same trouble of the same address is said again after this.
+/// Minimum interval between warnings for the same address and cause.
 const AGAIN: Duration = Duration::from_secs(600);
-/// Troubles that are remembered. Past it nothing more is said until some are old.
+/// Maximum number of tracked warnings. Further ones are suppressed until some expire.
 const REMEMBERED: usize = 1_024;
 
-/// What keeps a connection from carrying SIP.
+/// A connection problem to warn about.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub(crate) enum Trouble {
-    /// It speaks no TLS where only that is spoken.
+    /// The peer sent plain text to a TLS port.
     Plain,
-    /// It speaks TLS where that is not spoken.
+    /// The peer started TLS on a plain port.
     Encrypted,
-    /// The handshake of TLS failed.
+    /// The TLS handshake failed.
     Handshake,
-    /// Its certificate says no name that counts.
+    /// The peer's certificate proves no trusted name.
     Stranger,
-    /// It speaks no WebSocket where only that is spoken, or none for SIP.
+    /// The peer did not negotiate SIP over WebSocket on a WebSocket port.
     Upgrade,
-    /// Keys of its audio are sent to it without TLS.
+    /// SRTP keys are sent to the peer without TLS.
     Readable,
 }
 
 impl Trouble {
-    /// The reason in `sip_rejected_total`; nothing if nothing is refused.
+    /// The `reason` label of `sip_rejected_total`; `None` if nothing is rejected.
     const fn reason(self) -> Option<&'static str> {
         match self {
             Self::Plain => Some("plain_on_tls"),
@@ -59,8 +59,8 @@ impl Trouble {
 pub(crate) struct Notices(Mutex<FxHashMap<(IpAddr, Trouble), Instant>>);
 
 impl Notices {
-    /// Says that somebody on the way can read keys. One peer stands for all: where one phone has no TLS, thousands may
-    /// have none.
+    /// Warns that SRTP keys are readable in transit. All peers share one rate limit, since thousands of phones may lack
+    /// TLS.
     pub(crate) fn tell_readable(&self, peer: IpAddr) {
         let trouble = Trouble::Readable;
         if self.is_news(supervise::now().mono, IpAddr::V4(Ipv4Addr::UNSPECIFIED), trouble) {
@@ -69,7 +69,7 @@ impl Notices {
         }
     }
 
-    /// Counts a trouble, and says it with its cause if that is news.
+    /// Counts a problem, and logs it with its cause unless it was logged recently.
     pub(crate) fn tell(&self, peer: IpAddr, trouble: Trouble, why: &dyn Display) {
         if let Some(reason) = trouble.reason() {
             metrics::counter!("tandem_sip_rejected_total", "reason" => reason).increment(1);
@@ -79,7 +79,7 @@ impl Notices {
         }
     }
 
-    /// Whether nothing of this kind was said of it lately; notes that it is now.
+    /// Whether this problem may be logged for the peer now. If so, records the time.
     pub(crate) fn is_news(&self, now: Instant, peer: IpAddr, trouble: Trouble) -> bool {
         let mut told = self.0.lock();
         if told.get(&(peer, trouble)).is_some_and(|at| now.since(*at) < AGAIN) {

@@ -18,31 +18,30 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Targets of one name that a call tries at the most.
+/// Maximum targets that a call tries per name.
 const TARGETS: usize = 8;
-/// How long the search for the targets of one name may take. What was found until then is used, and what is known from
-/// before.
+/// Timeout for resolving one name. After it, the results so far and cached records are used.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// A caching RFC 3263 resolver.
 #[derive(Clone)]
 pub struct Resolver {
     dns: Dns,
-    /// What we listen on: only such targets can be reached.
+    /// The transports and address families of this node's listeners. Only matching targets are reachable.
     reachable: Arc<[Reach]>,
 }
 
-/// A transport, and the address family (true for IPv4) on which we speak it.
+/// A transport and an address family (`true` for IPv4).
 type Reach = (Transport, bool);
 
-/// Why a name leads nowhere.
+/// Why a name did not resolve to a usable target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Unresolved {
     /// There is no such name, or it has no address.
     Nowhere,
-    /// No name server could say.
+    /// No name server gave an answer.
     Unanswered,
-    /// It has addresses, and this node listens on none of their transports and families.
+    /// The name has addresses, but this node has no listener for their transports and families.
     Foreign,
 }
 
@@ -57,11 +56,11 @@ impl fmt::Display for Unresolved {
 }
 
 impl Resolver {
-    /// With these name servers, or the system's if there are none. Targets are of the transports and address families
-    /// on which this node listens.
+    /// Creates a resolver that uses `name_servers`, or the system's if empty. Targets are limited to the transports and
+    /// address families of `listeners`.
     #[must_use]
     pub fn new(name_servers: &[SocketAddr], listeners: impl IntoIterator<Item = (Transport, SocketAddr)>) -> Self {
-        // Who is reached by WebSocket has connected to us.
+        // WebSocket peers are never dialled; they connect to this node.
         let ours = listeners.into_iter().filter(|(transport, _)| !matches!(transport, Transport::Ws | Transport::Wss));
         let reachable: Arc<[Reach]> = ours.map(|(transport, at)| (transport, at.is_ipv4())).collect();
         let speaks = |v4| reachable.iter().any(|(_, is_v4)| *is_v4 == v4);
@@ -69,11 +68,11 @@ impl Resolver {
         Self { dns: Dns::new(name_servers, families), reachable }
     }
 
-    /// The targets of `host` (IPv6 without its brackets), best first. Without `transport`, NAPTR and SRV choose among
-    /// those that we speak; without `port`, SRV names it.
+    /// Resolves `host` (IPv6 without brackets) to targets, best first. Without `transport`, NAPTR and SRV choose among
+    /// this node's transports; without `port`, SRV supplies it.
     ///
     /// # Errors
-    /// There is none that we can send to.
+    /// Fails if there is no target that this node can send to.
     pub async fn targets(
         &self,
         host: &str,
@@ -87,11 +86,11 @@ impl Resolver {
         while let Some(query) = locate.next_query() {
             let answer = self.dns.ask(&query, until).await;
             asked = true;
-            // Without NAPTR records the search goes on as if there were none.
+            // An unanswered NAPTR query is treated as having no records.
             unanswered |= answer == Answer::Unknown && !matches!(query, Query::Naptr(_));
             locate.answer(answer);
             if matches!(query, Query::Srv(_)) {
-                // All at the same time, so that a host whose zone is silent leaves the others their time.
+                // Query all hosts in parallel, so that one unresponsive zone does not use up the timeout.
                 locate.hosts().take(TARGETS).for_each(|host| self.dns.prepare(host));
             }
         }
@@ -102,7 +101,7 @@ impl Resolver {
         let targets: Vec<Target> = locate.targets().iter().filter(reachable).take(TARGETS).copied().collect();
         match () {
             () if !targets.is_empty() => Ok(targets),
-            // Nothing is asked where we do not speak the transport of the row.
+            // No query is made if this node lacks the configured transport.
             () if !asked || !locate.targets().is_empty() => Err(Unresolved::Foreign),
             () if unanswered => Err(Unresolved::Unanswered),
             () => Err(Unresolved::Nowhere),

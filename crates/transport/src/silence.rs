@@ -7,12 +7,12 @@ use sip::TlsFault;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Requests whose senders are remembered; the others learn it from their own timers.
+/// Maximum senders to notify of a failure. The rest rely on their own timers.
 const SENDERS: usize = 64;
 
 /// The unanswered requests of one connection.
 pub(super) struct Silence {
-    /// A request that waits for so long has run out (timers B and F, RFC 3261 §17.1), and its connection with it.
+    /// The request timeout (timers B and F, RFC 3261 §17.1), after which the connection also counts as dead.
     limit: Duration,
     asked: Mutex<Asked>,
 }
@@ -28,9 +28,9 @@ impl Silence {
         Self { limit, asked: Mutex::default() }
     }
 
-    /// Something is written.
+    /// Records an outgoing message.
     pub(super) fn asks(&self, bytes: &[u8], sender: Option<Sender>) {
-        // Nobody answers a response or an ACK.
+        // Responses and ACKs get no reply.
         if bytes.starts_with(b"SIP/2.0 ") || bytes.starts_with(b"ACK ") {
             return;
         }
@@ -41,7 +41,7 @@ impl Silence {
         }
     }
 
-    /// The peer has said something, whatever it is.
+    /// Records that the peer sent data, which ends the silence.
     pub(super) fn is_broken(&self) {
         let mut asked = self.asked.lock();
         if asked.since.take().is_some() {
@@ -49,12 +49,12 @@ impl Silence {
         }
     }
 
-    /// Whether nothing more will come.
+    /// Whether the peer has been silent for the whole request timeout.
     pub(super) fn is_final(&self) -> bool {
         self.asked.lock().since.is_some_and(|since| since.elapsed() >= self.limit)
     }
 
-    /// The connection has failed: whoever still waits is told, and may go elsewhere.
+    /// Notifies the senders of unanswered requests that the connection failed, so that they can fail over.
     pub(super) fn fail(&self, inbox: &dyn Inbox, tls: Option<TlsFault>) {
         let senders = std::mem::take(&mut self.asked.lock().senders);
         senders.into_iter().for_each(|sender| inbox.unreachable(sender, tls));

@@ -1,4 +1,4 @@
-//! How the sockets of SIP are set up.
+//! Socket options for SIP.
 
 use rustix::net::sockopt::{Ipv4PathMtuDiscovery, set_ip_mtu_discover};
 use socket2::{Domain, Protocol, SockRef, Socket, TcpKeepalive, Type};
@@ -11,23 +11,23 @@ use std::time::Duration;
 const CS5: u32 = 40 << 2;
 /// Kernel buffer: at 1 KB a message, some 4,000 of them survive a stall.
 const BUFFER: usize = 4 << 20;
-/// Every link of IPv6 takes so much (RFC 8200 §5).
+/// The minimum IPv6 link MTU (RFC 8200 §5).
 const LEAST_MTU: libc::c_int = 1_280;
-/// Connections that wait to be accepted; the kernel allows no more than `somaxconn`.
+/// The listen backlog, which the kernel caps at `somaxconn`.
 const BACKLOG: i32 = 4_096;
-/// What a peer has not acknowledged for so long is lost, and the connection with it. Linux would repeat it for a
-/// quarter of an hour.
+/// TCP user timeout: the connection fails if data stays unacknowledged this long. By default Linux retransmits for 15
+/// minutes.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
-/// A quiet connection is tried after this, and then so often: a firewall that knows it does not forget it, and one that
-/// has forgotten it is noticed before a call is.
+/// TCP keepalive idle time and probe interval. They keep firewall state alive, and detect its loss before a call is
+/// affected.
 const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(5));
 
-/// For datagrams. `shared`: several sockets have the address.
+/// Creates a UDP socket. `shared` lets several sockets bind the same address.
 pub(super) fn datagrams(address: SocketAddr, shared: bool) -> io::Result<Socket> {
     let socket = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;
-    // The kernel grants what its limits allow.
+    // The kernel caps the sizes at its own limits.
     let _ = socket.set_recv_buffer_size(BUFFER);
     let _ = socket.set_send_buffer_size(BUFFER);
     mark(&SockRef::from(&socket), address);
@@ -44,7 +44,7 @@ pub fn may_be_cut(socket: &impl AsFd, address: SocketAddr) -> io::Result<()> {
     if address.is_ipv4() {
         return Ok(set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT)?);
     }
-    // Only the sender cuts in IPv6, so it has to begin with pieces that pass everywhere.
+    // In IPv6 only the sender fragments, so use a size that fits every link.
     set_ipv6_mtu(socket, LEAST_MTU)
 }
 
@@ -76,7 +76,7 @@ pub(super) fn listener(address: SocketAddr) -> io::Result<std::net::TcpListener>
     Ok(socket.into())
 }
 
-/// A connection, before it is opened or as soon as it is accepted.
+/// Sets the options of a TCP socket, before connecting or right after accepting.
 pub(super) fn stream(socket: &impl AsFd, remote: SocketAddr) {
     let (socket, (idle, interval)) = (SockRef::from(socket), KEEPALIVE);
     let _ = socket.set_tcp_nodelay(true);

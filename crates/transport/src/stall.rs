@@ -12,49 +12,49 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Longer than any load makes a tick wait.
+/// The tick gap that counts as a stall: longer than load alone can cause.
 const LONG: Duration = Duration::from_secs(1);
-/// A tick that comes so late is a pause that people hear.
+/// The tick gap that counts as an audible pause.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Pauses are told of once in this time, …
+/// The interval at which short pauses are summed and logged.
 const TOLD: Duration = Duration::from_secs(60);
-/// … where they took so much of it.
+/// Pauses are logged only if their total in one interval exceeds this.
 const MUCH: Duration = Duration::from_secs(3);
 /// How long after a stall queued datagrams are dropped.
 const DEAF: Duration = Duration::from_millis(200);
-/// So long after waking a node without a lease is not sure of its calls.
+/// How long after a stall a node without a lease cannot be sure that it still owns its calls.
 const UNSURE: Duration = Duration::from_secs(15);
 
 /// The stall detector.
 #[derive(Default)]
 pub struct Stall {
     ticked: AtomicU64,
-    /// The wall clock at that moment, in milliseconds.
+    /// The wall clock at the last tick, in milliseconds.
     wall_ticked: AtomicU64,
     deaf_until: AtomicU64,
     woken: AtomicU64,
     pauses: Mutex<Pauses>,
 }
 
-/// For how long this process has stood still since its start, in pauses of 0.1 s and more.
+/// The process's stalls since it started, counting pauses of 0.1 s or more.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Stalled {
-    /// How often.
+    /// The number of pauses.
     pub times: u64,
-    /// All together.
+    /// Their total duration.
     pub total: Duration,
 }
 
 #[derive(Default)]
 struct Pauses {
     all: Stalled,
-    /// Since when pauses are summed up for the log, and those that were short.
+    /// The start of the current logging interval, and the short pauses in it.
     since: Instant,
     lately: Stalled,
 }
 
 impl Pauses {
-    /// A tick that came so late. Answers what is to be told of the last minute.
+    /// Records a tick gap of `late`. Returns the last minute's pauses if they should be logged.
     fn note(&mut self, now: Instant, late: Duration) -> Option<Stalled> {
         if late > PAUSE {
             self.all.add(late);
@@ -110,20 +110,20 @@ impl Stall {
         by_wall
     }
 
-    /// For how long it has stood still so far.
+    /// The stalls so far.
     #[must_use]
     pub fn stalled(&self) -> Stalled {
         self.pauses.lock().all
     }
 
-    /// Whether this node may have been given up while it stood still, and not know it yet.
+    /// Whether this node may have been fenced during a stall without knowing it yet.
     pub fn has_just_woken(&self, now: Instant) -> bool {
         let (last, woken) = (self.ticked.load(Ordering::Acquire), self.woken.load(Ordering::Acquire));
         let sleeps = last > 0 && now.since(Instant::from_micros(last)) > LONG;
         sleeps || woken > 0 && now.since(Instant::from_micros(woken)) < UNSURE
     }
 
-    /// Whether a datagram that is read now may have waited since before.
+    /// Whether a datagram read now may have been queued during a stall.
     pub fn is_deaf(&self, now: Instant) -> bool {
         let last = Instant::from_micros(self.ticked.load(Ordering::Acquire));
         let has_slept = last > Instant::ORIGIN && now.since(last) > LONG;

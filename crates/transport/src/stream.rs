@@ -1,4 +1,4 @@
-//! TCP, and what goes over it: who listens, who accepts, who connects.
+//! Listens for, accepts and opens connections for the TCP-based transports.
 
 use super::connection::{Act, Arguments, Connection, Shared};
 use super::gate::network;
@@ -14,7 +14,7 @@ use std::time::Duration;
 use supervise::Task;
 use tokio::net::{TcpListener, TcpStream};
 
-/// How long accepting rests where the system gives no connection.
+/// Delay before accepting again when the system is out of resources.
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// One bound address.
@@ -37,17 +37,17 @@ impl Listener {
 /// another.
 pub(super) struct Streams;
 
-/// What [`Streams`] is asked.
+/// A message to [`Streams`].
 pub(super) enum Spawn {
     /// A peer has connected.
     Accepted(TcpStream, Flow),
-    /// There is something to send where no connection leads.
+    /// A message needs a new outgoing connection.
     Connect(Flow, Outgoing),
     /// An accepting loop has ended.
     Ended(String),
 }
 
-/// What it knows.
+/// The state of [`Streams`].
 pub(super) struct State {
     transports: Arc<Transports>,
     inbox: Arc<dyn Inbox>,
@@ -141,7 +141,7 @@ impl State {
         let arguments = Arguments { flow, transports, inbox, shared: shared.clone() };
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, Connection, arguments, myself.get_cell())?;
         connections.add(flow, actor.clone(), shared, is_ours);
-        // Not before it is known: what comes over it may be answered at once.
+        // Start only after registering the connection, since a received message may be answered immediately.
         let _ = actor.cast(Act::Begin(link));
         if let Some(Err(refused)) = first.map(|first| connections.tell(&flow, first)) {
             self.undelivered(refused);
@@ -156,7 +156,7 @@ impl State {
     }
 }
 
-/// Answers why it ended: only where the socket itself is wrong.
+/// The accept loop. Returns the reason if it ends, as it does when the listening socket fails.
 async fn accept(transports: Arc<Transports>, index: usize, streams: ActorRef<Spawn>) -> String {
     let listener = &transports.listeners[index];
     loop {
@@ -180,14 +180,14 @@ async fn accept(transports: Arc<Transports>, index: usize, streams: ActorRef<Spa
     }
 }
 
-/// What becomes of accepting after an error.
+/// How to proceed after an accept error.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum After {
-    /// It was the connection's: a peer that left, a network that is away (accept(2), "Error handling").
+    /// The error concerns one connection, such as an aborted peer or unreachable network (accept(2), "Error handling").
     GoOn,
-    /// It was the system's, which has no descriptor or no memory at the moment.
+    /// The system is temporarily out of descriptors or memory.
     Rest,
-    /// It is the socket's.
+    /// The listening socket is broken.
     GiveUp,
 }
 

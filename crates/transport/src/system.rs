@@ -1,4 +1,4 @@
-//! The sockets of the system, for SIP over UDP.
+//! OS sockets for SIP over UDP.
 
 use crate::anywhere::Anywhere;
 use crate::net::{Datagrams, Net};
@@ -9,13 +9,14 @@ use std::net::{Ipv6Addr, SocketAddr};
 use std::task::{Context, Poll};
 use tokio::net::UdpSocket;
 
-/// The system's.
+/// The [`Net`] implementation that uses OS sockets.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct System;
 
 impl Net for System {
     fn bind(&self, at: SocketAddr, sockets: usize) -> io::Result<Vec<Box<dyn Datagrams>>> {
-        // Alone at first: SO_REUSEPORT would let a second node share the address, and the kernel split the traffic.
+        // Bind exclusively first: SO_REUSEPORT would let a second node share the address, and the kernel would split
+        // the traffic.
         drop(open(at, false)?);
         let first = open(at, true)?;
         let local = first.local()?;
@@ -57,7 +58,7 @@ impl Datagrams for UdpSocket {
     }
 }
 
-/// The system tells such a socket when nobody is there.
+/// A connected UDP socket, on which the OS reports an unreachable peer.
 struct Connected(UdpSocket, SocketAddr);
 
 impl Datagrams for Connected {
@@ -74,7 +75,7 @@ impl Datagrams for Connected {
     }
 
     fn try_send(&self, bytes: &[u8], _: SocketAddr) -> io::Result<usize> {
-        // Not by way of the runtime, which would first wait to hear that there is room: a new socket has it.
+        // Bypass the runtime, which would first wait for write readiness. A new socket always has buffer space.
         SockRef::from(&self.0).send(bytes)
     }
 }

@@ -61,7 +61,7 @@ impl Files {
 /// The SIP domains that a peer's certificate proves, in lower case (RFC 5922 §7.1).
 pub type Names = Arc<[Box<str>]>;
 
-/// The certificates of a node that runs. Clones share them.
+/// A running node's certificates, shared between clones.
 #[derive(Clone)]
 pub struct Certificates {
     files: Files,
@@ -72,22 +72,22 @@ impl Certificates {
     /// Reads the files.
     ///
     /// # Errors
-    /// [`Error::Certificate`]: what is wrong with which of them.
+    /// [`Error::Certificate`] names the unusable file and the problem.
     pub fn load(files: Files) -> Result<Self, Error> {
         let now = Arc::new(ArcSwap::from_pointee(Tls::load(&files)?));
         Ok(Self { files, now })
     }
 
-    /// Reads the files again. Every handshake from then on goes by them; connections that are open stay as they are.
+    /// Reloads the files for all later handshakes. Open connections are unaffected.
     ///
     /// # Errors
-    /// As [`Certificates::load`]; then those that were read before are used on.
+    /// As [`Certificates::load`]; the previous certificates then stay in use.
     pub fn renew(&self) -> Result<(), Error> {
         self.now.store(Arc::new(Tls::load(&self.files)?));
         Ok(())
     }
 
-    /// The host that peers are told, if not an address.
+    /// The host name to advertise instead of an address, if any.
     pub(crate) fn name(&self) -> Option<&str> {
         self.files.name.as_deref()
     }
@@ -192,7 +192,7 @@ impl Tls {
     }
 }
 
-/// A peer that comes back to our name would be sent away by a certificate that lacks it.
+/// Checks that the certificate covers the advertised name; otherwise peers connecting to that name would reject it.
 fn check_name(cert: Named<'_>, chain: &[CertificateDer<'_>], name: &str) -> Result<(), Unfit> {
     let Ok(wanted) = ServerName::try_from(name) else {
         return Err(

@@ -1,4 +1,4 @@
-//! UDP: for each address as many sockets as workers, each read until it is empty.
+//! UDP listeners: one socket per worker for each address, each read until it is empty.
 
 use super::net::{Datagrams, Net, readable};
 use super::{Error, Handling, Inbox, Transports};
@@ -9,10 +9,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use supervise::Task;
 
-/// Messages read before the loop lets others run.
+/// Messages read before the loop yields.
 const BURST: usize = 64;
-/// Messages in a row that the loop sees through itself. Where more wait, the sender may be one that keeps this one
-/// socket busy, and the other workers are to help.
+/// Consecutive messages that the loop processes inline. Further ones are queued for other workers, since a single
+/// sender may be saturating this socket.
 const ALONE: usize = 8;
 
 /// The sockets of one address.
@@ -31,7 +31,7 @@ impl Listener {
         Ok(Self { local: first.local().map_err(failed)?, sockets })
     }
 
-    /// Whether `local` is an address of this listener: one on all addresses has each of them.
+    /// Whether `local` is an address of this listener. A wildcard listener matches any address of its family and port.
     pub(super) fn is_at(&self, local: SocketAddr) -> bool {
         self.local == local
             || self.local.ip().is_unspecified()
@@ -43,8 +43,8 @@ impl Listener {
         self.sockets[0].has_address()
     }
 
-    /// Hands a datagram to the kernel, to be sent `from` an address of ours. A full buffer drops it, as the network
-    /// might; the transaction sends it again.
+    /// Sends a datagram from the local address `from`. If the buffer is full it is dropped, and the transaction
+    /// retransmits it.
     pub(super) fn send(&self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> bool {
         let sent = match from.is_unspecified() {
             true => self.sockets[0].try_send(bytes, to),
@@ -61,7 +61,7 @@ impl Listener {
     }
 }
 
-/// One actor an address: it owns the reading loops and fails with them.
+/// The actor for one address. It owns the read loops and fails if one ends.
 pub(super) struct Udp;
 
 /// A reading loop has ended.
@@ -122,7 +122,7 @@ async fn read(socket: &dyn Datagrams, local: SocketAddr, inbox: &dyn Inbox, help
                 Err(error) => return error,
             }
         }
-        // An empty socket lets others run by itself: yielding before would cost the runtime a look at all sockets more.
+        // Waiting on an empty socket yields anyway. Yielding first would cost the runtime an extra poll of all sockets.
         if !is_empty {
             tokio::task::yield_now().await;
         }

@@ -22,17 +22,17 @@ const BUFFER: usize = 8 << 10;
 /// Limit of the write buffer. The library queues pongs even if the peer reads nothing.
 const UNSENT: usize = 4 * MAX_MESSAGE;
 
-/// What carries it: TCP, or TLS.
+/// The underlying stream: TCP or TLS.
 pub(crate) trait Carrier: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Carrier for S {}
 
 type Socket = WebSocketStream<Box<dyn Carrier>>;
 
-/// Where messages come from.
+/// The read half of a WebSocket.
 pub(crate) struct Reader(SplitStream<Socket>);
 
-/// Where messages go.
+/// The write half of a WebSocket.
 pub(crate) struct Writer(SplitSink<Socket, Message>);
 
 /// The response to a plain HTTP request, as sent by load balancers and by people who test the certificate in a browser.

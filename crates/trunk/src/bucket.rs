@@ -6,7 +6,7 @@
 use clock::Instant;
 use std::time::Duration;
 
-/// One call in the unit of the level.
+/// One token, in level units.
 const CALL: u64 = 1_000_000;
 
 /// The bucket. Levels are in millionths of a call, which equals microseconds times CPS.
@@ -44,7 +44,7 @@ impl Bucket {
         u32::try_from(self.level / CALL).unwrap_or(u32::MAX)
     }
 
-    /// Takes one, if there is one, and spends it at once.
+    /// Spends one token immediately, if available.
     pub(crate) fn take(&mut self, now: Instant) -> bool {
         let there = self.available(now) > 0;
         if there {
@@ -53,7 +53,7 @@ impl Bucket {
         there
     }
 
-    /// Lends so many, which must be available.
+    /// Lends `tokens`, which must be available.
     pub(crate) fn lend(&mut self, tokens: u32) {
         let tokens = u64::from(tokens) * CALL;
         debug_assert!(tokens <= self.level, "more is lent than there is");
@@ -107,7 +107,7 @@ impl Bucket {
         u64::try_from(over.as_micros()).unwrap_or(u64::MAX).saturating_mul(self.per_second.into())
     }
 
-    /// How long it takes to gain so much, rounded up.
+    /// The time to refill by `level`, rounded up.
     fn time_for(&self, level: u64) -> Duration {
         Duration::from_micros(level.div_ceil(u64::from(self.per_second).max(1)))
     }

@@ -15,7 +15,7 @@ pub struct Presented<'a> {
     pub asserted: Option<&'a str>,
     /// Privacy asks for `id`, `user`, `header` or `full` (RFC 3323, RFC 3325), or From is the anonymous one.
     pub privacy: bool,
-    /// How numbers are written in both.
+    /// The number format of both headers.
     pub notation: Notation,
 }
 
@@ -37,10 +37,10 @@ pub struct Identity {
 /// Which display names are presented.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Names {
-    /// None: the number that they came with is not shown either.
+    /// No names, because the number they came with is not presented either.
     #[default]
     None,
-    /// Those that hold no other number.
+    /// Only names that contain no other phone number.
     WithoutNumbers,
     /// All.
     All,
@@ -105,7 +105,7 @@ pub fn of_origin(view: &View, origin: Origin<'_>, presented: &Presented<'_>) -> 
     identity
 }
 
-/// What to show for a call from this trunk. `owned` says whether a number belongs to the trunk's account.
+/// The caller identity for a call from this trunk. `owned` tests whether a number belongs to the trunk's account.
 #[must_use]
 pub fn identity(ingress: &Ingress, presented: &Presented<'_>, owned: impl Fn(E164) -> bool) -> Identity {
     identify(ingress.caller_policy, ingress.default_caller, presented, owned)
@@ -154,7 +154,7 @@ fn is_name(user: &str) -> bool {
     !user.is_empty() && !is_anonymous(user)
 }
 
-/// The names under which user agents hide a caller.
+/// Whether a user part is one of the placeholders that user agents use for an anonymous caller.
 #[must_use]
 pub fn is_anonymous(user: &str) -> bool {
     let user = user.strip_prefix('+').unwrap_or(user);

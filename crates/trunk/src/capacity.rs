@@ -18,13 +18,13 @@ pub struct Capacity {
 }
 
 impl Capacity {
-    /// With these limits, `None` for no limit.
+    /// Creates a capacity with these limits; `None` means unlimited.
     #[must_use]
     pub const fn new(channels: Option<u32>, cps: Option<u32>) -> Self {
         Self { limits: Limits { channels, cps }, used: 0, rate: None }
     }
 
-    /// With the limits of a trunk, where 0 is no limit.
+    /// Creates a capacity from a trunk's limits, where 0 means unlimited.
     #[must_use]
     pub fn of(trunk: &Trunk) -> Self {
         let Limits { channels, cps } = Limits::of(trunk);
@@ -34,7 +34,7 @@ impl Capacity {
     /// Takes a channel for a new call.
     ///
     /// # Errors
-    /// The limit that is reached; nothing is taken then, not even a share of the rate.
+    /// Returns the limit that was reached. Neither a channel nor a CPS token is then consumed.
     pub fn try_acquire(&mut self, now: Instant) -> Result<(), Refusal> {
         if self.limits.channels.is_some_and(|channels| self.used >= channels) {
             return Err(Refusal::Channels);
@@ -54,7 +54,7 @@ impl Capacity {
         self.used = self.used.saturating_sub(1);
     }
 
-    /// New limits. Calls above a lower limit go on; new ones wait until enough have ended.
+    /// Changes the limits. Calls above a lowered limit continue; new ones are rejected until enough have ended.
     pub fn resize(&mut self, channels: Option<u32>, cps: Option<u32>) {
         if self.limits.cps != cps {
             self.rate = None;
@@ -68,7 +68,7 @@ impl Capacity {
         self.used
     }
 
-    /// Their limit; `None` for no limit.
+    /// The channel limit; `None` if unlimited.
     #[must_use]
     pub const fn channels(&self) -> Option<u32> {
         self.limits.channels

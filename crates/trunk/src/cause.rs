@@ -35,7 +35,7 @@ pub enum Failure {
 }
 
 impl Failure {
-    /// The status code that stands for it (RFC 3261 §8.1.3.1).
+    /// The equivalent SIP status code (RFC 3261 §8.1.3.1).
     #[must_use]
     pub const fn code(self) -> u16 {
         match self {
@@ -148,7 +148,7 @@ const fn meant(code: u16, q850: Option<u8>, rang: bool) -> Option<u16> {
         Some(2 | 3 | 34 | 38 | 41 | 42 | 44 | 47) => Some(503),
         // A redirection loop.
         Some(25) if code / 100 == 3 => Some(500),
-        // Time ran out while it rang.
+        // A timeout while ringing.
         Some(_) | None if rang && matches!(code, 408 | 480 | 487 | 504) => None,
         Some(_) | None => Some(code),
     }
@@ -178,7 +178,7 @@ pub const fn q850_of_sip(code: u16) -> u8 {
     }
 }
 
-/// The status code for a cause (RFC 3398 §7.2.4.1); what it does not list goes by the cause's class.
+/// The status code for a cause (RFC 3398 §7.2.4.1). Unlisted causes are mapped by their class.
 #[must_use]
 pub const fn sip_of_q850(cause: u8) -> u16 {
     match cause {

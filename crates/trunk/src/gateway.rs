@@ -13,9 +13,9 @@ use clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Failures in a row that take a gateway out.
+/// Consecutive failures after which a gateway is taken out of service.
 pub const FAILURES: u32 = 3;
-/// How long an answer to a ping may take.
+/// Timeout for a ping's response.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(4);
 /// Delay of the ping after a first failure, to distinguish a lost packet from a failed gateway.
 pub const RECHECK: Duration = Duration::from_secs(1);
@@ -26,18 +26,18 @@ pub const TRIAL: Duration = Duration::from_secs(30);
 /// The longest Retry-After that is honoured.
 pub const MAX_PAUSE: Duration = Duration::from_secs(300);
 
-/// What is known of a gateway.
+/// A gateway's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum State {
     /// No ping or call has completed yet. Calls may use the gateway.
     Unknown,
-    /// It answers.
+    /// The gateway responds.
     Up,
     /// It failed [`FAILURES`] times in a row.
     Down,
 }
 
-/// What a machine asks its shell to do.
+/// An action for the state machine's host to execute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Send an OPTIONS outside a dialog and report its answer.
@@ -46,7 +46,7 @@ pub enum Effect {
     Changed(State),
 }
 
-/// How a call attempt or a ping ended, as far as it tells about the gateway.
+/// The outcome of a call attempt or ping, as it bears on gateway health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Outcome {
     /// Any response except 503, which shows that the gateway is alive.
@@ -61,7 +61,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Of a response.
+    /// The outcome for a response with this status code.
     #[must_use]
     pub const fn of(code: u16, retry_after: Option<Duration>) -> Self {
         if code == 503 { Self::Unavailable { retry_after } } else { Self::Response }
@@ -79,7 +79,7 @@ pub struct Gateway {
     ping_lost_at: Option<Instant>,
     next_ping: Option<Instant>,
     paused_until: Option<Instant>,
-    /// Without pings, and after failures: until then others are tried first.
+    /// For a failed gateway without pings: other gateways are preferred until this time.
     spared_until: Option<Instant>,
     effects: VecDeque<Effect>,
 }
@@ -103,13 +103,13 @@ impl Gateway {
         }
     }
 
-    /// The row of the tables.
+    /// The gateway's configuration row.
     #[must_use]
     pub const fn row(&self) -> &model::Gateway {
         &self.row
     }
 
-    /// What is known of it.
+    /// The gateway's health.
     #[must_use]
     pub const fn state(&self) -> State {
         self.state
@@ -140,8 +140,8 @@ impl Gateway {
         }
     }
 
-    /// How a call attempt ended. A failure brings the next ping forward and never puts it off, since callers who keep
-    /// trying would otherwise end all pings.
+    /// Handles a call attempt's outcome. A failure can advance the next ping but never delays it, or repeated calls
+    /// would suppress all pings.
     pub fn handle_call(&mut self, now: Instant, outcome: Outcome) {
         if let Outcome::Unavailable { retry_after: Some(pause) } = outcome {
             self.paused_until = Some(now + pause.min(MAX_PAUSE));
@@ -189,7 +189,7 @@ impl Gateway {
         self.ping_lost_at.or(self.next_ping)
     }
 
-    /// The next thing to do, until there is none.
+    /// Returns the next pending effect, if any.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }

@@ -18,13 +18,13 @@ const LEAST: f64 = 5.0;
 const MOST: f64 = 1_000.0;
 /// Rate increase per good response. The rate doubles in about the time it takes to spend it.
 const GROWTH: f64 = 2.0;
-/// What may go at once, in seconds of the rate.
+/// The burst size, in seconds' worth of the rate.
 const BURST: f64 = 0.5;
 /// Minimum interval between halvings, since an overloaded peer fails every call.
 const HALVING: Duration = Duration::from_millis(500);
 /// The node-wide takeover rate, in calls per second.
 const NODE: f64 = 500.0;
-/// A blocked call is looked at again after this.
+/// Poll interval while calls are waiting.
 const AGAIN: Duration = Duration::from_millis(10);
 
 /// A peer's response to a takeover.
@@ -86,7 +86,7 @@ pub struct Pacer<T> {
 }
 
 impl<T> Pacer<T> {
-    /// With nothing to do.
+    /// Creates an empty pacer.
     #[must_use]
     pub fn new(now: Instant) -> Self {
         Self { urgent: Vec::new(), waiting: Vec::new(), peers: FxHashMap::default(), node: Rate::new(NODE, now) }
@@ -99,7 +99,7 @@ impl<T> Pacer<T> {
         queue.push(Waiting { what, peers, not_before });
     }
 
-    /// Everything whose turn it is.
+    /// Removes and returns the calls that may proceed now.
     pub fn due(&mut self, now: Instant) -> Vec<T> {
         let mut due = Vec::new();
         for queue in [&mut self.urgent, &mut self.waiting] {
@@ -128,7 +128,7 @@ impl<T> Pacer<T> {
         due
     }
 
-    /// When [`Self::due`] should be asked again, while anything waits.
+    /// When to call [`Self::due`] again; `None` if no call is waiting.
     #[must_use]
     pub fn poll_timeout(&self, now: Instant) -> Option<Instant> {
         (!self.is_empty()).then(|| now + AGAIN)
@@ -141,18 +141,18 @@ impl<T> Pacer<T> {
         }
     }
 
-    /// Those that wait.
+    /// The waiting calls.
     pub fn iter(&self) -> impl Iterator<Item = &T> {
         self.urgent.iter().chain(&self.waiting).map(|entry| &entry.what)
     }
 
-    /// How many wait.
+    /// The number of waiting calls.
     #[must_use]
     pub fn len(&self) -> usize {
         self.urgent.len() + self.waiting.len()
     }
 
-    /// Whether none waits.
+    /// Whether no call is waiting.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.len() == 0

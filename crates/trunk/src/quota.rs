@@ -74,20 +74,20 @@ pub struct Limits {
 }
 
 impl Limits {
-    /// Of a row of the tables, where 0 is no limit.
+    /// The limits of a trunk row, where 0 means unlimited.
     #[must_use]
     pub fn of(trunk: &Trunk) -> Self {
         let limit = |figure: u32| (figure > 0).then_some(figure);
         Self { channels: limit(trunk.channels), cps: limit(trunk.cps) }
     }
 
-    /// Whether nothing is limited, so that nobody is asked.
+    /// Whether there are no limits, so that no leader is needed.
     #[must_use]
     pub const fn is_none(&self) -> bool {
         self.channels.is_none() && self.cps.is_none()
     }
 
-    /// What a member may hold beyond what it needs.
+    /// The spare quota that a member may hold.
     fn stock(self) -> Amount {
         let share = |limit: Option<u32>| (limit.unwrap_or(0) / STOCK_SHARE).min(MAX_STOCK);
         Amount { channels: share(self.channels), starts: share(self.cps) }

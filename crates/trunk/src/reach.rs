@@ -1,7 +1,7 @@
 //! Which trunks each node of a cluster can reach, and which node should therefore carry a call.
 //!
 //! A partner may admit only some of our sites, or the route to it may be broken at one of them. Every node reports the
-//! trunks whose gateways are all down from where it stands. A trunk that is down everywhere favours no node.
+//! trunks whose gateways are all down from its own point of view. A trunk that is down everywhere favours no node.
 
 use model::Name;
 use serde::{Deserialize, Serialize};
@@ -9,7 +9,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// What one node tells the others. Encoded by position: see `docs/internals/formats.md` before changing it.
+/// A node's reachability report to the other nodes. Encoded by position: see `docs/internals/formats.md` before
+/// changing it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     /// See [`crate::uplink::Uplink::is_lost`].
@@ -18,13 +19,13 @@ pub struct Report {
     pub is_deaf: bool,
     /// Milliseconds since it last received SIP or media.
     pub quiet_ms: u32,
-    /// It has calls.
+    /// The node has calls.
     pub has_calls: bool,
     /// It has taken over calls of shards that it does not own, so messages may have to look for their call there.
     pub has_guests: bool,
     /// Trunks of which no gateway is usable.
     pub unreachable: BTreeSet<Name>,
-    /// Addresses of trunks that it has recently heard over UDP.
+    /// Trunk addresses from which the node has recently received UDP traffic.
     pub partners: Vec<SocketAddr>,
 }
 

@@ -15,17 +15,18 @@ pub const MAX_CHALLENGES: u8 = 2;
 /// Longest expiry that a 423 may ask for, in seconds.
 pub const MAX_EXPIRES: u32 = 86_400;
 
-/// What the machine asks its shell to do.
+/// An action for the state machine's host to execute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Send a REGISTER in a new transaction with a greater CSeq, and report how it ended.
     Register {
         /// Seconds; 0 removes our binding.
         expires: u32,
-        /// Answer the challenge of the last response; otherwise send what credentials are known to be wanted already.
+        /// Whether to answer the last response's challenge. Otherwise send any credentials already known to be
+        /// required.
         challenged: bool,
     },
-    /// We are registered, or no longer: for the metric and the log.
+    /// The registration state has changed, for metrics and logs.
     Changed {
         /// Whether calls can come to us now.
         registered: bool,
@@ -35,7 +36,7 @@ pub enum Effect {
 /// How a REGISTER ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// 2xx. `expires` is what the registrar granted our Contact, in seconds; `None` if it says nothing.
+    /// 2xx. `expires` is the expiry granted to our Contact, in seconds; `None` if the response specifies none.
     Accepted {
         /// Granted seconds.
         expires: Option<u32>,
@@ -44,7 +45,7 @@ pub enum Answer {
     Challenged,
     /// 423 with its Min-Expires.
     TooBrief {
-        /// Least seconds that the registrar grants.
+        /// The registrar's minimum expiry, in seconds.
         min_expires: u32,
     },
     /// Any other final response.
@@ -58,19 +59,19 @@ pub enum Answer {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
-    /// Nothing is under way until then.
+    /// Idle until this time.
     Waiting(Instant),
     /// A REGISTER is under way.
     Trying,
-    /// As `Trying`, and our binding has to go once it has ended: two REGISTERs never overlap (RFC 3261 §10.2).
+    /// Like `Trying`, but unregister afterwards, since REGISTERs must not overlap (RFC 3261 §10.2).
     LeavingSoon,
     /// The last REGISTER, with an expiry of 0, is under way.
     Leaving,
-    /// Nothing will happen any more.
+    /// The terminal state.
     Stopped,
 }
 
-/// One registration of ours.
+/// One outbound registration.
 #[derive(Clone, Debug)]
 pub struct Registration {
     wanted: u32,
@@ -116,7 +117,7 @@ impl Registration {
         self.failures
     }
 
-    /// True once it was stopped and nothing is under way any more.
+    /// Whether the registration has stopped and no REGISTER is outstanding.
     #[must_use]
     pub const fn is_stopped(&self) -> bool {
         matches!(self.phase, Phase::Stopped)
@@ -155,19 +156,20 @@ impl Registration {
         next.into_iter().chain(self.registered_until).min()
     }
 
-    /// The next thing to do, until there is none.
+    /// Returns the next pending effect, if any.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// Registers again at once: the address that we register changed, or a call to us says that the carrier forgot us.
+    /// Re-registers immediately, because our contact address changed or an incoming call shows that the carrier lost
+    /// our binding.
     pub fn refresh(&mut self, now: Instant) {
         if let Phase::Waiting(_) = self.phase {
             self.phase = Phase::Waiting(now);
         }
     }
 
-    /// Ends it: our binding is removed if the registrar may hold one.
+    /// Stops the registration, and removes our binding if the registrar may hold one.
     pub fn stop(&mut self) {
         match self.phase {
             Phase::Waiting(_) if self.registered_until.is_some() => self.leave(),

@@ -1,6 +1,6 @@
 //! A seeded RNG, so that every decision is reproducible.
 
-/// A sequence of numbers that the seed decides (splitmix64).
+/// A deterministic pseudo-random sequence (splitmix64).
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Seed(pub(crate) u64);
 
@@ -10,7 +10,7 @@ impl Seed {
         splitmix::next(&mut self.0)
     }
 
-    /// A number below `limit`; 0 if `limit` is.
+    /// A number below `limit`; 0 if `limit` is 0.
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.draw().checked_rem(limit).unwrap_or(0)
     }

@@ -19,19 +19,18 @@ pub const MIN_INTERNATIONAL: usize = 7;
 /// Most digits of an international number (E.164 §6.2.1).
 pub const MAX_INTERNATIONAL: usize = 15;
 
-/// Whether what a trunk dialled begins with its tech prefix.
+/// Whether the dialled string begins with the trunk's tech prefix.
 #[must_use]
 pub fn has_tech_prefix(dialled: &str, tech_prefix: &str) -> bool {
     without_prefix(&plain(dialled), tech_prefix).is_some()
 }
 
-/// The number that somebody dialled as the switch writes it, and how it was read: the tech prefix taken off if it is
-/// there, separators and a final `#` removed, and with a `+` if it is an international number. A number inside a
-/// service code is normalised in place (`*67+12025550199`). `dialled` is the user part of the Request-URI, a `tel:` URI
-/// too.
+/// Normalises a dialled number to the internal format and reports the rule that matched. Strips any tech prefix,
+/// separators and a final `#`, and adds `+` to an international number. A number inside a service code is normalised in
+/// place (`*67+12025550199`). `dialled` is the user part of the Request-URI, or a `tel:` URI.
 ///
 /// # Errors
-/// [`Unread`]: nobody who dials as this one can mean a number by it.
+/// [`Unread`] if the digits are not a valid number under the caller's dialling rules.
 pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Unread> {
     if dialled.get(..4).is_some_and(|scheme| scheme.eq_ignore_ascii_case("urn:")) {
         return Ok(Read::as_it_is(dialled));
@@ -57,7 +56,7 @@ pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Un
     }
 }
 
-/// The number to call at a partner, where a tech prefix stands in place of the `+`.
+/// Formats the called number for a partner. A tech prefix replaces the `+`.
 #[must_use]
 pub fn egress(number: &str, tech_prefix: &str, notation: &Notation, is_emergency: bool) -> String {
     let text = if number.starts_with('+') {

@@ -1,4 +1,4 @@
-//! Decides whether a node has lost its uplink: it hears none of its partners, although they answer other nodes.
+//! Decides whether a node has lost its uplink: it receives nothing from its partners, although they answer other nodes.
 //!
 //! Silence alone proves nothing, because the node may be idle or the carrier may be down. It only starts a check, in
 //! which the node sends OPTIONS to its partners. If none answers, the check is repeated while other nodes probe the
@@ -26,7 +26,7 @@ const MAX_HOLD: Duration = Duration::from_secs(480);
 /// After so long in service, earlier losses are forgotten.
 const STABLE: Duration = Duration::from_secs(600);
 
-/// What a lost uplink would cost at the moment.
+/// The current impact of losing the uplink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Stake {
     /// The node has calls, or it cannot reach a trunk that another node reaches.
@@ -94,7 +94,8 @@ impl Uplink {
         matches!(self.state, State::Lost | State::Recovering { .. })
     }
 
-    /// Whether the sockets of the node are useless right now. This ends with the first packet, before the node returns.
+    /// Whether the node currently receives nothing. This ends with the first packet, before the node returns to
+    /// service.
     #[must_use]
     pub fn is_deaf(&self) -> bool {
         self.state == State::Lost

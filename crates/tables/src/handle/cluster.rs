@@ -18,7 +18,7 @@ impl Handle {
         self.shared.core.replica.publisher.cluster()
     }
 
-    /// [`Cluster::version`] of what [`Handle::cluster`] shows.
+    /// Watches the [`Cluster::version`] of the state returned by [`Handle::cluster`].
     #[must_use]
     pub fn cluster_watch(&self) -> watch::Receiver<u64> {
         self.shared.core.replica.publisher.cluster_watch()
@@ -42,7 +42,7 @@ impl Handle {
         leader::serve(&self.shared, id, ask, None).await?.outcome.of_cluster()
     }
 
-    /// Takes a message from another node and answers it.
+    /// Handles a message from another node and returns the reply.
     ///
     /// # Errors
     /// [`Error::Message`], [`Error::NotFounded`], [`Error::Stopped`].
@@ -141,7 +141,7 @@ impl Handle {
         let me = Member { id: identity.node, incarnation, ..me };
         match self.change_cluster(ClusterChange::Start(me)).await? {
             Outcome::Done { node, incarnation } => Ok((node, incarnation)),
-            // Its tables lag behind: it may try again when they have caught up.
+            // This node's tables are behind; it can retry once they have caught up.
             Outcome::Stale(Stale::Incarnation(_)) => Err(Error::Behind),
             Outcome::Stale(stale) => Err(Error::Membership(stale.to_string())),
         }
@@ -183,7 +183,7 @@ impl Handle {
         self.ask(Ask::AddLearner { node, address }).await.map(drop)
     }
 
-    /// Makes exactly these nodes voters; those that were become learners. Each must be a learner or voter now.
+    /// Sets the voters to exactly these nodes; other voters become learners. Each must already be a learner or voter.
     ///
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Membership`].
@@ -217,7 +217,7 @@ impl Handle {
         self.shared.running().map(|running| running.learners()).unwrap_or_default()
     }
 
-    /// Returns when this node's view has everything that was acknowledged before the call, anywhere.
+    /// Waits until this node's view includes every change acknowledged on any node before this call.
     ///
     /// # Errors
     /// [`Error::NoQuorum`].

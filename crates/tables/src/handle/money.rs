@@ -13,7 +13,7 @@ use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Accounts that are opened by one entry of the log.
+/// Maximum accounts opened per log entry.
 const OPENED: usize = 2_000;
 
 impl Handle {
@@ -27,16 +27,16 @@ impl Handle {
         RwLockReadGuard::map(self.ledger(), Ledger::books)
     }
 
-    /// Rises whenever the ledger has changed.
+    /// Watches a counter that increases on every ledger change.
     #[must_use]
     pub fn books_watch(&self) -> watch::Receiver<u64> {
         self.shared.core.replica.money.watch()
     }
 
-    /// Whether the ledger can be changed: all members keep it.
+    /// Checks that all members support the ledger, which is required to change it.
     ///
     /// # Errors
-    /// [`Error::Older`] names those of an older release.
+    /// [`Error::Older`] names the members that run an older release.
     pub fn keeps_ledger(&self) -> Result<(), Error> {
         all_keep_the_ledger(&self.cluster())
     }
@@ -100,7 +100,7 @@ impl Handle {
         blocking(&self.shared.core.replica, move || replica.payments(account.as_deref(), limit)).await
     }
 
-    /// The ledger as a backup keeps it.
+    /// The ledger as stored in a backup.
     ///
     /// # Errors
     /// As [`Handle::payments`].

@@ -50,7 +50,7 @@ pub(super) fn bodies(entries: &[Entry]) -> Vec<&[u8]> {
         .collect()
 }
 
-/// Gives entries their bodies back.
+/// Reattaches decoded bodies to their entries.
 pub(super) fn fill(entries: &mut [Entry], mut bodies: Bytes) -> Result<(), String> {
     for entry in entries {
         if let EntryPayload::Normal(Command::Stage { length, body, .. }) = &mut entry.payload {
@@ -69,7 +69,7 @@ pub(super) fn write_entry(entry: &Entry) -> Result<Bytes, Error> {
     write(entry, &bodies(std::slice::from_ref(entry)))
 }
 
-/// Reads what [`write_entry`] wrote.
+/// Decodes an entry encoded by [`write_entry`].
 pub(super) fn read_entry(bytes: &[u8]) -> Result<Entry, String> {
     let (mut entry, rest) = read::<Entry>(Bytes::copy_from_slice(bytes))?;
     fill(std::slice::from_mut(&mut entry), rest)?;

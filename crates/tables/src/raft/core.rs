@@ -283,7 +283,7 @@ impl Running {
         self.raft.learner_ids().collect()
     }
 
-    /// Why Raft has stopped by itself.
+    /// The fatal error that stopped Raft, if any.
     pub(crate) fn failed(&self) -> Option<String> {
         metrics_of(&self.raft).running_state.err().map(|fatal| fatal.to_string())
     }

@@ -1,5 +1,5 @@
-//! Raft's log and vote. Its newest entries are kept in memory too: what is not yet on the disk must be readable, and
-//! followers and the state machine read what was just written.
+//! Raft's log and vote storage. The newest entries are also cached in memory, because unflushed entries must be
+//! readable, and replication and the state machine read recent ones.
 
 use super::codec::{read_entry, write_entry};
 use super::writer::{self, Done, Job};
@@ -33,7 +33,7 @@ const TOGETHER: usize = 192 << 10;
 pub(super) struct Log {
     engine: Arc<Engine>,
     tail: Arc<Mutex<Tail>>,
-    /// Absent in memory, where nothing blocks.
+    /// The writer thread's queue; `None` for in-memory storage, which never blocks.
     jobs: Option<mpsc::Sender<Job>>,
 }
 
@@ -76,7 +76,7 @@ impl Log {
         Ok((Self { engine, tail, jobs: Some(jobs.clone()) }, Writing(Some((jobs, thread)))))
     }
 
-    /// Whether a thread writes it.
+    /// Whether writes go through the writer thread.
     pub(super) const fn blocks(&self) -> bool {
         self.jobs.is_some()
     }
@@ -86,7 +86,7 @@ impl Log {
         self.engine.is_failed()
     }
 
-    /// Its last entry, and the newest vote.
+    /// The last log ID and the latest vote.
     pub(super) fn end(&self) -> (Option<Id>, Option<Vote>) {
         let tail = self.tail.lock();
         (tail.last, tail.vote)
@@ -137,7 +137,7 @@ impl Log {
         self.tail.lock().grown
     }
 
-    /// Writes in the order of the calls, and returns when it is written.
+    /// Writes a batch in submission order and waits for completion.
     async fn write(&self, batch: Batch, sync: bool) -> io::Result<()> {
         let Some(jobs) = &self.jobs else { return self.engine.write(batch, sync).map_err(io::Error::other) };
         let (told, written) = oneshot::channel();
@@ -188,10 +188,10 @@ impl Log {
 }
 
 impl Writing {
-    /// Ends the thread when everything before is written. Blocks.
+    /// Stops the thread after all queued writes. Blocks.
     pub(super) fn stop(mut self) {
         let Some((jobs, thread)) = self.0.take() else { return };
-        // It may have ended already.
+        // The thread may have ended already.
         let _ = jobs.blocking_send(Job::stop());
         join(thread);
     }
@@ -349,7 +349,7 @@ impl RaftLogStorage<Types> for Log {
     }
 }
 
-/// A log that begins after `id`, with a vote of that time.
+/// Initialises a log that starts after `id`, with the matching vote.
 pub(super) fn founding(batch: &mut Batch, id: Id, vote: &Vote) -> Result<(), Error> {
     put_purged(batch, id)?;
     batch.put(Family::Meta, VOTE_KEY, store::encode(vote)?);
@@ -358,7 +358,7 @@ pub(super) fn founding(batch: &mut Batch, id: Id, vote: &Vote) -> Result<(), Err
     Ok(())
 }
 
-/// Leaves nothing but the vote.
+/// Deletes the log but keeps the vote.
 pub(crate) fn forgetting(batch: &mut Batch) {
     batch.delete_all(Family::Log);
     batch.delete(Family::Meta, PURGED_KEY);

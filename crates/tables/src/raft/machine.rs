@@ -12,7 +12,7 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, Snapsh
 use std::io;
 use std::sync::Arc;
 
-/// Entries that are applied together: one write and one view.
+/// Maximum entries applied with one write and one new view.
 const TOGETHER: usize = 1024;
 
 /// The replica as openraft sees it.

@@ -28,7 +28,7 @@ const PIECE_PATIENCE: Duration = Duration::from_secs(5);
 const INSTALL_PATIENCE: Duration = Duration::from_secs(120);
 /// Extra timeout per byte, assuming 1 Mbit/s. An entry that always times out would block all later ones.
 const BYTE: Duration = Duration::from_micros(8);
-/// Bytes of a snapshot in one message.
+/// Snapshot chunk size in bytes.
 const PIECE: usize = 768 << 10;
 /// Retries of a chunk before the snapshot is abandoned.
 const TRIES: u32 = 20;
@@ -72,7 +72,7 @@ pub(super) struct Piece {
 /// The answer to a [`Piece`].
 #[derive(Serialize, Deserialize)]
 pub(super) enum Progress {
-    /// Send from here on.
+    /// Continue sending from this offset.
     From(u64),
     /// It is installed, or a newer leader is known.
     Done(SnapshotResponse<Types>),
@@ -146,7 +146,7 @@ fn read_piece(taken: &mut Taken, offset: u64) -> std::io::Result<Vec<u8>> {
     }
 }
 
-/// Why there is no answer.
+/// Why an RPC failed.
 enum Fault {
     Away(String),
     Garbled(String),
@@ -238,7 +238,7 @@ impl RaftNetworkV2<Types> for Link {
     }
 
     fn backoff(&self) -> Option<Backoff> {
-        // A node that comes back must have the log again at once; an attempt costs one message.
+        // Retry often, so that a returning node catches up at once. An attempt costs only one message.
         Some(Backoff::new(std::iter::repeat(Duration::from_millis(200))))
     }
 }

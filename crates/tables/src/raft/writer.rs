@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Maximum queued writes. A backstop, since Raft limits its own writes in flight.
 const WAITING: usize = 1024;
-/// Bytes that are written together at most.
+/// Maximum bytes per grouped write.
 const TOGETHER: usize = 16 << 20;
 
 /// Batches larger than this are written at low priority.
@@ -33,11 +33,11 @@ impl Job {
 
 /// How completion of a write is reported.
 pub(super) enum Done {
-    /// Raft, for entries.
+    /// Through Raft's flush callback, for log entries.
     Flushed(IOFlushed<Types>, Box<dyn FnOnce() + Send>),
     /// A waiting caller.
     Told(oneshot::Sender<io::Result<()>>),
-    /// The thread is to end.
+    /// Not a write: stops the thread.
     Stop,
 }
 

@@ -11,10 +11,10 @@ use std::collections::{HashMap, VecDeque};
 
 /// Cache size. At the highest request rate, it covers the retry period several times.
 const REMEMBERED: usize = 10_000;
-/// The first byte of their keys.
+/// The key prefix of cached replies.
 const PREFIX: u8 = b'q';
 
-/// An [`Outcome`] as it is stored: what a revision changed is in the history.
+/// The stored form of an [`Outcome`]. A revision's diff is omitted, since the history has it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 enum Stored {
     Revision(Revision),
@@ -24,7 +24,7 @@ enum Stored {
 /// The most recent replies, oldest first.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
-    /// The number of the first of the queue.
+    /// The sequence number of the oldest queued reply.
     first: u64,
     queue: VecDeque<RequestId>,
     given: HashMap<RequestId, Stored>,

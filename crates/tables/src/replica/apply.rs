@@ -12,10 +12,10 @@ use placement::ClusterChange;
 use routing::{Touched, View};
 use std::sync::Arc;
 
-/// What an entry carries.
+/// The payload of a log entry.
 #[derive(Debug)]
 pub(crate) enum Load {
-    /// The first entry of a leader.
+    /// A new leader's initial no-op entry.
     Blank,
     Command(Command),
     Members(Members),
@@ -33,7 +33,7 @@ impl Load {
 #[derive(Default)]
 struct Effects {
     batch: Batch,
-    /// For the indexes of the view.
+    /// The rows touched, for updating the view's indexes.
     touched: Touched,
     made: Vec<RevisionInfo>,
     cluster: bool,
@@ -42,7 +42,7 @@ struct Effects {
 }
 
 impl Replica {
-    /// Applies entries in their order; one answer for each. When this returns they are written and published.
+    /// Applies entries in order and returns one result each. On return, they are written and published.
     pub(crate) fn apply(&self, entries: Vec<(Id, Load)>) -> Result<Vec<Answer>, Error> {
         let mut guard = self.state();
         let state = &mut *guard;

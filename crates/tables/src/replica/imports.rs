@@ -12,7 +12,7 @@ use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How many may be open at once.
+/// Maximum concurrently open imports.
 const OPEN: usize = 8;
 
 /// The open imports.

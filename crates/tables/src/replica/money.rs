@@ -16,7 +16,7 @@ use tokio::sync::watch;
 const PREFIX: &[u8] = b"$";
 /// The [mark](State::mark).
 const MARK_KEY: &[u8] = b"$m";
-/// The parts that are in memory, by the letter behind the prefix.
+/// Key prefixes of the ledger parts that are held in memory.
 const PARTS: [&[u8]; 4] = [b"$b", b"$o", b"$s", b"$w"];
 const PAYMENTS: &[u8] = b"$p";
 

@@ -32,7 +32,7 @@ pub(crate) struct Taken {
     pub(crate) body: Received,
     pub(crate) length: u64,
     pub(crate) crc: u32,
-    /// The last entry that is in it.
+    /// The last entry included.
     pub(crate) applied: Option<Id>,
     /// The Raft membership at that entry.
     pub(crate) members: Members,
@@ -63,7 +63,7 @@ impl Replica {
         let read = |error: serde_json::Error| engine.broken(format!("what is applied: {error}"));
         let mut families = FAMILIES.to_vec();
         families.push(Family::Meta);
-        // Never in the middle of a revision that is written in many batches.
+        // Hold the state lock, so that the snapshot never sees part of a multi-batch revision.
         engine.dump(&families, self.state(), |family, key, value| {
             if family == Family::Meta && key != HEAD_KEY {
                 return Ok(());

@@ -13,7 +13,7 @@ pub(crate) enum Family {
     History = 1,
     /// The rows of each change and of its inverse, in chunks.
     Changes = 2,
-    /// The format, the head, and what Raft and the identity need besides the log.
+    /// The format number, the head, the identity, and Raft's state other than the log.
     Meta = 3,
     /// Raft's log by index.
     Log = 4,
@@ -47,18 +47,18 @@ impl Family {
 /// Batch size in bytes above which a flush starts immediately.
 pub(super) const LARGE: usize = 8 << 20;
 
-/// Bytes of a change within a batch besides its key and value, at most: its kind, its family, and both lengths.
+/// Maximum overhead per batch operation, in bytes: type, column family, and key and value lengths.
 const HEADER: usize = 16;
 
 #[derive(Clone)]
 pub(super) enum Op {
     Put(Family, Vec<u8>, Vec<u8>),
     Delete(Family, Vec<u8>),
-    /// From the first key to before the second; to the end without one.
+    /// Deletes from the first key up to but excluding the second, or to the end if that is `None`.
     DeleteRange(Family, Vec<u8>, Option<Vec<u8>>),
 }
 
-/// Changes that are made together, in order.
+/// An atomic, ordered batch of writes.
 #[derive(Clone, Default)]
 pub(crate) struct Batch {
     pub(super) ops: Vec<Op>,
@@ -95,7 +95,7 @@ impl Batch {
         self.size
     }
 
-    /// Whether nothing is in it.
+    /// Whether the batch is empty.
     pub(crate) const fn is_empty(&self) -> bool {
         self.ops.is_empty()
     }
@@ -105,7 +105,7 @@ impl Batch {
     }
 }
 
-/// The families are opened with the store, so each is there.
+/// A column family's handle. All families are opened with the store, so it always exists.
 pub(super) fn handle(db: &DB, family: Family) -> &rocksdb::ColumnFamily {
     db.cf_handle(family.name()).expect("a column family that was opened with the store")
 }

@@ -42,7 +42,7 @@ enum Kind {
 struct Disk {
     folder: Option<Folder>,
     db: Option<DB>,
-    /// Held while something is written, as RocksDB does one write after the other.
+    /// Locked during each write. RocksDB serialises writes anyway.
     mark: Mutex<Mark>,
 }
 
@@ -53,7 +53,7 @@ impl std::fmt::Debug for Engine {
 }
 
 impl Engine {
-    /// Opens or creates.
+    /// Opens the store, creating it if needed.
     pub(crate) fn open(storage: &Storage) -> Result<Self, Error> {
         let (dir, kind) = match storage {
             Storage::Disk(dir) => (dir.clone(), Kind::Disk(RwLock::default())),
@@ -65,7 +65,7 @@ impl Engine {
         Ok(engine)
     }
 
-    /// Whether its work may block.
+    /// Whether operations may block.
     pub(crate) const fn blocks(&self) -> bool {
         matches!(self.kind, Kind::Disk(_))
     }
@@ -110,7 +110,7 @@ impl Engine {
         self.failed.load(Ordering::SeqCst)
     }
 
-    /// Writes a batch. With `sync` it is on the disk when this returns; without, it is after the next batch that is.
+    /// Writes a batch. With `sync` it is durable on return; otherwise after the next synced batch.
     pub(crate) fn write(&self, batch: Batch, sync: bool) -> Result<(), Error> {
         match &self.kind {
             Kind::Memory(shelf) => shelf.lock().write(batch, sync),

@@ -17,10 +17,10 @@ const PIECE_BYTES: usize = 1 << 20;
 /// Maximum bytes in the revision's own batch; more is written ahead. Below the flush threshold.
 pub(super) const AHEAD: usize = 4 << 20;
 
-/// The direction of a change: part of its key on the disk.
+/// The direction of a change, which is part of its storage key.
 #[derive(Clone, Copy)]
 pub(super) enum Way {
-    /// To the revision.
+    /// From the previous revision to this one.
     There = 0,
     /// From the revision to the one before.
     Back = 1,
@@ -36,7 +36,7 @@ pub(super) struct Writer<'e> {
     /// Rows and keys of the next chunk, as JSON.
     put: Vec<u8>,
     delete: Vec<u8>,
-    /// How many these are.
+    /// Number of rows and keys in the next chunk.
     rows: usize,
     /// Chunks not yet written.
     pieces: Batch,
@@ -49,7 +49,7 @@ impl<'e> Writer<'e> {
         Self { engine, revision, way, number: 0, put, delete, rows: 0, pieces, is_ahead: false }
     }
 
-    /// A row, as JSON.
+    /// Adds a JSON-encoded row.
     pub(super) fn put(&mut self, row: &[u8]) -> Result<(), Error> {
         push(&mut self.put, row);
         self.counted()

@@ -10,7 +10,7 @@ use crate::history::{Revision, RevisionInfo};
 use model::{Row, RowKey, Tables};
 use std::collections::VecDeque;
 
-/// What a store holds.
+/// The loaded contents of a store.
 #[derive(Debug)]
 pub(crate) struct Loaded {
     pub(crate) revision: Revision,

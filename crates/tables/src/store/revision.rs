@@ -64,11 +64,11 @@ pub(crate) fn put_revision(
     Ok((rows, sum))
 }
 
-/// Rows that are written ahead of their revision as they become many.
+/// Buffers a revision's rows, and writes them ahead of the commit if there are many.
 struct Ahead<'e> {
     engine: &'e Engine,
     revision: Revision,
-    /// Whether they may be written before the batch is.
+    /// Whether rows may be written before the revision's batch.
     may_go: bool,
     /// The unwritten part of the inverse change, until the first row is written.
     back: Option<Batch>,

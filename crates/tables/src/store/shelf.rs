@@ -15,13 +15,13 @@ pub struct MemoryStore(Arc<Mutex<Content>>);
 #[derive(Default)]
 pub(super) struct Content {
     now: Maps,
-    /// As it was at the last sync.
+    /// The state at the last sync.
     synced: Maps,
-    /// What was written since, in order.
+    /// The batches written since the last sync, in order.
     unsynced: Vec<Batch>,
 }
 
-/// One map a family.
+/// One map per column family.
 #[derive(Clone, Default)]
 struct Maps([BTreeMap<Vec<u8>, Vec<u8>>; Family::ALL.len()]);
 

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 
 /// The key of the mark, in [`Family::Meta`].
 const KEY: &[u8] = b"mark";
-/// Three numbers of eight bytes.
+/// The size of a mark: three 8-byte numbers.
 const LENGTH: usize = 24;
 /// The WAL block size. No fragment crosses a block boundary.
 const BLOCK: usize = 32 << 10;
@@ -25,7 +25,7 @@ const HEAD: usize = 7;
 /// RocksDB's mask for stored checksums.
 const MASK: u32 = 0xa282_ead8;
 
-/// Sixteen bytes at a time: a log may have 64 MB, and the start waits for them.
+/// CRC-32C, 16 bytes at a time, since startup waits while up to 64 MB of WAL is checked.
 static CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
 /// The marker appended to every write.
@@ -51,7 +51,7 @@ impl Mark {
         batch.put_cf(handle(db, Family::Meta), KEY, numbers.concat());
     }
 
-    /// The last write is on the disk, and so are all before it.
+    /// Records that all writes so far are durable.
     pub(super) const fn note_synced(&mut self) {
         self.synced = self.number;
     }
@@ -67,14 +67,14 @@ impl Mark {
     }
 }
 
-/// What is found in a file of the log.
+/// An item read from a WAL file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Found {
     /// A whole record that ends at this byte, with its mark if it has one.
     Record(usize, Option<Mark>),
-    /// Something that cannot be read.
+    /// Unreadable data.
     Damage,
-    /// Something that this version does not know.
+    /// A record type that this version does not know.
     Unknown,
 }
 
@@ -84,7 +84,7 @@ struct End {
     last: Mark,
     file: usize,
     byte: usize,
-    /// What follows is not the next write.
+    /// Whether the data that follows is not the next write.
     is_broken: bool,
 }
 
@@ -128,7 +128,7 @@ pub(super) fn mend(database: &Path) -> io::Result<Option<String>> {
             is_first = false;
         }
     }
-    // Without any whole write it may be a log without marks.
+    // With no intact write at all, this may be a log without marks.
     if end.is_broken && end.last.number > 0 {
         end.cut(&files)?;
     }
@@ -199,7 +199,7 @@ fn read(bytes: &[u8]) -> Vec<Found> {
                     found.push(Found::Record(at, Mark::of(&record)));
                 }
             }
-            // The end of something whose beginning is lost.
+            // The rest of a record whose first fragment is lost.
             (3 | 4, None) => {}
             _ => found.push(Found::Unknown),
         }

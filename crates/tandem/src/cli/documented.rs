@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// Options common to all client commands, which the page lists once.
 const REACH: [&str; 4] = ["node", "token", "ca", "json"];
 
-/// A row of the page.
+/// Formats an argument as a table row of the reference page.
 fn row(arg: &Arg) -> String {
     let value = arg.get_value_names().and_then(|names| names.first()).map_or_else(String::new, ToString::to_string);
     let takes_value = matches!(arg.get_action(), ArgAction::Set | ArgAction::Append);

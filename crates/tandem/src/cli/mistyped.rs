@@ -8,7 +8,7 @@ use std::error::Error as _;
 use std::net::AddrParseError;
 use std::num::{ParseFloatError, ParseIntError};
 
-/// The exit code of wrong input.
+/// The exit code for invalid input.
 const WRONG: u8 = 2;
 
 /// Prints the requested help or the error. Returns the exit code.

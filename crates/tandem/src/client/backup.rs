@@ -17,7 +17,7 @@ use tables::backup::{Backup, Reader};
 
 /// The content type of a backup.
 const KIND: &str = "application/x-tandem-backup";
-/// Bytes that are read at a time.
+/// Read buffer size in bytes.
 const PIECE: usize = 256 << 10;
 
 /// `tandem restore`
@@ -87,10 +87,10 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
     reader.finish().map_err(|why| anyhow::anyhow!("the downloaded backup is incomplete: {why}; try again"))
 }
 
-/// Sends the file; prints the difference and the revision.
+/// Uploads a backup, and prints the diff and the revision.
 ///
 /// # Errors
-/// The file cannot be read or is damaged, or the node refuses it: then nothing has changed.
+/// The file is unreadable or damaged, or the node rejects it. Nothing has changed then.
 pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     let Restore { file, dry_run, yes, expect, comment, reach } = arguments;
     check(file)?;

@@ -4,9 +4,9 @@
 use std::io::{IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
-/// Characters of the bar.
+/// The bar's width in characters.
 const WIDTH: usize = 30;
-/// How often a line is written where there is no terminal, beside one for each stage.
+/// Interval between progress lines without a terminal. Each new stage also prints one.
 const LINES: Duration = Duration::from_secs(5);
 
 /// A progress update.
@@ -20,7 +20,7 @@ pub(super) struct Step {
     pub detail: String,
 }
 
-/// Draws steps.
+/// Displays progress updates.
 pub(super) struct Bar {
     terminal: bool,
     began: Instant,

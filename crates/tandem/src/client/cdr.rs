@@ -183,7 +183,7 @@ fn csv(columns: &[&str], rows: &[Value], with_header: bool) -> anyhow::Result<St
         lines.write_record(columns)?;
     }
     for row in rows {
-        // Files of earlier releases hold the caller's text as it came.
+        // Files from earlier releases contain caller-supplied text unescaped.
         let cell = |column: &str| csv_cell(row.get(column).and_then(Value::as_str).unwrap_or_default()).into_owned();
         lines.write_record(columns.iter().copied().map(cell))?;
     }

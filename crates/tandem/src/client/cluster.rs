@@ -99,7 +99,7 @@ fn row(node: &api::Member, all: &[api::Member]) -> Value {
 /// `tandem cluster remove NODE`
 ///
 /// # Errors
-/// The node cannot be reached, there is no such node in the cluster, or it must not go.
+/// The queried node is unreachable, or the named node is not a member or may not be removed.
 pub(crate) fn remove(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     client.delete(&format!("cluster/nodes/{}", escape(name)))?;
     if client.json {

@@ -14,12 +14,12 @@ const LOOK: Duration = Duration::from_millis(300);
 /// How long an empty node is given to learn from all others how many of their calls depend on it.
 const COUNTING: Duration = Duration::from_secs(3);
 
-/// `tandem cluster drain NODE`: returns when no call and no shard is left on it, and says whether it can be stopped.
-/// With `until_unused` it also waits until no call of another node signals through it.
+/// `tandem cluster drain NODE`: waits until the node has no calls or shards, and prints whether it can be stopped. With
+/// `until_unused`, also waits until no call of another node signals through it.
 ///
 /// # Errors
-/// The node that is asked cannot be reached, there is no such node, no other one can take its calls, or it takes too
-/// long.
+/// The queried node is unreachable, the named node does not exist, no other node can take its calls, or the wait times
+/// out.
 pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unused: bool) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
     let (began, mut bar, mut most, mut emptied) = (Instant::now(), Bar::new(), 0, None);
@@ -63,7 +63,7 @@ pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unuse
     Ok(ExitCode::SUCCESS)
 }
 
-/// What the operator may do with a node that is empty.
+/// Advice to the operator on whether the drained node can be stopped.
 fn verdict(name: &str, seconds: f64, dependents: Option<u64>) -> String {
     if dependents == Some(0) {
         return format!("{name} carries no call any more, after {seconds:.1} s; it can be stopped");
@@ -92,7 +92,7 @@ fn step(left: u64, most: u64, shards: u16) -> Step {
 /// `tandem cluster undrain NODE`
 ///
 /// # Errors
-/// The node that is asked cannot be reached, or there is no such node.
+/// The queried node is unreachable, or the named node does not exist.
 pub(crate) fn undrain(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": false }))?;
     if client.json {

@@ -14,7 +14,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// How often the bar moves.
+/// Redraw interval of the progress bar.
 const FRAME: Duration = Duration::from_millis(200);
 
 /// The columns of sample rows, of all kinds of import.

@@ -18,7 +18,7 @@ use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-/// Columns where standard output is no terminal.
+/// Output width if standard output is not a terminal.
 const USUAL: usize = 80;
 
 /// `tandem calls show ID`
@@ -91,7 +91,7 @@ fn capture(client: &Client, call: &api::Call, path: &Path) -> anyhow::Result<Exi
     Ok(ExitCode::SUCCESS)
 }
 
-/// One message in full.
+/// Prints one message in full.
 fn say_whole(step: &api::Step) {
     if step.way == "note" {
         return;

@@ -16,10 +16,10 @@ use std::process::ExitCode;
 /// Maximum size of a tables file, matching the node's request limit.
 const MOST: u64 = 256 << 20;
 
-/// Sends the files; prints the difference and the revision.
+/// Uploads the files, and prints the diff and the revision.
 ///
 /// # Errors
-/// A file cannot be read, or the node refuses it: then nothing has changed.
+/// A file is unreadable or the node rejects it. Nothing has changed then.
 pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Result<ExitCode> {
     let (mut files, mut marks) = (Vec::new(), Vec::new());
     for path in &arguments.paths {
@@ -239,10 +239,10 @@ fn say_way_back(revision: &mut Value) {
     }
 }
 
-/// Prints what a revision has changed.
+/// Prints a revision's diff.
 ///
 /// # Errors
-/// The node cannot be reached or refuses, for instance because it does not keep the revision any more.
+/// The node is unreachable or rejects the request, for example because the revision is no longer retained.
 pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCode> {
     let mut answer = client.get(&format!("history/{revision}"))?;
     if client.json {
@@ -257,10 +257,10 @@ pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCod
     Ok(ExitCode::SUCCESS)
 }
 
-/// Puts the tables back.
+/// Rolls the tables back, or undoes one revision.
 ///
 /// # Errors
-/// The node cannot be reached or refuses, for instance because it does not keep the revision any more.
+/// The node is unreachable or rejects the request, for example because the revision is no longer retained.
 pub(crate) fn rollback(client: &Client, arguments: &Rollback) -> anyhow::Result<ExitCode> {
     let Rollback { revision, only, dry_run, yes, comment, .. } = arguments;
     let body = |dry_run: bool| json!({ "revision": revision, "who": who(), "comment": comment, "dry_run": dry_run });

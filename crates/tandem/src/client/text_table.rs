@@ -6,7 +6,7 @@ use std::io::IsTerminal as _;
 
 /// A column is not made narrower than this to fit a terminal.
 const NARROWEST: usize = 8;
-/// Between two columns.
+/// Spaces between columns.
 const GAP: usize = 2;
 /// Placeholder for an unknown or missing value.
 const NOTHING: &str = "-";
@@ -24,14 +24,14 @@ pub(super) fn print(columns: &[Column], rows: &[Value], nothing: &str) {
     table(columns, rows, terminal()).iter().for_each(|line| say(line));
 }
 
-/// Columns of the terminal, if it is one.
+/// The terminal width; `usize::MAX` if standard output is not a terminal.
 pub(super) fn terminal() -> usize {
     let width =
         ratatui::crossterm::terminal::size().ok().map(|(width, _)| usize::from(width)).filter(|width| *width > 0);
     width.filter(|_| std::io::stdout().is_terminal()).unwrap_or(usize::MAX)
 }
 
-/// The lines of a table that is `most` characters wide, if that can be.
+/// Renders a table as lines of at most `most` characters, if possible.
 pub(super) fn table(columns: &[Column], rows: &[Value], most: usize) -> Vec<String> {
     let mut drawn: Vec<Drawn> = columns.iter().map(|column| Drawn::new(*column, rows, most < usize::MAX)).collect();
     if width(&drawn) > most {
@@ -62,7 +62,7 @@ struct Drawn {
 }
 
 impl Drawn {
-    /// `spread`: a list within a row takes a line for each of its items.
+    /// With `spread`, each item of a list gets its own line.
     fn new((heading, field): Column, rows: &[Value], spread: bool) -> Self {
         let lines = |row: &Value| match row.get(field) {
             Some(Value::Array(items)) if spread && !items.is_empty() => {

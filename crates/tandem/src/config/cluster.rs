@@ -12,7 +12,7 @@ pub(crate) struct Cluster {
     pub listen: Option<SocketAddr>,
     /// The address that other nodes connect to, if that is not `listen`: behind 1:1 NAT, or with a wildcard `listen`.
     pub advertise: Option<Advertise>,
-    /// Any members; empty starts a new cluster.
+    /// Addresses of any existing members; empty starts a new cluster.
     pub join: Vec<SocketAddr>,
     /// Mutual TLS; required unless `listen` is loopback.
     pub tls: Option<Tls>,

@@ -1,4 +1,4 @@
-//! The reference has every key of node.toml, with its default.
+//! Checks that the reference lists every key of node.toml with its default.
 
 use super::Config;
 use std::collections::BTreeSet;

@@ -64,7 +64,7 @@ impl Hep {
     }
 }
 
-/// Whether a text is `host:port`, the host a name or an address; one of IPv6 in brackets.
+/// Whether text is `host:port`, where the host is a name or an IP address (IPv6 in brackets).
 pub(super) fn is_host_and_port(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         let bracketed = host.starts_with('[') && host.ends_with(']');

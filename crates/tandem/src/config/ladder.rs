@@ -18,7 +18,7 @@ pub(crate) struct Ladder {
 /// The minimum that shows a call's start and its current state.
 const LEAST: usize = 16;
 const MOST: usize = 256;
-/// A terabyte: more is a mistake.
+/// Upper limit for `megabytes`: one terabyte.
 const MEGABYTES: usize = 1 << 20;
 const WEEK_MINUTES: u64 = 7 * 24 * 60;
 

@@ -1,4 +1,5 @@
-//! Local networks: on the near side of a NAT, or one of two that the node stands between.
+//! Local networks: those on this node's side of a NAT, or the private side of a node with both private and public
+//! addresses.
 
 use super::Config;
 use model::Cidr;
@@ -9,7 +10,7 @@ use std::net::IpAddr;
 /// Private address ranges (RFC 1918, RFC 6598, RFC 4193).
 const PRIVATE: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
 
-/// A block of addresses.
+/// A CIDR block.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
 pub(crate) struct Block(Cidr);

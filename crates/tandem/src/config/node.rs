@@ -14,7 +14,7 @@ pub(crate) struct Node {
     pub site: String,
     /// Directory for the tables, the outbox and CDR files.
     pub data_dir: PathBuf,
-    /// Votes, carries no calls.
+    /// A witness votes in Raft but carries no calls.
     #[serde(default)]
     pub witness: bool,
     /// Networks whose peers reach this node at its local addresses instead of through NAT.

@@ -23,7 +23,7 @@ pub(super) type Told = (usize, String);
 pub(super) struct Reader<'t, 'i> {
     tables: &'t DeTable<'i>,
     asked: Vec<&'static str>,
-    /// Sections that must be there and are not, each with an example.
+    /// Missing required sections, each with an example.
     missing: Vec<(&'static str, &'static str)>,
     told: Vec<Told>,
 }
@@ -33,7 +33,7 @@ impl<'t, 'i> Reader<'t, 'i> {
         Self { tables, asked: Vec::new(), missing: Vec::new(), told: Vec::new() }
     }
 
-    /// A section that must be there.
+    /// Reads a required section.
     pub(super) fn need<T: DeserializeOwned>(&mut self, name: &'static str, example: &'static str) -> Option<T> {
         if self.tables.get(name).is_none() {
             self.missing.push((name, example));
@@ -41,7 +41,7 @@ impl<'t, 'i> Reader<'t, 'i> {
         self.get(name)
     }
 
-    /// A section that may be missing.
+    /// Reads an optional section.
     pub(super) fn get<T: DeserializeOwned>(&mut self, name: &'static str) -> Option<T> {
         self.asked.push(name);
         let tables = self.tables;
@@ -98,12 +98,12 @@ impl<'t, 'i> Reader<'t, 'i> {
     }
 }
 
-/// What is wrong with a value.
+/// A deserialisation error with its position.
 #[derive(Debug)]
 pub(super) struct Mistake {
     what: What,
     at: Option<usize>,
-    /// The keys that lead there, the innermost first.
+    /// The key path, innermost first.
     keys: Vec<String>,
 }
 

@@ -11,9 +11,9 @@ pub(crate) struct Records {
     pub file_seconds: f64,
 }
 
-/// A file costs the disk two syncs.
+/// Minimum `file_seconds`, since each file costs two disk syncs.
 const LEAST: f64 = 0.1;
-/// The alert on a CDR backlog uses a two-minute window.
+/// Maximum `file_seconds`, since the CDR backlog alert uses a two-minute window.
 const MOST: f64 = 60.0;
 
 impl Default for Records {

@@ -7,7 +7,7 @@ use toml::de::DeValue;
 /// Placeholder for the section's usual port.
 pub(super) const PORT: &str = "<port>";
 
-/// The port that examples of a section have.
+/// The port used in a section's examples.
 pub(super) fn usual_port(section: &str) -> &'static str {
     match section {
         "cluster" => "7060",

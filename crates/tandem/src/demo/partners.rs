@@ -14,9 +14,9 @@ const ALPHA: ([u8; 4], u16) = ([127, 0, 9, 10], 5080);
 const BETA: ([u8; 4], u16) = ([127, 0, 9, 20], 5080);
 /// The trunk with few channels.
 pub(super) const SMALL: &str = "beta";
-/// Between two calls, in milliseconds: a view that a person can follow.
+/// Interval between calls in milliseconds, slow enough to follow on screen.
 const EVERY: u32 = 50;
-/// Calls for the small trunk, all at once and over all sites.
+/// Number of simultaneous burst calls to the small trunk, across all sites.
 pub(super) const AT_ONCE: u64 = 60;
 /// Duration of admitted burst calls, which outlasts the rest of the burst.
 const HELD: Duration = Duration::from_secs(6);
@@ -49,7 +49,7 @@ impl Partners {
         Self::start("partners", options)
     }
 
-    /// More calls at once, over all sites, than beta has channels in the whole cluster.
+    /// A burst of calls across all sites that exceeds beta's cluster-wide channel limit.
     ///
     /// # Errors
     /// The thread cannot be started.

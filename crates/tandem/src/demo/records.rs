@@ -17,7 +17,7 @@ pub(super) struct Final {
     pub answered: bool,
 }
 
-/// Final rows by call, once there are those of `calls` calls, or when that takes too long.
+/// Final CDR rows by call. Waits until `calls` calls have one, or until the timeout.
 pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<Final>> {
     let deadline = Instant::now() + PATIENCE;
     loop {

@@ -7,7 +7,7 @@ use std::time::Duration;
 /// One node's responses; empty while it does not respond.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Answers {
-    /// The cluster as it sees it.
+    /// The cluster as the node sees it.
     pub cluster: Option<Cluster>,
     /// Its trunks.
     pub trunks: Vec<Trunk>,
@@ -16,7 +16,7 @@ pub(super) struct Answers {
 /// One frame.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Scene {
-    /// Since the first call.
+    /// Time since the first call.
     pub elapsed: Duration,
     /// The sites, in the order of the topology.
     pub sites: Vec<Site>,
@@ -36,14 +36,14 @@ pub(super) struct Scene {
     pub death: Option<Death>,
 }
 
-/// The death of a site.
+/// A simulated site failure.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Death {
     /// Its node.
     pub node: String,
     /// The calls that it carried.
     pub calls: u64,
-    /// Since the first call.
+    /// When it failed, relative to the first call.
     pub at: Duration,
 }
 
@@ -62,9 +62,9 @@ pub(super) struct Site {
     pub calls: u64,
     /// Legs with audio on its relay.
     pub legs: u64,
-    /// Shards that it acts for.
+    /// Number of shards that the node owns.
     pub shards: u16,
-    /// What is left of its lease.
+    /// Remaining lease time.
     pub lease_ms: Option<u64>,
 }
 
@@ -82,7 +82,7 @@ pub(super) struct TrunkLine {
 }
 
 impl Scene {
-    /// From the answers of the nodes, which come in the order of `names` (site and node).
+    /// Builds a frame from the nodes' responses, which are in the order of `names` (site and node).
     pub(super) fn of(
         names: &[(String, String)],
         answers: &[Answers],

@@ -16,7 +16,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use topology::Topology;
 
-/// How long the nodes may take to answer, and then to find each other.
+/// Timeout for the nodes to respond, and again for them to form a cluster.
 const PATIENCE: Duration = Duration::from_secs(20);
 /// Timeout for a change to become active on all nodes.
 const SPREAD: Duration = Duration::from_secs(10);
@@ -54,10 +54,10 @@ impl Stage {
         Ok(stage)
     }
 
-    /// Waits until the nodes are one cluster; how long that took since their start, or what is still missing.
+    /// Waits until the nodes form one cluster. Returns the time since their start or, on timeout, the unmet condition.
     ///
     /// # Errors
-    /// A node's process has ended.
+    /// A node's process has exited.
     pub(super) fn wait_formed(&mut self) -> anyhow::Result<Result<Duration, String>> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -73,8 +73,10 @@ impl Stage {
         }
     }
 
+    /// Checks that the demo can continue.
+    ///
     /// # Errors
-    /// A node's process has ended, or this one is to end.
+    /// A node's process has exited, or the demo received a termination signal.
     pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
         if told::to_end() {
             bail!("told to end");
@@ -139,13 +141,13 @@ impl Stage {
         self.sites.iter().map(|site| (site.node.site.clone(), site.node.name.clone())).collect()
     }
 
-    /// The sites with their addresses, in words.
+    /// The sites with their addresses, as text.
     pub(super) fn sites(&self) -> String {
         let site = |site: &Site| format!("{} {}", site.node.site, site.node.ip());
         self.sites.iter().map(site).collect::<Vec<_>>().join(", ")
     }
 
-    /// The node at which changes are made here; any other would do.
+    /// The node through which the demo applies changes. Any node would do.
     pub(super) fn entrance(&self) -> &str {
         self.sites.first().map_or("", |site| &site.node.name)
     }
@@ -161,7 +163,7 @@ impl Stage {
         self.sites.iter().filter_map(udp).collect()
     }
 
-    /// The channels of a trunk in the whole cluster, as the first node has them.
+    /// A trunk's cluster-wide channel limit, according to the first node.
     pub(super) fn limit_of(&self, trunk: &str) -> u64 {
         let trunks: Vec<Trunk> = self.sites.first().map(Site::trunks).unwrap_or_default();
         let found = trunks.into_iter().find(|row| row.name == trunk);
@@ -198,7 +200,7 @@ impl Stage {
         )
     }
 
-    /// Blocks until a node ends, or the user ends us all.
+    /// Blocks until a node exits or the user interrupts the demo.
     pub(super) fn wait(&mut self) {
         while let Ok(()) = self.check_alive() {
             std::thread::sleep(Duration::from_millis(500));
@@ -228,7 +230,7 @@ impl Drop for Stage {
     }
 }
 
-/// The rows of a listing, typed; none if the answer is no such listing.
+/// Deserialises the rows of a listing; empty if the response has no such listing.
 fn typed<T: serde::de::DeserializeOwned>(answer: serde_json::Value, name: &str) -> Vec<T> {
     let rows = client::rows(answer, name).unwrap_or_default();
     rows.into_iter().filter_map(|row| serde_json::from_value(row).ok()).collect()

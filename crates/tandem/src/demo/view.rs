@@ -10,16 +10,16 @@ use ratatui::{Terminal, TerminalOptions, Viewport};
 use std::io::{IsTerminal as _, Stdout, stdout};
 use std::time::Duration;
 
-/// Lines of the panel: with those that stand above it, less than a screen of thirty.
+/// The panel's height. With the output above it, it fits a 30-line screen.
 const HEIGHT: u16 = 18;
-/// How often lines are written where there is no terminal.
+/// Interval between status lines if there is no terminal.
 const LINES: Duration = Duration::from_secs(2);
 
 /// Draws scenes.
 pub(super) enum View {
     /// On a terminal.
     Panel(Terminal<CrosstermBackend<Stdout>>),
-    /// On anything else; with the time of the last lines.
+    /// Plain lines for any other output, with the time they were last printed.
     Lines(Option<Duration>),
 }
 

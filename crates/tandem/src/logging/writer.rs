@@ -27,7 +27,7 @@ impl Drop for Log {
     }
 }
 
-/// The writer of this process.
+/// Starts the process's log writer.
 pub(super) fn start() -> (NonBlocking, Log) {
     let (writer, worker) = queue(std::io::stderr());
     *WORKER.lock() = Some(worker);

@@ -21,7 +21,7 @@ pub(super) struct Teller<'a> {
     pub(super) node: &'a str,
     /// Looks up a node's name.
     pub(super) name: &'a dyn Fn(NodeId) -> String,
-    /// With the text of messages.
+    /// Whether to include message text.
     pub(super) messages: bool,
     /// The answered attempt's number, for traces that do not show it.
     pub(super) attempt: u32,

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use tables::{Handle, Proposal, Signature};
 
-/// Rows that are taken from a list at a time.
+/// Rows per batch taken from a list.
 const BATCH: usize = 1_000;
 
 /// The parsed file.
@@ -65,7 +65,7 @@ fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + S
         let _low = tables::LowPriority::begin();
         // Drop the list at low priority too: freeing a million rows is slow.
         let list = list;
-        // It ends early when an import fails.
+        // Stops early if the import fails.
         list.batches(BATCH).all(|batch| sender.send(batch).is_ok())
     });
     batches.into_iter()

@@ -24,11 +24,11 @@ use trunk::gateway::State;
 const EXAMINED: usize = 20_000;
 /// Calls queried concurrently.
 const ASKED: usize = 64;
-/// Addresses of record that are looked at for one page.
+/// Maximum AoRs examined per page.
 const ADDRESSES: usize = 2_000;
 /// Up to this many AoRs are recounted on every query. A larger count is cached for [`COUNTED`].
 const FEW: usize = 10_000;
-/// See [`FEW`].
+/// Cache lifetime of an AoR count above [`FEW`].
 const COUNTED: Duration = Duration::from_secs(2);
 /// Timeout for one call's status, after which it is omitted.
 const PATIENCE: Duration = Duration::from_millis(250);
@@ -77,7 +77,7 @@ impl Local {
         }
     }
 
-    /// This node, for the list of nodes.
+    /// This node's entry in the node list.
     pub(super) async fn node(&self) -> api::Node {
         let parts = &self.parts;
         let registrations = Some(self.addresses().await);
@@ -85,7 +85,7 @@ impl Local {
         let draining =
             replicated.member(parts.cluster.me()).is_some_and(|member| member.liveness == Liveness::Draining);
         let millis = |left: Duration| u64::try_from(left.as_millis()).unwrap_or(u64::MAX);
-        // The own calls first: one that leaves in between is counted twice rather than not at all.
+        // Count this node's own calls first, so that one that moves in between is counted twice rather than missed.
         let calls = parts.calls.carried() as u64;
         let dependent_calls = if draining { parts.calls.dependents().await } else { None };
         api::Node {
@@ -131,8 +131,8 @@ impl Local {
         count
     }
 
-    /// The calls after an id, by id. The next page begins after the last call that was looked at, whether it is shown
-    /// or not.
+    /// A page of calls with IDs above `after`, in ID order. The next page starts after the last call examined, even if
+    /// that was filtered out.
     async fn calls(&self, trunk: Option<&str>, after: Option<CallId>, limit: usize) -> Page<api::Call> {
         let parts = Arc::clone(&self.parts);
         let (ids, mut more) = blocking(move || ids_after(&parts, after)).await;
@@ -292,7 +292,7 @@ impl Local {
         }
     }
 
-    /// The registrations of this node's shards. A page ends with an address, never between two contacts of one.
+    /// A page of the registrations in this node's shards. An AoR's contacts are never split across pages.
     async fn registrations(&self, after: Option<String>, limit: usize) -> Page<api::Registration> {
         let (parts, most) = (Arc::clone(&self.parts), limit.min(ADDRESSES));
         let look = move || {
@@ -347,7 +347,7 @@ async fn blocking<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -
     }
 }
 
-/// Ids of calls after one, by id, and whether there are more.
+/// The sorted call IDs above `after`, and whether there are more.
 fn ids_after(parts: &Parts, after: Option<CallId>) -> (Vec<CallId>, bool) {
     let all = parts.calls.directory.some(usize::MAX);
     let mut ids: Vec<CallId> =

@@ -26,7 +26,7 @@ pub(super) const UNBILLED: u32 = 7;
 pub(super) enum Question {
     /// The node's status.
     Node,
-    /// Its calls by id.
+    /// The node's calls, ordered by ID.
     Calls {
         /// From or to this trunk.
         #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -34,14 +34,14 @@ pub(super) enum Question {
         /// Only those after this id.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,
-        /// At most so many.
+        /// Maximum number of rows.
         limit: usize,
     },
     /// One call, live or ended, as far as the node knows it.
     Call {
         /// Its id.
         id: String,
-        /// With the text of its messages.
+        /// Whether to include message text.
         #[serde(default)]
         messages: bool,
     },
@@ -50,18 +50,18 @@ pub(super) enum Question {
         /// Its id.
         id: String,
     },
-    /// Its trunks by name.
+    /// The node's trunks, ordered by name.
     Trunks {
         /// Only those after this name.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,
     },
-    /// The registrations of its shards by address of record.
+    /// The registrations in the node's shards, ordered by AoR.
     Registrations {
         /// Only those after this address.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,
-        /// At most so many.
+        /// Maximum number of rows.
         limit: usize,
     },
     /// Which of these AoRs are registered on the node.
@@ -73,7 +73,7 @@ pub(super) enum Question {
     Records {
         /// The filter.
         which: Records,
-        /// At most so many.
+        /// Maximum number of rows.
         limit: usize,
     },
     /// The cost so far of its active calls, for these accounts. Requires protocol [`UNBILLED`].
@@ -98,10 +98,10 @@ pub(super) struct Records {
     /// Ended before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
-    /// Of this trunk.
+    /// Only CDRs of this trunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trunk: Option<String>,
-    /// Of this account.
+    /// Only CDRs of this account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
     /// Charged to this account. A node before protocol 8 ignores it.
@@ -143,13 +143,13 @@ pub(super) enum Answer {
     Calls(Page<api::Call>),
     /// To [`Question::Call`].
     Call {
-        /// The call, if it is there.
+        /// The call, if the node knows it.
         #[serde(default)]
         call: Option<Box<api::Call>>,
     },
     /// To [`Question::Hangup`].
     Hangup {
-        /// It was there, and is being ended.
+        /// The node has the call and is hanging it up.
         found: bool,
     },
     /// To [`Question::Trunks`].
@@ -165,7 +165,7 @@ pub(super) enum Answer {
     },
     /// To [`Question::Unbilled`].
     Unbilled {
-        /// Millionths of each account's currency; those without any are left out.
+        /// Cost in millionths of each account's currency. Accounts with no cost are omitted.
         accounts: BTreeMap<String, i64>,
     },
     /// To [`Question::Leave`].
@@ -180,7 +180,7 @@ pub(super) enum Answer {
     },
 }
 
-/// Some rows of a listing.
+/// One page of a listing.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Page<T> {
     /// In order.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use tables::backup::{Backup, Head, Reader, Statement};
 use tables::{Handle, Proposal};
 
-/// Rows that are put at a time.
+/// Rows per import batch.
 const BATCH: usize = 1_000;
 /// Maximum diff lines reported.
 const LINES: usize = 1_000;

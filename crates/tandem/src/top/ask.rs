@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The polling interval.
 const EVERY: Duration = Duration::from_secs(2);
-/// Calls of a trunk that are listed at most.
+/// Maximum calls listed per trunk.
 const CALLS: usize = 500;
 
 /// The detail to fetch besides nodes and trunks.

@@ -13,13 +13,13 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::Widget as _;
 use std::time::Instant;
 
-/// The columns of the trunks but for the last.
+/// The trunk table's headings after the name column.
 const TRUNKS: &str = "CALLS  LIMIT   IN/s   ASR  MOS  OUT/s   ASR   PDD  MOS  GATEWAYS";
 
 /// Number of header and footer rows.
 const FRAME: u16 = 3;
 
-/// From so many columns on the whole id of a call is shown.
+/// Minimum width at which call IDs are shown in full.
 const WIDE: usize = 100;
 
 /// Draws the view.
@@ -38,12 +38,12 @@ pub(super) fn draw(view: &View, now: Instant, area: Rect, buffer: &mut Buffer) {
     }
 }
 
-/// Columns and rows of what a screen shows within this area.
+/// The columns and rows available for content within this area.
 pub(super) fn inner(area: Rect) -> (usize, usize) {
     (usize::from(area.width), usize::from(area.height.saturating_sub(FRAME)))
 }
 
-/// As many lines as show everything.
+/// The height needed to show everything.
 pub(super) fn height(view: &View) -> u16 {
     let lines = body(view, 200, usize::from(u16::MAX)).len();
     u16::try_from(lines).unwrap_or(u16::MAX).saturating_add(FRAME)
@@ -162,7 +162,7 @@ fn overview(view: &View, width: usize, room: usize) -> Vec<Line<'static>> {
     lines
 }
 
-/// What is left for the name of a trunk.
+/// The width left for the trunk name.
 fn name_width(width: usize) -> usize {
     width.saturating_sub(TRUNKS.len() + 4).clamp(10, 30)
 }
@@ -303,7 +303,7 @@ fn of_call(ladder: &Ladder, width: usize, room: usize) -> Vec<Line<'static>> {
     above.iter().chain(rows.get(window).unwrap_or_default()).map(row).collect()
 }
 
-/// A row of a ladder as it stands in `tandem calls show`.
+/// Styles a ladder row as in `tandem calls show`.
 fn row(row: &Row) -> Line<'static> {
     let style = |colour| match colour {
         Colour::Plain => Style::new(),

@@ -6,18 +6,18 @@ use console::api;
 /// One call's trace and scroll position.
 #[derive(Debug, Default)]
 pub(super) struct Ladder {
-    /// Its id.
+    /// The call ID.
     id: String,
     /// The last trace received, kept if a later poll fails.
     call: Option<api::Call>,
     /// The last poll's error.
     trouble: Option<String>,
-    /// The first row that is shown; absent while the end is followed.
+    /// The first visible row; `None` while following the end.
     first: Option<usize>,
 }
 
 impl Ladder {
-    /// Of a call that nothing is known of yet.
+    /// Creates the state for a call with no trace yet.
     pub(super) fn of(id: &str) -> Self {
         Self { id: id.to_owned(), ..Self::default() }
     }
@@ -51,7 +51,7 @@ impl Ladder {
         (above, scrolled)
     }
 
-    /// The rows that fit into `room`, of `rows` in all.
+    /// The visible range of `rows` rows in a window of height `room`.
     pub(super) fn window(&self, rows: usize, room: usize) -> std::ops::Range<usize> {
         let last = rows.saturating_sub(room);
         let first = self.first.map_or(last, |first| first.min(last));

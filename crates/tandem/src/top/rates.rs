@@ -20,7 +20,7 @@ pub(super) struct Figures {
     pub(super) asr: Option<f64>,
     /// Post-dial delay in seconds.
     pub(super) pdd: Option<f64>,
-    /// Listening quality.
+    /// Mean opinion score (MOS).
     pub(super) mos: Option<f64>,
 }
 
@@ -58,12 +58,12 @@ impl Rates {
         Some(last.at.duration_since(first.at)).filter(|window| !window.is_zero())
     }
 
-    /// Of a trunk, ingress and egress.
+    /// A trunk's ingress and egress statistics.
     pub(super) fn of(&self, trunk: &str) -> [Figures; 2] {
         [0, 1].map(|way| self.way(way, |name| name == trunk))
     }
 
-    /// Of all trunks together.
+    /// The ingress and egress statistics of all trunks combined.
     pub(super) fn total(&self) -> [Figures; 2] {
         [0, 1].map(|way| self.way(way, |_| true))
     }

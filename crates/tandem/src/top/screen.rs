@@ -1,6 +1,6 @@
 //! The drill-down screens and their selected rows.
 
-/// What is shown.
+/// The current screen.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) enum Screen {
     /// Nodes and trunks.
@@ -16,7 +16,7 @@ pub(super) enum Screen {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Mark {
     name: Option<String>,
-    /// Where it was when it was last seen.
+    /// The row's last known index.
     index: usize,
 }
 
@@ -28,12 +28,12 @@ impl Mark {
         Some(found.unwrap_or(self.index).min(last))
     }
 
-    /// Its name now.
+    /// The selected row's name.
     pub(super) fn name<'r>(&self, rows: &[&'r str]) -> Option<&'r str> {
         self.index(rows).and_then(|index| rows.get(index).copied())
     }
 
-    /// Moves by so many rows, no further than the first and the last.
+    /// Moves the selection by `by` rows, clamped to the list.
     pub(super) fn step(&mut self, rows: &[&str], by: isize) {
         let (Some(index), Some(last)) = (self.index(rows), rows.len().checked_sub(1)) else { return };
         self.index = index.saturating_add_signed(by).min(last);

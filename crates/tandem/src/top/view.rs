@@ -11,7 +11,7 @@ use std::time::Instant;
 /// Rows per page.
 const PAGE: isize = 10;
 
-/// A key, as far as this view knows it.
+/// A key command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Key {
     /// A row up.
@@ -30,7 +30,7 @@ pub(super) enum Key {
     Enter,
     /// Go back.
     Back,
-    /// To all calls, those of phones among them, which have no trunk.
+    /// Show all calls, including those of phones, which have no trunk.
     Calls,
     /// Show help.
     Help,
@@ -53,7 +53,7 @@ pub(super) struct View {
     pub(super) screen: Screen,
     pub(super) trunk: Mark,
     pub(super) call: Mark,
-    /// Of the call that is on the screen.
+    /// The SIP trace of the displayed call.
     pub(super) ladder: Ladder,
     /// The screen size, excluding header and footer.
     size: (usize, usize),
@@ -173,7 +173,7 @@ impl View {
         }
     }
 
-    /// Rows of the ladder that are scrolled, and for how many there is room.
+    /// The ladder's number of scrollable rows, and how many fit on the screen.
     fn ladder_size(&self) -> (usize, usize) {
         let (above, rows) = self.ladder.rows(self.size.0);
         (rows.len(), self.size.1.saturating_sub(above.len()))
@@ -186,13 +186,13 @@ impl View {
                 let ids = self.calls_of(name).map(ids).unwrap_or_default();
                 self.call.name(&ids).map(|id| Screen::Call(id.to_owned()))
             }
-            // Nothing is below the ladder of a call.
+            // The ladder is the deepest screen.
             Screen::Call(_) => None,
         };
         next.into_iter().for_each(|next| self.show(next));
     }
 
-    /// Goes to another screen, from which Esc leads back.
+    /// Opens another screen. Esc returns to the current one.
     fn show(&mut self, next: Screen) {
         if next == self.screen {
             return;

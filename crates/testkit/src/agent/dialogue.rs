@@ -118,7 +118,7 @@ impl Agent {
         self.begin(now, branch, Method::of(method.as_bytes()), bytes);
     }
 
-    /// Sends a request in one of its dialogs, to another place than the dialog's target.
+    /// Sends an in-dialog request to `target` instead of the dialog's remote target.
     pub fn request_at(&mut self, now: Now, dialog: usize, method: &str, target: &str) {
         let branch = self.branch();
         let (via, contact) = (self.via(&branch), self.contact());
@@ -453,7 +453,7 @@ impl Agent {
         self.seen.notified.extend(status.map(|code| (code, state.starts_with("terminated"))));
     }
 
-    /// Answers the request that came last.
+    /// Responds to the most recent request.
     fn answer_last(&mut self, now: Now, code: u16, body: Option<Bytes>) {
         self.answer_with(now, code, body, &[]);
     }
@@ -523,7 +523,7 @@ impl Agent {
         }
     }
 
-    /// When it next has something to do.
+    /// The agent's next timer deadline.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let clients = self.clients.iter().filter_map(|client| match &client.machine {

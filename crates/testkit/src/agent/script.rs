@@ -5,7 +5,7 @@ use std::time::Duration;
 /// A provisional response.
 #[derive(Clone, Copy, Debug)]
 pub struct Ring {
-    /// After the INVITE.
+    /// Delay after the INVITE.
     pub after: Duration,
     /// 101–199.
     pub code: u16,
@@ -20,7 +20,7 @@ pub struct Ring {
 /// A final response.
 #[derive(Clone, Copy, Debug)]
 pub struct Answer {
-    /// After the INVITE.
+    /// Delay after the INVITE.
     pub after: Duration,
     /// 200–699.
     pub code: u16,
@@ -41,7 +41,7 @@ pub struct Script {
     pub multipart: bool,
     /// Its media port.
     pub port: u16,
-    /// The formats of its audio.
+    /// The payload types in its `m=audio` line.
     pub formats: &'static str,
     /// Media sections of its SDP, replacing the default audio stream.
     pub media: Option<&'static str>,
@@ -69,7 +69,7 @@ pub struct Script {
     pub broods: Option<Duration>,
     /// This many re-INVITEs are answered with 491.
     pub busy: u32,
-    /// The next INVITEs and offers within the dialog are answered with these, and these headers.
+    /// Status codes and headers for its responses to the next in-dialog INVITEs and offers.
     pub moves: Vec<(u16, &'static [(&'static str, &'static str)])>,
     /// Answers no INVITE within its dialog.
     pub mute: bool,
@@ -128,7 +128,7 @@ impl Ring {
 }
 
 impl Script {
-    /// Refuses with this code after 200 ms.
+    /// Rejects the call with this code after 200 ms.
     #[must_use]
     pub fn refuses(code: u16) -> Self {
         let answers = vec![Answer { after: Duration::from_millis(200), code, fork: 0 }];

@@ -42,7 +42,7 @@ impl Node {
         }
     }
 
-    /// A call that ended with its node, or that was lost with it.
+    /// Accounts for a call without a checkpoint, which either ended on the failed node or was lost with it.
     fn forget(&mut self, id: CallId) {
         if self.rows.iter().any(|row| row.call == id && row.is_final) {
             self.ended += 1;

@@ -4,7 +4,7 @@ use super::{Action, Link, Plan, Step, Target};
 use crate::Error;
 use serde::Deserialize;
 
-/// A run that lasts longer is a soak, and needs no plan of steps.
+/// Maximum run length. A longer run is a soak test and needs no fault plan.
 const LONGEST_MS: u64 = 3_600_000;
 
 #[derive(Deserialize)]
@@ -16,7 +16,7 @@ struct File {
     step: Vec<Written>,
 }
 
-/// A step as it is written: exactly one of its keys beside `at_ms` is there.
+/// A step as written in TOML: `at_ms` and exactly one other key.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Written {

@@ -1,4 +1,4 @@
-//! HEP3: chunks behind a header of six bytes, as Homer's specification (rev. 36) has them. Nothing here sends.
+//! HEP3 encoding (Homer specification, rev. 36): a six-byte header followed by chunks. No I/O.
 
 use std::net::SocketAddr;
 
@@ -7,11 +7,11 @@ const DATAGRAM: usize = 65_507;
 /// Magic and length.
 const HEADER: usize = 6;
 
-/// What a packet carries.
+/// The payload of a HEP packet.
 pub(super) enum Payload<'a> {
     /// A SIP message.
     Sip(&'a [u8]),
-    /// Reports of RTCP in JSON.
+    /// RTCP reports as JSON.
     Rtcp(&'a [u8]),
 }
 
@@ -27,7 +27,7 @@ pub(super) struct Packet<'a> {
     pub(super) correlation: &'a str,
 }
 
-/// The types of chunks, all of the generic vendor.
+/// Chunk type IDs, all under the generic vendor ID.
 mod chunk {
     pub(super) const FAMILY: u16 = 1;
     pub(super) const PROTOCOL: u16 = 2;
@@ -56,7 +56,7 @@ const UDP: u8 = 17;
 const SIP: u8 = 1;
 const RTCP: u8 = 5;
 
-/// Writes a packet in place of what is in `out`; `false` if it does not fit into a datagram.
+/// Replaces the contents of `out` with the encoded packet. Returns `false` if it does not fit in a datagram.
 pub(super) fn write(out: &mut Vec<u8>, packet: &Packet<'_>) -> bool {
     out.clear();
     out.extend_from_slice(b"HEP3\0\0");
@@ -97,7 +97,7 @@ pub(super) fn write(out: &mut Vec<u8>, packet: &Packet<'_>) -> bool {
     true
 }
 
-/// Vendor, type, length with these six bytes, value.
+/// Appends a chunk: vendor, type, length (including this six-byte header) and value.
 fn put(out: &mut Vec<u8>, kind: u16, value: &[u8]) {
     // Nothing longer than a datagram is written.
     let length = u16::try_from(value.len() + HEADER).unwrap_or(u16::MAX);

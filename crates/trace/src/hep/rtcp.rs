@@ -52,7 +52,7 @@ impl<'a> Report<'a> {
     }
 }
 
-/// `usec` is Homer's word for the fraction of a second in 2³²ths, as it stands in the report.
+/// Formats the sender info. Despite its name, Homer's `usec` is the raw NTP fraction, in units of 2⁻³² s.
 fn sender_information(sender: &[u8]) -> String {
     let [seconds, fraction, rtp, packets, octets] = [0, 1, 2, 3, 4].map(|at| word(sender, at));
     format!(

@@ -18,25 +18,25 @@ use sip::peek::Peek;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Things that happened in one phase; more are counted.
+/// Maximum events per phase; further events are only counted.
 const EVENTS: usize = 64;
 
-/// A phase that is over.
+/// A completed phase.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Phase {
     pub(crate) id: CallId,
-    /// In microseconds since 1970.
+    /// Start time in Unix microseconds.
     pub(crate) began_us: u64,
-    /// In microseconds since 1970.
+    /// End time in Unix microseconds.
     pub(crate) ended_us: u64,
     pub(crate) what: What,
-    /// In their order.
+    /// In chronological order.
     pub(crate) events: Vec<Event>,
-    /// Events that had no room.
+    /// Number of events dropped over the limit.
     pub(crate) dropped: u32,
 }
 
-/// Which phase.
+/// The kind of phase.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum What {
     /// From the INVITE to the first attempt, or to the end where there is none.
@@ -45,16 +45,16 @@ pub(crate) enum What {
     Attempt(Leg),
     /// From an answer to the end of that leg.
     Conversation(Leg),
-    /// From when this node had the call until it ended or left.
+    /// From the call's arrival on this node until it ended or moved.
     Carried { over: bool, figures: Option<Box<MediaStats>> },
-    /// All of it, from the INVITE to the end: told by the node that ends it.
+    /// The whole call from INVITE to end, exported by the node that ends it.
     Call(Box<Whole>),
 }
 
-/// One attempt, or what became of it.
+/// An attempt, or the conversation that followed it.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Leg {
-    /// From 1.
+    /// The attempt number, starting at 1.
     pub(crate) attempt: u32,
     /// Empty for a SIP user.
     pub(crate) trunk: Arc<str>,
@@ -62,7 +62,7 @@ pub(crate) struct Leg {
     pub(crate) code: u16,
 }
 
-/// What the last row of a call says of it, without its parties.
+/// A summary of the call's final CDR row, without the parties.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Whole {
     pub(crate) ingress: Arc<str>,
@@ -72,7 +72,7 @@ pub(crate) struct Whole {
     pub(crate) q850: u16,
     pub(crate) ended_by: EndedBy,
     pub(crate) reason: Arc<str>,
-    /// From answer to end, in milliseconds; absent where nobody answered.
+    /// Milliseconds from answer to end; `None` if unanswered.
     pub(crate) duration_ms: Option<u64>,
     pub(crate) pdd_ms: Option<u64>,
     pub(crate) codec: Box<str>,
@@ -82,15 +82,15 @@ pub(crate) struct Whole {
     pub(crate) takeovers: u32,
 }
 
-/// What happened, and when.
+/// A timestamped span event.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Event {
-    /// In microseconds since 1970.
+    /// In Unix microseconds.
     pub(crate) at_us: u64,
     pub(crate) happened: Happened,
 }
 
-/// One thing that happened.
+/// The content of a span event.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Happened {
     /// A request, or a response to one.
@@ -99,7 +99,7 @@ pub(crate) enum Happened {
         method: Method,
         code: Option<u16>,
     },
-    /// The trunk is empty for a SIP user.
+    /// The caller was identified. The trunk is empty for a SIP user.
     Recognised {
         trunk: Arc<str>,
         by: By,
@@ -129,9 +129,9 @@ pub(crate) enum Happened {
     Followed(Reply),
 }
 
-/// An attempt under way.
+/// An attempt in progress.
 struct Attempt {
-    /// Not known of one that another node began.
+    /// `None` if another node began the attempt.
     number: Option<u32>,
     began_us: Option<u64>,
     trunk: Arc<str>,
@@ -141,10 +141,10 @@ struct Attempt {
 pub(crate) struct Phases {
     id: CallId,
     began: Now,
-    /// When the INVITE came, wherever that was.
+    /// When the INVITE arrived, on whichever node.
     started_us: u64,
     routed: bool,
-    /// Those under way: the next one begins before the row of the last one is there.
+    /// Attempts in progress. The next can begin before the previous one's CDR row is written.
     attempts: SmallVec<[Attempt; 1]>,
     events: Vec<Event>,
     dropped: u32,
@@ -153,14 +153,14 @@ pub(crate) struct Phases {
 }
 
 impl Phases {
-    /// Of a call that begins here.
+    /// Creates the phases of a call that starts on this node.
     pub(crate) fn new(id: CallId, now: Now) -> Self {
         let (events, started_us) = (Vec::new(), micros(now.wall));
         let (attempts, routed, over) = (SmallVec::new(), false, false);
         Self { id, began: now, started_us, routed, attempts, events, dropped: 0, figures: None, over }
     }
 
-    /// Of a call that came from another node as it is now.
+    /// Creates the phases of a taken-over call from its current state.
     pub(crate) fn taken_over(summary: &Summary, now: Now, from: NodeId, why: Why) -> Self {
         let mut phases = Self::new(summary.id, now);
         phases.routed = true;
@@ -171,7 +171,7 @@ impl Phases {
         phases
     }
 
-    /// Notes what happened.
+    /// Records an event.
     pub(crate) fn happened(&mut self, now: Now, happened: Happened) {
         if self.over {
             return;
@@ -183,19 +183,19 @@ impl Phases {
         self.events.push(Event { at_us: self.at(now.mono), happened });
     }
 
-    /// A message passed: a request, or with a code a response to one.
+    /// Records a request, or a response if `code` is set.
     pub(crate) fn passed(&mut self, now: Now, way: Way, method: Method, code: Option<u16>) {
         self.happened(now, Happened::Message { way, method, code });
     }
 
-    /// A message came.
+    /// Records a received message.
     pub(crate) fn received(&mut self, now: Now, bytes: &[u8]) {
         let Some(peek) = Peek::of(bytes) else { return };
         let method = peek.method.or_else(|| peek.cseq_method()).unwrap_or(Method::Other);
         self.passed(now, Way::In, method, peek.code);
     }
 
-    /// The call has decided something.
+    /// Records a decision.
     pub(crate) fn decided(&mut self, queue: &Queue, now: Now, note: &Note) {
         match note {
             Note::Recognised { from, by } => {
@@ -206,7 +206,7 @@ impl Phases {
                 self.happened(now, Happened::Planned { attempts: *attempts, emergency: *emergency });
             }
             Note::Attempt { number, to, .. } => self.attempted(queue, now, *number, trunk_of(to)),
-            // Nothing was sent, and the next one has its number.
+            // Nothing was sent, and the next attempt reuses the number.
             Note::PutOff { attempt } => self.attempts.retain(|begun| begun.number != Some(*attempt)),
             Note::Calling { attempt, .. } => self.happened(now, Happened::Calling { attempt: *attempt }),
         }
@@ -218,14 +218,14 @@ impl Phases {
         self.attempts.push(Attempt { number: Some(number), began_us: Some(now_us), trunk });
     }
 
-    /// A row was opened or closed.
+    /// Handles the opening or closing of a CDR row.
     pub(crate) fn recorded(&mut self, queue: &Queue, now: Now, record: &Record) {
         if self.over {
             return;
         }
         let now_us = self.at(now.mono);
         match record {
-            // What was answered elsewhere is told by that node.
+            // An attempt answered on another node is exported by that node.
             Record::Open(row) if row.is_final => self.end_attempt(queue, now_us, row),
             Record::Open(_) | Record::End(_) => {}
             Record::Close(row) => {
@@ -247,7 +247,7 @@ impl Phases {
         }
     }
 
-    /// The attempt of a row is over, if it is one that was under way here.
+    /// Ends the row's attempt, if it was in progress on this node.
     fn end_attempt(&mut self, queue: &Queue, now_us: u64, row: &Row) {
         let of_row = |attempt: &Attempt| attempt.number.is_none_or(|number| number == row.attempt);
         if let Some(index) = self.attempts.iter().position(of_row) {
@@ -257,7 +257,7 @@ impl Phases {
         }
     }
 
-    /// Attempts of which no row speaks were left.
+    /// Ends the abandoned attempts, which have no CDR row.
     fn leave_attempts(&mut self, queue: &Queue, now_us: u64) {
         for Attempt { number, began_us, trunk } in std::mem::take(&mut self.attempts) {
             let leg = Leg { attempt: number.unwrap_or_default(), trunk, code: 0 };
@@ -273,7 +273,7 @@ impl Phases {
         self.events = events;
     }
 
-    /// The call is over.
+    /// Ends all phases when the call ends.
     fn end(&mut self, queue: &Queue, now_us: u64, row: &Row) {
         self.end_routing(queue, now_us);
         self.leave_attempts(queue, now_us);
@@ -288,12 +288,12 @@ impl Phases {
         self.over = true;
     }
 
-    /// The figures of the media are there.
+    /// Stores the media statistics.
     pub(crate) fn figures(&mut self, stats: &MediaStats) {
         self.figures = Some(Box::new(*stats));
     }
 
-    /// The call goes on elsewhere.
+    /// Records that the call moved to another node.
     pub(crate) fn went(&mut self, queue: &Queue, now: Now, to: Option<NodeId>) {
         if !self.over {
             self.happened(now, Happened::Went { to });
@@ -311,10 +311,10 @@ impl Phases {
         self.over = true;
     }
 
-    /// Hands a phase over, with what has happened since the last one.
+    /// Queues a phase for export, with the events since the previous phase.
     fn tell(&mut self, queue: &Queue, began_us: u64, ended_us: u64, what: What) {
         let (events, dropped) = (std::mem::take(&mut self.events), std::mem::take(&mut self.dropped));
-        // The clocks of two nodes differ, and rows count in milliseconds.
+        // The end can precede the start: node clocks differ, and CDR rows have millisecond resolution.
         queue.offer(Phase { id: self.id, began_us, ended_us: ended_us.max(began_us), what, events, dropped });
     }
 

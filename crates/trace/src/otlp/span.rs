@@ -22,7 +22,7 @@ const SAMPLED: u32 = 1;
 /// The first status that is our failure rather than an answer of the callee.
 const SERVER_ERROR: u16 = 500;
 
-/// Which span of a call: the upper half says what it is, the lower one counts.
+/// Span keys within a call: the upper 32 bits are the kind, the lower 32 a counter.
 const ROOT: u64 = 0;
 const ROUTING: u64 = 1 << 32;
 const ATTEMPT: u64 = 2 << 32;
@@ -32,15 +32,15 @@ const CARRIED: u64 = 4 << 32;
 /// The node that the spans come from.
 #[derive(Clone, Debug)]
 pub struct Origin {
-    /// Its name.
+    /// The node name.
     pub node: String,
-    /// Its site's.
+    /// The site name.
     pub site: String,
-    /// Its number in the cluster.
+    /// The node ID.
     pub number: NodeId,
 }
 
-/// All phases of a batch, as the collector takes them. `name_of` knows the names of nodes.
+/// Converts a batch of phases to OTLP spans. `name_of` resolves node names.
 pub(super) fn batch(origin: &Origin, phases: &[Phase], name_of: &dyn Fn(NodeId) -> String) -> ResourceSpans {
     let version = env!("CARGO_PKG_VERSION");
     let attributes = vec![
@@ -95,7 +95,7 @@ fn span(origin: &Origin, phase: &Phase, name_of: &dyn Fn(NodeId) -> String) -> S
     }
 }
 
-/// The attributes of a phase; answers its final status, 0 where it has none.
+/// Appends a phase's attributes. Returns its final SIP status, or 0 if it has none.
 fn describe(what: &What, attributes: &mut Vec<KeyValue>) -> u16 {
     match what {
         What::Routing => 0,
@@ -175,8 +175,7 @@ fn event_of(event: &Event, name_of: &dyn Fn(NodeId) -> String) -> span::Event {
     span::Event { time_unix_nano, name: name.to_owned(), attributes, ..span::Event::default() }
 }
 
-/// The trace of a call. What is random of its name stands last, where samplers look for it (W3C Trace Context, level
-/// 2).
+/// A call's trace ID. The random part of the call ID comes last, where samplers expect it (W3C Trace Context, level 2).
 pub(super) fn trace_id(id: CallId) -> [u8; 16] {
     let [s0, s1] = id.shard.to_be_bytes();
     let [e0, e1, e2, e3] = id.epoch.to_be_bytes();
@@ -184,7 +183,7 @@ pub(super) fn trace_id(id: CallId) -> [u8; 16] {
     [b't', b'd', s0, s1, e0, e1, e2, e3, c0, c1, c2, c3, c4, c5, c6, c7]
 }
 
-/// One span of a call. It is never nothing, which would be no id.
+/// The ID of one of a call's spans. Never zero, which is invalid.
 fn span_id(id: CallId, which: u64) -> [u8; 8] {
     mix(id.call ^ mix(which)).max(1).to_be_bytes()
 }

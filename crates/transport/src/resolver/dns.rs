@@ -12,14 +12,13 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long to wait for a fresh answer when a stale one is cached.
 const NEWER: Duration = Duration::from_millis(500);
-/// How long NAPTR records may take: without them SRV records name the same servers, and some name servers swallow the
-/// question.
+/// NAPTR timeout. It is short because SRV records name the same servers, and some name servers drop NAPTR queries.
 const NAPTR: Duration = Duration::from_millis(700);
 /// How long the addresses of one family wait for those of the other (RFC 8305 §3): some name servers never answer AAAA
 /// (RFC 4074).
 const OTHER: Duration = Duration::from_millis(50);
 
-/// Asks and remembers.
+/// A caching DNS client.
 #[derive(Clone)]
 pub(super) struct Dns {
     servers: Arc<Servers>,
@@ -27,7 +26,7 @@ pub(super) struct Dns {
     families: Families,
 }
 
-/// The families of addresses that we can send to; the others are not asked for.
+/// The address families that this node can send to. Others are not queried.
 #[derive(Clone, Copy)]
 pub(super) struct Families {
     pub(super) v4: bool,
@@ -35,7 +34,7 @@ pub(super) struct Families {
 }
 
 impl Dns {
-    /// With these name servers, or the system's if there are none.
+    /// Creates a client that uses `servers`, or the system's if empty.
     pub(super) fn new(servers: &[SocketAddr], families: Families) -> Self {
         Self::of(Servers::new(servers), families)
     }
@@ -44,7 +43,7 @@ impl Dns {
         Self { servers: Arc::new(servers), memory: Arc::default(), families }
     }
 
-    /// Waits until `until` at the most; what is known already takes no time.
+    /// Answers a query, waiting no later than `until`. Cached answers return immediately.
     pub(super) async fn ask(&self, query: &Query, until: Instant) -> Answer {
         match query {
             Query::Naptr(domain) => {
@@ -54,7 +53,7 @@ impl Dns {
             }
             Query::Srv(name) => {
                 let found = self.find(name, RecordType::SRV, until).await;
-                // Whoever has written a name into the table of hosts wants it to do without name servers.
+                // A name in the hosts file must work without name servers.
                 let found = found.or_else(|| self.is_listed(name).then(Arc::default));
                 found.map_or(Answer::Unknown, |found| Answer::Srv(found.iter().filter_map(srv).collect()))
             }
@@ -62,7 +61,7 @@ impl Dns {
         }
     }
 
-    /// Asks for the addresses of a host that will be needed soon, and waits for nothing.
+    /// Prefetches a host's addresses in the background.
     pub(super) fn prepare(&self, host: &str) {
         let Some(name) = rooted(host) else { return };
         for kind in self.families.records() {
@@ -70,13 +69,13 @@ impl Dns {
         }
     }
 
-    /// Whether the domain of a service is in the system's table of hosts.
+    /// Whether the domain of an SRV name is in the hosts file.
     fn is_listed(&self, service: &str) -> bool {
         let domain = service.splitn(3, '.').nth(2).and_then(rooted);
         domain.is_some_and(|domain| !self.servers.host(&domain).is_empty())
     }
 
-    /// IPv6 first, where we speak it.
+    /// Resolves a host's addresses, IPv6 first if this node supports it.
     async fn addresses(&self, host: &str, until: Instant) -> Answer {
         let listed = rooted(host).map(|name| self.servers.host(&name)).unwrap_or_default();
         if !listed.is_empty() {
@@ -99,13 +98,13 @@ impl Dns {
         }
     }
 
-    /// As if there were none, where we could not use them.
+    /// Looks up records if `wanted`; otherwise returns an empty set.
     async fn find_if(&self, wanted: bool, name: &str, kind: RecordType, until: Instant) -> Option<Records> {
         if wanted { self.find(name, kind, until).await } else { Some(Arc::default()) }
     }
 
-    /// Names are taken as fully qualified: a search list would turn a typing error into a call to somebody else.
-    /// Nothing if nobody could say until then.
+    /// Looks up records; `None` if there is no answer by `until`. Names are treated as fully qualified, since a search
+    /// list could turn a typo into a call to the wrong host.
     async fn find(&self, name: &str, kind: RecordType, until: Instant) -> Option<Records> {
         let Some(name) = rooted(name) else { return Some(Arc::default()) };
         let question = (name, kind);
@@ -114,7 +113,7 @@ impl Dns {
             Look::Asked { old, done } | Look::Ask { old, done, .. } => (old, done),
         };
         let until = if old.is_some() { until.min(Instant::now() + NEWER) } else { until };
-        // It only ever closes.
+        // The channel carries no values; it closes when the query ends.
         let _ = timeout_at(until, done.changed()).await;
         self.memory.last(&question, Instant::now())
     }
@@ -165,13 +164,13 @@ impl Families {
     }
 }
 
-/// The records of the other family: for a moment only, if the first has some.
+/// Waits for the other address family's records, only briefly if the first family has some.
 async fn behind(first: &Option<Records>, other: impl Future<Output = Option<Records>>) -> Option<Records> {
     let has_some = first.as_ref().is_some_and(|found| !found.is_empty());
     if has_some { timeout(OTHER, other).await.unwrap_or_default() } else { other.await }
 }
 
-/// Nothing if it can be no name in DNS.
+/// Converts to a fully qualified name; `None` if it is not a valid DNS name.
 fn rooted(name: &str) -> Option<Name> {
     Name::from_utf8(format!("{name}.")).ok()
 }

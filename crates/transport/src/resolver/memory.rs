@@ -10,13 +10,13 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// How long an answer may be used beyond its time (RFC 8767 §5: one to three days).
+/// How long an answer may be served past its TTL (RFC 8767 §5: one to three days).
 const OLD: Duration = Duration::from_secs(3 * 86_400);
 /// How long vanished records are still used, to outlast a broken zone or faulty name server.
 const DENIED: Duration = Duration::from_secs(3_600);
-/// What nobody could answer is asked again after this.
+/// Retry interval after a failed query.
 const AGAIN: Duration = Duration::from_secs(5);
-/// Questions that are remembered. They come from the tables; past this the one answered longest ago is forgotten.
+/// Cache capacity. The names come from the tables; when full, the entry that expires first is evicted.
 const QUESTIONS: usize = 16_384;
 
 /// A name and the type of its records.
@@ -31,11 +31,11 @@ pub(super) struct Memory(Mutex<FxHashMap<Question, Entry>>);
 #[derive(Default)]
 struct Entry {
     answer: Option<Answer>,
-    /// Nobody could answer; nobody is asked before then.
+    /// After a failed query, no retry is made before this time.
     failed_until: Option<Instant>,
-    /// Since when its records are said to exist no more.
+    /// Since when servers have reported that the records no longer exist.
     denied_since: Option<Instant>,
-    /// Closes when the question under way is answered, or given up.
+    /// Closes when the query in flight completes or is abandoned.
     asking: Option<watch::Receiver<()>>,
 }
 
@@ -45,24 +45,24 @@ struct Answer {
     until: Instant,
 }
 
-/// What has changed about a question.
+/// A change in a query's outcome.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum News {
-    /// There is an answer again.
+    /// The query is answered again.
     Answered,
-    /// Nobody can answer it any more.
+    /// The query has started to fail.
     Failed,
-    /// Its records are said to exist no more.
+    /// Servers report that the records no longer exist.
     Denied,
 }
 
-/// What is to be done about a question.
+/// The result of a cache lookup.
 pub(super) enum Look {
-    /// This is known, or nothing is and nobody can tell at the moment.
+    /// No query is needed: a cached answer, or `None` if there is none and a query failed recently.
     Known(Option<Records>),
-    /// It is being asked: wait, or take what was so before.
+    /// A query is in flight: wait for it, or use the stale records.
     Asked { old: Option<Records>, done: watch::Receiver<()> },
-    /// As [`Look::Asked`], and it is to be asked now; the sender is dropped when that is over.
+    /// Like [`Look::Asked`], but the caller must start the query and drop the sender when it ends.
     Ask { old: Option<Records>, done: watch::Receiver<()>, asking: watch::Sender<()> },
 }
 
@@ -88,7 +88,7 @@ impl Memory {
         Look::Ask { old, done, asking }
     }
 
-    /// Notes what became of a question, and answers whether that is another thing than the last time.
+    /// Stores a query's result, and returns the change in outcome, if any.
     pub(super) fn note(&self, question: &Question, reply: Option<Reply>, now: Instant) -> Option<News> {
         let mut table = self.0.lock();
         let entry = table.entry(question.clone()).or_default();
@@ -109,7 +109,7 @@ impl Memory {
         (had_failed || was_denied).then_some(News::Answered)
     }
 
-    /// The last answer, however old it may be within reason.
+    /// The last answer, even if stale, up to the serve-stale limit.
     pub(super) fn last(&self, question: &Question, now: Instant) -> Option<Records> {
         self.0.lock().get(question).and_then(|entry| entry.last(now))
     }

@@ -16,16 +16,16 @@ use std::time::{Duration, SystemTime};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-/// How long one server may take. Longer than a call waits: a late answer is there for the next call.
+/// Timeout per server. It is longer than a call waits, so that a late answer is cached for the next call.
 const SERVER: Duration = Duration::from_secs(5);
-/// The next server is asked as well after this, or as soon as one has failed.
+/// Delay before the next server is also queried. A failure triggers the next query immediately.
 const TURN: Duration = Duration::from_millis(300);
 /// How long other servers have to contradict a negative answer. Most carriers lack some record types, and calls wait
 /// this long for each if a server is down.
 const DOUBT: Duration = Duration::from_millis(250);
-/// The files of the system are looked at again after this.
+/// Interval for checking resolv.conf and the hosts file for changes.
 const LOOK: Duration = Duration::from_secs(1);
-/// Aliases that lead to each other.
+/// Maximum length of a CNAME chain.
 const ALIASES: usize = 8;
 /// Bounds of the negative TTL.
 const NEGATIVE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
@@ -34,7 +34,7 @@ const POSITIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_s
 
 type Pool = NameServerPool<TokioRuntimeProvider>;
 
-/// Records of the type that was asked for, none if there are none, and for how long that is so.
+/// The records of the requested type, possibly none, and their TTL.
 pub(super) struct Reply {
     pub(super) records: Vec<RData>,
     pub(super) good_for: Duration,
@@ -42,18 +42,18 @@ pub(super) struct Reply {
 
 /// The current name servers and hosts table.
 pub(super) struct Servers {
-    /// Where the system's configuration is; nothing if the servers were named.
+    /// The system's configuration files; `None` if servers were configured explicitly.
     system: Option<System>,
     now: Mutex<Known>,
 }
 
-/// The files that say whom to ask, and what needs no question.
+/// The paths of resolv.conf and the hosts file.
 struct System {
     resolv_conf: PathBuf,
     hosts: PathBuf,
 }
 
-/// What the files said when they were last read.
+/// The configuration as last read.
 struct Known {
     looked: Instant,
     marks: [Option<Mark>; 2],
@@ -61,11 +61,11 @@ struct Known {
     hosts: Arc<Hosts>,
 }
 
-/// Tells whether a file is another than before.
+/// A file's modification time and size, to detect changes.
 type Mark = (SystemTime, u64);
 
 impl Servers {
-    /// These, or the system's if there are none.
+    /// Uses the `named` servers, or the system's if empty.
     pub(super) fn new(named: &[SocketAddr]) -> Self {
         let pools =
             named.iter().copied().filter_map(|address| pool(server(address), ResolverOpts::default())).collect();
@@ -80,7 +80,7 @@ impl Servers {
         Self { now: Mutex::new(system.read()), system: Some(system) }
     }
 
-    /// Both change while a node runs: by DHCP, a new resolver, an operator.
+    /// The current servers and hosts table, reloaded if DHCP, a new resolver or an operator has changed the files.
     fn current(&self) -> (Arc<[Pool]>, Arc<Hosts>) {
         let mut known = self.now.lock();
         if let Some(system) = &self.system
@@ -95,7 +95,7 @@ impl Servers {
         (Arc::clone(&known.pools), Arc::clone(&known.hosts))
     }
 
-    /// The addresses that the system's own table of hosts has for a name.
+    /// A name's addresses in the hosts file.
     pub(super) fn host(&self, name: &Name) -> Vec<IpAddr> {
         let hosts = self.current().1;
         let of = |kind| hosts.lookup_static_host(&Query::query(name.clone(), kind));
@@ -103,7 +103,7 @@ impl Servers {
         found.iter().flatten().flat_map(|found| found.answers()).filter_map(|record| record.data.ip_addr()).collect()
     }
 
-    /// Asks; nothing if no server can say.
+    /// Queries the servers; `None` if none gives an answer.
     pub(super) async fn ask(&self, name: &Name, kind: RecordType) -> Option<Reply> {
         let (pools, _) = self.current();
         let (mut name, mut good_for) = (name.clone(), POSITIVE.1);
@@ -121,7 +121,7 @@ impl Servers {
                 let good_for = good_for.min(seconds(ttl)).max(POSITIVE.0);
                 return Some(Reply { records: found.iter().map(|record| record.data.clone()).collect(), good_for });
             }
-            // A server that knows the alias alone: what it stands for is another question.
+            // The server returned only the CNAME, so query its target.
             name = end;
         }
         None
@@ -136,7 +136,7 @@ impl System {
         })
     }
 
-    /// Without a file, or without servers in it, the one on this machine (resolv.conf(5)).
+    /// Reads both files. Falls back to localhost if resolv.conf is missing or lists no servers (resolv.conf(5)).
     fn read(&self) -> Known {
         let marks = self.marks();
         let named = std::fs::read(&self.resolv_conf).map_err(NetError::from).and_then(system_conf::parse_resolv_conf);
@@ -164,18 +164,18 @@ fn server(address: SocketAddr) -> NameServerConfig {
     config
 }
 
-/// A pool of one: among several the library takes the first answer, also if it is an error.
+/// A pool with a single server. With several, the library would take the first response even if it is an error.
 fn pool(server: NameServerConfig, mut options: ResolverOpts) -> Option<Pool> {
     options.timeout = SERVER;
     let context = PoolContext::new(options, TlsConfig::new().ok()?);
     Some(NameServerPool::from_config([server], Arc::new(context), TokioRuntimeProvider::default()))
 }
 
-/// What a server that can say has said.
+/// A server's positive or negative answer.
 enum Said {
-    /// Of the type that was asked for, or an alias that leads there.
+    /// Records of the requested type, or a CNAME to follow.
     Records(Vec<Record>),
-    /// There are none, which is so for a while.
+    /// No records exist; holds the negative TTL.
     Nothing(Duration),
 }
 
@@ -205,7 +205,7 @@ async fn first(pools: &[Pool], query: &Query) -> Option<Said> {
     }
 }
 
-/// The first answer with records of those who are being asked.
+/// The first answer with records among the queries in flight.
 async fn with_records(mut asked: JoinSet<Option<Said>>) -> Option<Said> {
     while let Some(answered) = asked.join_next().await {
         if let Ok(Some(said @ Said::Records(_))) = answered {
@@ -222,7 +222,7 @@ async fn one(pool: Pool, query: Query) -> Option<Said> {
     match pool.lookup(query, options).first_answer().await {
         Ok(response) => {
             let answers = response.into_message().answers;
-            // Some servers answer with whatever they have.
+            // Some servers return unrelated records.
             let is_asked_for =
                 |record: &Record| record.name == name && [kind, RecordType::CNAME].contains(&record.record_type());
             let has_any = answers.iter().any(is_asked_for);
@@ -241,7 +241,7 @@ async fn one(pool: Pool, query: Query) -> Option<Said> {
     }
 }
 
-/// The name that an alias stands for in the end, as far as these records say, and how long they may be kept.
+/// Follows the CNAME chain within `records`. Returns the final name and the chain's smallest TTL.
 #[allow(clippy::wildcard_enum_match_arm, reason = "only one type of record is an alias")]
 fn follow(records: &[Record], name: &Name) -> (Name, Duration) {
     let (mut name, mut ttl) = (name.clone(), POSITIVE.1);

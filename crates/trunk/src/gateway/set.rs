@@ -4,14 +4,14 @@ use super::{Effect, Gateway};
 use crate::seed::Seed;
 use clock::Instant;
 
-/// The gateways of one trunk, in the order of its row.
+/// The gateways of one trunk, in configured order.
 #[derive(Clone, Debug, Default)]
 pub struct GatewaySet {
     gateways: Vec<Gateway>,
 }
 
 impl GatewaySet {
-    /// Gateways of which nothing is known.
+    /// Creates a set with no health history.
     #[must_use]
     pub fn new(rows: &[model::Gateway], now: Instant, seed: u64) -> Self {
         let mut set = Self::default();
@@ -36,13 +36,13 @@ impl GatewaySet {
         }
     }
 
-    /// All gateways, in the order of the row.
+    /// All gateways, in configured order.
     #[must_use]
     pub fn gateways(&self) -> &[Gateway] {
         &self.gateways
     }
 
-    /// One gateway, by its place in the row.
+    /// The gateway at `index` in configured order.
     pub fn gateway_mut(&mut self, index: usize) -> Option<&mut Gateway> {
         self.gateways.get_mut(index)
     }
@@ -82,7 +82,7 @@ impl GatewaySet {
         order.into_iter().cloned().collect()
     }
 
-    /// A call tries these gateways, in this order.
+    /// Records that a call is trying these gateways, in this order.
     pub fn handle_trial(&mut self, order: &[usize], now: Instant) {
         if let Some(gateway) = order.first().and_then(|first| self.gateways.get_mut(*first)) {
             gateway.handle_trial(now);
@@ -104,7 +104,7 @@ impl GatewaySet {
         self.gateways.iter().any(|gateway| gateway.is_usable(now))
     }
 
-    /// Does what is due on every gateway.
+    /// Handles due timers on every gateway.
     pub fn handle_timeout(&mut self, now: Instant) {
         self.gateways.iter_mut().for_each(|gateway| gateway.handle_timeout(now));
     }
@@ -115,13 +115,13 @@ impl GatewaySet {
         self.gateways.iter().filter_map(Gateway::poll_timeout).min()
     }
 
-    /// The next thing to do and the gateway's place, until there is none.
+    /// Returns the next pending effect and its gateway's index, if any.
     pub fn poll_effect(&mut self) -> Option<(usize, Effect)> {
         self.gateways.iter_mut().enumerate().find_map(|(index, gateway)| Some((index, gateway.poll_effect()?)))
     }
 }
 
-/// Whether two rows are of one gateway.
+/// Whether two rows describe the same gateway.
 fn is_same(one: &model::Gateway, other: &model::Gateway) -> bool {
     one.address == other.address && one.transport == other.transport
 }

@@ -27,17 +27,17 @@ pub enum Input {
         node: u64,
         /// The incarnation.
         incarnation: u64,
-        /// Since when, by the leader's clock: not before it was fenced.
+        /// When it ended, by the leader's clock; never earlier than the fencing.
         at: Instant,
     },
 }
 
-/// What a leader asks its shell to do.
+/// An action for the leader's host to execute.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Send a message; it may be lost.
     Send {
-        /// To the member of this trunk on this node.
+        /// The node of the receiving member.
         to: u64,
         /// The message.
         reply: Reply,
@@ -64,7 +64,7 @@ pub struct Leader {
     settling: Option<Settling>,
     /// Whether no call can have started in the second before the census ended.
     rested: bool,
-    /// There is none before the first census has ended.
+    /// `None` until the first census has ended.
     bucket: Option<Bucket>,
     over: bool,
     retry_at: Option<Instant>,
@@ -73,7 +73,7 @@ pub struct Leader {
 }
 
 impl Leader {
-    /// Takes office on `node` in `term`. `members` are all that have joined and are not fenced.
+    /// Creates the leader on `node` for `term`. `members` lists all joined, unfenced members.
     #[must_use]
     pub fn new(now: Instant, node: u64, term: Term, limits: Limits, members: &[Peer]) -> Self {
         let mut leader = Self {
@@ -109,7 +109,7 @@ impl Leader {
         self.share(now);
     }
 
-    /// The row of the trunk has changed.
+    /// Applies the trunk's changed limits.
     pub fn resize(&mut self, now: Instant, limits: Limits) {
         let before = std::mem::replace(&mut self.limits, limits);
         if before.channels.is_none() && limits.channels.is_some() || before.is_none() && !limits.is_none() {
@@ -148,12 +148,12 @@ impl Leader {
         self.retry_at.into_iter().chain(settling).chain(missed).chain(expiry).chain(self.unsettled_until).min()
     }
 
-    /// The next thing to do, until there is none.
+    /// Returns the next pending effect, if any.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// Its term.
+    /// The leader's term.
     #[must_use]
     pub const fn term(&self) -> Term {
         self.term

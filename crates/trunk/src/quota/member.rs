@@ -13,7 +13,7 @@ use clock::Instant;
 use model::WithoutLeader;
 use std::collections::VecDeque;
 
-/// Stands for a call that waits. It is unique within its member.
+/// Identifies a waiting call, uniquely within its member.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Ticket(u64);
 
@@ -23,9 +23,9 @@ pub struct Ticket(u64);
 pub enum Acquire {
     /// The call has its channel.
     Taken,
-    /// It gets none.
+    /// The call is rejected.
     Refused(Refusal),
-    /// It waits until [`Effect::Granted`] or [`Effect::Denied`].
+    /// The call waits for [`Effect::Granted`] or [`Effect::Denied`].
     Ask(Ticket),
 }
 
@@ -43,19 +43,19 @@ pub enum Input {
     },
 }
 
-/// What a member asks its shell to do.
+/// An action for the member's host to execute.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Send a message; it may be lost.
     Send {
-        /// To the leader of this trunk on this node.
+        /// The node of the trunk's leader.
         to: u64,
         /// The message.
         request: Request,
     },
-    /// The call has its channel; if it is gone meanwhile, the channel is to be released.
+    /// The call has its channel. If the call has ended meanwhile, the host must release the channel.
     Granted(Ticket),
-    /// It gets none.
+    /// The call is rejected.
     Denied(Ticket, Refusal),
     /// The leader has become reachable or unreachable, for metrics and logs.
     Reach(bool),
@@ -88,7 +88,7 @@ pub struct Member {
     used: u32,
     granted: u32,
     starts: u32,
-    /// Until when these may be spent.
+    /// When the held starts expire.
     starts_until: Instant,
     started: u64,
     last_start: Option<Instant>,
@@ -107,7 +107,7 @@ pub struct Member {
 }
 
 impl Member {
-    /// The part of a node that has just started: it holds nothing and knows no leader.
+    /// Creates the member of a newly started node, with no quota and no known leader.
     #[must_use]
     pub fn new(node: u64, incarnation: u64, limits: Limits, policy: WithoutLeader) -> Self {
         Self {
@@ -164,14 +164,14 @@ impl Member {
         Acquire::Ask(ticket)
     }
 
-    /// A waiting call gives up. False if it does not wait any more: it has a channel then, or was denied one.
+    /// Cancels a waiting call. Returns `false` if it was already granted or denied a channel.
     pub fn cancel(&mut self, ticket: Ticket) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|waiter| waiter.ticket != ticket);
         before != self.waiting.len()
     }
 
-    /// Takes a channel for a call that exists already, restored from a checkpoint: no limit may end it.
+    /// Takes a channel for a call restored from a checkpoint, regardless of the limits.
     pub fn adopt(&mut self, now: Instant) {
         self.used = self.used.saturating_add(1);
         if self.used > self.granted {
@@ -196,7 +196,7 @@ impl Member {
         self.settle(now);
     }
 
-    /// The row of the trunk has changed. Calls above a lower limit go on; what is idle goes back to the leader.
+    /// Applies the trunk's changed limits. Calls above a lowered limit continue, and idle quota returns to the leader.
     pub fn resize(&mut self, now: Instant, limits: Limits, policy: WithoutLeader) {
         let before = std::mem::replace(&mut self.limits, limits);
         self.policy = policy;
@@ -253,7 +253,7 @@ impl Member {
         asking.into_iter().chain(starts).chain(idle).chain(overdue).min()
     }
 
-    /// The next thing to do, until there is none.
+    /// Returns the next pending effect, if any.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -270,7 +270,7 @@ impl Member {
         self.granted
     }
 
-    /// Channels that it holds and does not use.
+    /// Channels held but not in use.
     #[must_use]
     pub const fn free(&self) -> u32 {
         self.granted - self.used
@@ -302,7 +302,7 @@ impl Member {
     fn take(&mut self, now: Instant) {
         self.used = self.used.saturating_add(1);
         if self.limits.channels.is_none() {
-            // Counted, so that a limit that comes later finds them.
+            // Count the channel anyway, in case a limit is set later.
             self.granted = self.used;
         }
         if let Some((_, least)) = &mut self.idle {
@@ -367,7 +367,7 @@ impl Member {
             && *until <= now
             && asking
         {
-            // The request under way counts on what is held.
+            // The outstanding request relies on the quota held.
             *until = now + RETRY;
         } else if let Some((until, least)) = self.idle
             && until <= now
@@ -386,7 +386,7 @@ impl Member {
         }
     }
 
-    /// When starts that nobody spent go back: in time for the leader to lend them to another.
+    /// When unspent starts are returned, early enough for the leader to grant them to another member.
     fn starts_back_at(&self) -> Instant {
         let early = u64::try_from((VALID / 2).as_micros()).unwrap_or(u64::MAX);
         Instant::from_micros(self.starts_until.as_micros().saturating_sub(early))

@@ -8,7 +8,7 @@ use super::{Refusal, Term};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// So many channels and call starts.
+/// A number of channels and call starts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Amount {
     /// Channels.
@@ -35,7 +35,7 @@ impl Amount {
     }
 }
 
-/// From a member to the leader: what it holds, and what it wants. A repetition differs in `round` only.
+/// A member's message to the leader, with the quota it holds and requests. A retransmission differs only in `round`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Request {
     /// The term of the addressed leader.
@@ -54,9 +54,9 @@ pub struct Request {
     pub used: u32,
     /// Calls started in this incarnation, excluding those without a limit.
     pub started: u64,
-    /// How long ago the last of them was.
+    /// Time since the last of those calls started.
     pub last_start: Option<Duration>,
-    /// What waiting calls need.
+    /// Quota needed by waiting calls.
     pub need: Amount,
     /// Spare quota requested beyond that.
     pub stock: Amount,
@@ -80,7 +80,7 @@ pub struct Reply {
 pub enum Notice {
     /// The one answer to a request.
     Answer {
-        /// Of the request.
+        /// The request's sequence number.
         sequence: u64,
         /// Quota granted in addition to what the request reported.
         granted: Amount,
@@ -91,9 +91,9 @@ pub enum Notice {
         /// More channels are held than the limit allows, so freed ones must not be reused. `None` during the census.
         over: Option<bool>,
     },
-    /// The request has come and is not decided yet.
+    /// The request was received but is not decided yet.
     Wait {
-        /// Of the request.
+        /// The request's sequence number.
         sequence: u64,
     },
     /// A query: the member must send a request that reports its quota.
@@ -102,7 +102,7 @@ pub enum Notice {
         round: u64,
         /// Idle quota must be returned.
         recall: bool,
-        /// As in `Answer`; `false` where the leader cannot tell.
+        /// As in `Answer`; `false` if the leader does not know.
         over: bool,
     },
 }

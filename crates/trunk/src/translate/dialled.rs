@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::LazyLock;
 
-/// A number that was understood.
+/// A parsed dialled number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Read {
     /// In the switch's internal format.
@@ -202,7 +202,7 @@ fn plausible(digits: &str, shortest: usize) -> Option<String> {
     good.then(|| ["+", digits].concat())
 }
 
-/// A national number with its country code, if there are numbers of this length.
+/// Prepends the country code to a national number, if its length is valid in that country.
 fn of_country(nsn: &str, country: Country) -> Option<String> {
     let good = country.has_length(nsn.len()) && nsn.bytes().all(|byte| byte.is_ascii_digit());
     good.then(|| ["+", country.code(), nsn].concat())

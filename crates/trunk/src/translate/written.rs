@@ -6,7 +6,7 @@ use model::country::Country;
 use model::{Format, Short};
 use std::borrow::Cow;
 
-/// A number with its `+`; anything else stays as it is.
+/// Formats a number that starts with `+`. Anything else is unchanged.
 pub(super) fn number<'n>(number: &'n str, format: Format, notation: &Notation) -> Cow<'n, str> {
     let Some(digits) = number.strip_prefix('+') else { return Cow::Borrowed(number) };
     // Validation requires a country for formats that need one, but a call must not fail if it is missing.
@@ -27,7 +27,7 @@ pub(super) fn number<'n>(number: &'n str, format: Format, notation: &Notation) -
     }
 }
 
-/// A short or an emergency number.
+/// Formats a short code or emergency number.
 pub(super) fn short<'n>(number: &'n str, how: Short, notation: &Notation) -> Cow<'n, str> {
     let is_number = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
     match (how, notation.country) {

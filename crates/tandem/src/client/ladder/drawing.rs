@@ -5,7 +5,7 @@ use super::super::text_table::harmless;
 use super::row::{Colour, Row};
 use console::api::{Call, MediaSide, Step};
 
-/// Lines longer than this are no easier to read.
+/// Maximum diagram width, beyond which readability does not improve.
 const WIDEST: usize = 140;
 /// Minimum width for the lifelines.
 const NARROWEST: usize = 60;
@@ -165,7 +165,7 @@ impl<'a> Drawing<'a> {
         row.into_iter().collect::<String>().trim_end().to_owned()
     }
 
-    /// A decision, between the lifelines.
+    /// Draws a decision note.
     fn note(&self, rows: &mut Vec<Row>, step: &Step) {
         let (sign, colour) = match step.kind.as_deref() {
             Some("attempt") => ("▸ ", Colour::Bold),
@@ -189,7 +189,7 @@ impl<'a> Drawing<'a> {
         node != self.call.node && !node.is_empty()
     }
 
-    /// One message.
+    /// Draws one message as an arrow.
     fn arrow(&self, step: &Step) -> Row {
         let Some(lane) = self.lane_of(&step.leg) else {
             let (what, way, peer) = (harmless(&step.what), &step.way, step.remote.as_deref().unwrap_or("?"));
@@ -213,7 +213,7 @@ impl<'a> Drawing<'a> {
         let gap = self.gap();
         let (from, to) = if lane.column < node.column { (left, left + gap) } else { (right - gap, right) };
         let text = cut(&text_of(step, &lane.leg), gap.saturating_sub(4));
-        // The head of the arrow stands at one of the ends.
+        // Leave room for the arrowhead at one end.
         let (room, length) = (to - from - 2, text.chars().count() + 2);
         let first = from + 1 + usize::from(!to_right) + room.saturating_sub(length) / 2;
         format!(" {text} ").chars().zip(first..).for_each(|(one, at)| row[at] = one);

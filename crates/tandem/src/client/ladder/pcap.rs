@@ -12,10 +12,10 @@ const SNAP_LENGTH: u32 = 262_144;
 const UDP: u8 = 17;
 const TCP: u8 = 6;
 const HOPS: u8 = 64;
-/// PSH and ACK, behind a header of five words.
+/// The TCP data offset (five words) and the flags PSH and ACK.
 const TCP_FLAGS: [u8; 2] = [0x50, 0x18];
 
-/// The file, and how many packets are in it.
+/// Returns the pcap file and its packet count.
 pub(super) fn write(steps: &[Step]) -> (Vec<u8>, usize) {
     let mut out = Vec::new();
     for word in [0xa1b2_c3d4, 0x0004_0002, 0, 0, SNAP_LENGTH, RAW_IP] {

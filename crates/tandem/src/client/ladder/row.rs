@@ -39,7 +39,7 @@ impl From<String> for Row {
     }
 }
 
-/// Whether what is written to standard output has colours.
+/// Whether output is coloured.
 #[derive(Clone, Copy)]
 pub(super) struct Paint(bool);
 
@@ -48,7 +48,7 @@ impl Paint {
         Self(on)
     }
 
-    /// The row as text, with the escapes of its colours where there are any.
+    /// Renders a row as text, with ANSI escapes if colour is enabled.
     pub(super) fn text(self, row: &Row) -> String {
         row.pieces().map(|(colour, text)| self.piece(colour, text)).collect()
     }

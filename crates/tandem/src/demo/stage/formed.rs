@@ -3,9 +3,9 @@
 use console::api::Cluster;
 use topology::Topology;
 
-/// Shards of a cluster.
+/// The total number of shards.
 const SHARDS: u32 = placement::SHARDS as u32;
-/// A share of the shards may differ from the fair one by so much, in percent.
+/// Allowed deviation from an even share of the shards, in percent.
 const UNEVEN: u32 = 10;
 
 /// What still prevents the nodes from being one cluster; `None` once they are.
@@ -33,7 +33,7 @@ pub(super) fn missing(topology: &Topology, clusters: &[Option<Cluster>]) -> Opti
     None
 }
 
-/// A node that carries calls and has not its share of the shards.
+/// Describes a non-witness node that does not own an even share of the shards, if any.
 fn uneven(topology: &Topology, cluster: &Cluster) -> Option<String> {
     let carries = topology.nodes.iter().filter(|node| !node.witness);
     let fair = SHARDS / u32::try_from(carries.clone().count()).ok()?.max(1);

@@ -18,7 +18,7 @@ const LOOK: Duration = Duration::from_secs(2);
 
 /// A running node.
 pub(super) struct Site {
-    /// What it was started with.
+    /// The node's configuration.
     pub node: Node,
     /// The client for slow requests.
     pub client: Client,
@@ -29,7 +29,7 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Starts it; it does not answer yet.
+    /// Spawns the node's process without waiting for it to respond.
     pub(super) fn start(node: &Node, folder: &Path) -> anyhow::Result<Self> {
         let config = folder.join(format!("{}.toml", node.name));
         fs::write(&config, node.to_toml()).with_context(|| format!("{}: cannot be written", config.display()))?;
@@ -54,10 +54,10 @@ impl Site {
         })
     }
 
-    /// Waits until it answers.
+    /// Waits until the node responds.
     ///
     /// # Errors
-    /// It ends, or takes too long.
+    /// The process exits, or the deadline passes.
     pub(super) fn wait_ready(&mut self, deadline: Instant) -> anyhow::Result<()> {
         while self.looks.get("nodes").is_err() {
             self.check_alive()?;
@@ -66,7 +66,7 @@ impl Site {
             }
             std::thread::sleep(Duration::from_millis(20));
         }
-        // Another node on these addresses would have answered in its place.
+        // The response may have come from another process on the same addresses.
         self.check_alive()
     }
 
@@ -91,12 +91,12 @@ impl Site {
         lines.into_iter().rev().collect::<Vec<_>>().join(" | ")
     }
 
-    /// The cluster as it sees it; nothing while it does not answer.
+    /// The cluster as this node sees it; `None` if it does not respond.
     pub(super) fn cluster(&self) -> Option<Cluster> {
         serde_json::from_value(self.looks.get("cluster").ok()?).ok()
     }
 
-    /// Its trunks; none while it does not answer.
+    /// The node's trunks; empty if it does not respond.
     pub(super) fn trunks(&self) -> Vec<Trunk> {
         self.looks.get("trunks").map(|answer| super::typed(answer, "trunks")).unwrap_or_default()
     }
@@ -108,7 +108,7 @@ impl Site {
         }
     }
 
-    /// Waits for its end; kills it if that takes too long.
+    /// Waits for the process to exit, and kills it on timeout.
     pub(super) fn wait_for_end(&mut self) {
         let began = Instant::now();
         let mut told = false;
@@ -123,7 +123,7 @@ impl Site {
         self.kill();
     }
 
-    /// Ends it at once, as a failing machine does. Nothing happens to one that has ended.
+    /// Kills the process, simulating a machine failure. A no-op if it has already exited.
     pub(super) fn kill(&mut self) {
         self.killed = true;
         let _ = self.child.kill();

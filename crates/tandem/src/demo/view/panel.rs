@@ -5,13 +5,13 @@ use crate::demo::scene::{Scene, Site, TrunkLine};
 use ratatui::style::{Color, Style, Stylize as _};
 use ratatui::text::{Line, Span, Text};
 
-/// Columns of a bar of calls or channels.
+/// Width of a call or channel bar.
 const BAR: usize = 24;
-/// Columns of a bar of a lease.
+/// Width of a lease bar.
 const LEASE: usize = 6;
-/// A whole lease.
+/// The full lease duration.
 const LEASE_MS: u64 = 1_000;
-/// The least full scale of the bars of calls.
+/// Minimum full scale of the call bars.
 const CALLS: u64 = 40;
 
 /// The whole panel.
@@ -144,7 +144,7 @@ fn partners(scene: &Scene) -> [Line<'static>; 4] {
     ]
 }
 
-/// A bar of `width` columns, filled to `part` of `whole`; anything above nought shows at least one column.
+/// A bar of `width` columns, filled to `part` of `whole`. Any non-zero value fills at least one column.
 fn bar(part: u64, whole: u64, width: usize, colour: Color) -> [Span<'static>; 2] {
     let filled = (part * width as u64).div_ceil(whole.max(1));
     let filled = usize::try_from(filled).unwrap_or(width).min(width);

@@ -12,12 +12,12 @@ pub(super) type Key = (u64, u64);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settling {
     round: u64,
-    /// Whether it is the second one.
+    /// Whether this is the second of the two rounds.
     is_last: bool,
 }
 
 impl Settling {
-    /// The first question of a leader.
+    /// A new leader's first query round.
     pub(super) const FIRST: Self = Self { round: 1, is_last: false };
 }
 
@@ -33,9 +33,9 @@ pub(super) struct Entry {
     settling: Option<Settling>,
     /// The sequence number of its latest request.
     pub(super) sequence: u64,
-    /// Channels that it holds at most.
+    /// Upper bound on the channels that the member holds.
     pub(super) held: u32,
-    /// Channels that it said it uses.
+    /// Channels in use, as last reported.
     pub(super) used: u32,
     /// Starts that it may not have spent yet.
     pub(super) lent: u32,
@@ -94,7 +94,7 @@ impl Entry {
         self.fenced_at.filter(|_| self.settling.is_none()).map(|at| at + SETTLE)
     }
 
-    /// Whether it was asked something that it has not answered.
+    /// Whether the member has an unanswered query.
     pub(super) const fn owes(&self) -> bool {
         self.fenced_at.is_none() && self.asked > self.answered
     }

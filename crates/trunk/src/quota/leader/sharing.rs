@@ -9,7 +9,7 @@ use crate::bucket::Bucket;
 use crate::quota::{Amount, Notice, RETRY, Refusal, Reply, VALID};
 use clock::Instant;
 
-/// What becomes of one request.
+/// The decision on one request.
 struct Verdict {
     key: Key,
     granted: Amount,
@@ -17,7 +17,7 @@ struct Verdict {
 }
 
 impl Leader {
-    /// Decides what can be decided.
+    /// Decides all queued requests that can be decided now.
     pub(super) fn share(&mut self, now: Instant) {
         self.forget(now);
         if self.superseded {
@@ -91,7 +91,7 @@ impl Leader {
             *left = left.less(entry.need);
             return None;
         }
-        // A call that lacks one of the two takes nothing of the other.
+        // A call needs both a channel and a start, so it gets neither if one is lacking.
         let calls = lack.channels.max(lack.starts);
         let granted = entry.need.less(Amount { channels: calls, starts: calls });
         *left = left.less(granted);
@@ -168,7 +168,7 @@ impl Leader {
         self.put(now, self.round, whom);
     }
 
-    /// Asks these members, as far as they have not been asked yet.
+    /// Queries the selected members that have not been queried in this round.
     fn put(&mut self, now: Instant, round: u64, whom: impl Fn(&Key, &Entry) -> bool) {
         let unasked = |key: &Key, entry: &Entry| entry.fenced_at.is_none() && entry.asked < round && whom(key, entry);
         let keys: Vec<_> =
@@ -181,7 +181,7 @@ impl Leader {
         }
     }
 
-    /// Asks all who have not answered what they were asked last.
+    /// Resends the query to members that have not answered it.
     pub(super) fn ask_owing(&mut self, now: Instant) {
         let owing = |entry: &Entry| entry.owes() && (entry.alive || self.counting);
         let keys: Vec<_> = self.members.iter().filter(|(_, entry)| owing(entry)).map(|(key, _)| *key).collect();

@@ -12,12 +12,12 @@ const NO_STOCK: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(super) struct Open {
     request: Request,
-    /// When it was sent first: its starts are valid from then on.
+    /// When the request was first sent. Granted starts expire relative to this time.
     sent: Instant,
     /// The time of the leader's last message, or `sent`.
     heard: Instant,
     pub(super) retry_at: Instant,
-    /// The last call that it asks for.
+    /// The last waiting call that the request covers.
     through: Option<Ticket>,
 }
 
@@ -72,7 +72,7 @@ impl Member {
     fn on_answer(&mut self, now: Instant, open: &Open, granted: Amount, (short, has_counted): (Option<Refusal>, bool)) {
         self.granted = self.granted.saturating_add(granted.channels);
         if has_counted && self.granted <= open.request.held.channels.saturating_add(granted.channels) {
-            // The leader knows of every channel that is held, and has said whether they are too many.
+            // The leader has counted every held channel and reported whether the limit is exceeded.
             self.adopted = 0;
         }
         self.starts = self.starts.saturating_add(granted.starts);
