@@ -126,7 +126,8 @@ impl Records {
         }
         metrics::gauge!("tandem_cdr_undecided")
             .set(f64::from(u32::try_from(here.effects.records.waiting_len()).unwrap_or(u32::MAX)));
-        if here.effects.records.waiting_len() == 0 || !here.cluster.is_settled() {
+        // Without a lease this node may be about to be fenced, and its calls could then be taken over after the decision.
+        if here.effects.records.waiting_len() == 0 || !here.cluster.is_settled() || !here.cluster.holds_lease(now) {
             return;
         }
         {
