@@ -83,7 +83,14 @@ fn spend(cents: i64, cut_off: Duration) {
     }
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
-    let revision = cluster.apply("fra-1", &thrifty(&lab, "10.00", cents));
+    // The agents send no audio, and a relayed call would end unbilled at the media timeout.
+    let direct = format!(
+        "[[trunk]]\nname = \"direct\"\nmedia = \"bypass\"\negress = {{ gateways = [\"{}:{CARRIER_PORT}\"] }}\n\
+         [[plan]]\nname = \"direct\"\nroute = [{{ prefix = \"44\", trunks = [\"direct\"] }}]\n",
+        lab.host(ALPHA)
+    );
+    let tables = thrifty(&lab, "10.00", cents).replace("[trunk.ingress]", "media = \"bypass\"\n[trunk.ingress]");
+    let revision = cluster.apply("fra-1", &(tables.replace("\"retail\"", "\"direct\"") + &direct));
     cluster.wait_revision(revision, Duration::from_secs(2));
     let (pbx, _carrier) = (Agent::bind(&lab, THRIFTY, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
 

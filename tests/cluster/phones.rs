@@ -164,7 +164,7 @@ fn a_node_that_is_started_again_at_once_has_its_registrations_back() {
 }
 
 #[test]
-fn a_backup_that_could_not_be_reached_hears_later_who_has_registered() {
+fn registration_made_during_a_link_cut_survives_its_owner() {
     if !tests::has(Tool::Nft) {
         return;
     }
@@ -182,9 +182,8 @@ fn a_backup_that_could_not_be_reached_hears_later_who_has_registered() {
     let link = Link { one: Target::Node(owner.clone()), other: Target::Node(backup.clone()) };
     cluster.set_cut(&link, true);
     assert_eq!(phone.register(&cluster.member(third).sip(), "alice", "alice-secret"), 200, "it does not wait for ever");
-    wait_until("the backup has not heard of it, since its link is cut", WAIT, || lacking(&cluster) > 0.0);
+    wait_until("the registration reaches the standby through the third node", BACK, || lacking(&cluster) == 0.0);
     cluster.set_cut(&link, false);
-    wait_until("the backup has heard of it", BACK, || lacking(&cluster) == 0.0);
 
     cluster.kill(owner);
     // The first phone has gone without a word.
