@@ -320,13 +320,13 @@ fn a_backup_brings_the_balances_to_another_cluster_once() {
     talk(&pbx, &first);
     let cost = cost(&first.wait_cdrs(1));
     drop((pbx, carrier));
-    says(&first, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &["booked"]);
+    says(&first, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &["posted"]);
     let has = |node: &Node<'_>| balance(&node.json(&["accounts"]), "acme");
     let left = 1_007_500_000 - cost;
     wait_until("the call is charged", WAIT, || has(&first) == left);
     says(&first, &["backup", &file], 0, &["rows of revision"]);
     // Where it comes from, the ledger goes on.
-    says(&first, &["accounts", "pay", "acme", "1", "--ref", "SEPA 2"], 0, &["booked"]);
+    says(&first, &["accounts", "pay", "acme", "1", "--ref", "SEPA 2"], 0, &["posted"]);
     says(&first, &["restore", &file], 0, &["nothing to change"]);
     assert_eq!(has(&first), left + 1_000_000);
     first.stop();

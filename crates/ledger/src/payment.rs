@@ -194,7 +194,7 @@ mod tests {
         for text in ["", "x", "1,50", "1 000", "1_000", "1e3", "--5"] {
             assert!(read(text, "EUR", true).expect_err(text).contains("is not a valid amount"), "{text}");
         }
-        assert!(read("0.00", "EUR", true).expect_err("nothing").contains("nothing"));
+        assert!(read("0.00", "EUR", true).expect_err("nothing").contains("is zero"));
     }
 
     #[test]

@@ -186,7 +186,7 @@ fn a_caller_that_has_to_encrypt_and_has_no_key_is_refused_and_told_why() {
         assert_eq!(world.agents[ALICE].seen.finals, [488], "{wish} {media}\n{}", world.trace());
         let answer = world.agents[ALICE].seen.answer.clone().expect("refused");
         let warning = answer.get(Name::Warning).expect("a reason");
-        assert!(warning.starts_with("302 192.0.2.100:5060 \"") && warning.contains("no keys"), "{warning}");
+        assert!(warning.starts_with("302 192.0.2.100:5060 \"") && warning.contains("no usable keys"), "{warning}");
         assert!(world.agents[BOB].seen.invite.is_none());
         assert!(world.node.steers.is_empty() && world.node.offers.is_empty());
     }
@@ -299,7 +299,7 @@ fn what_is_refused_leaves_the_keys_that_hold() {
     reinvite(&mut world, ALICE, PLAIN);
     assert_eq!(world.agents[ALICE].seen.finals, [200, 488, 488], "nobody leaves the encryption");
     let answer = world.agents[ALICE].seen.answer.clone().expect("refused");
-    assert!(answer.get(Name::Warning).is_some_and(|warning| warning.contains("no keys")), "{}", world.trace());
+    assert!(answer.get(Name::Warning).is_some_and(|warning| warning.contains("no usable keys")), "{}", world.trace());
     world.agents[ALICE].script.media = Some(ALICE_SAVP);
     reinvite(&mut world, BOB, BOB_SAVP);
     assert_eq!([MediaSide::A, MediaSide::B].map(|side| protection(&world, side)), before, "{}", world.trace());

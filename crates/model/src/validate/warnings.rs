@@ -343,7 +343,7 @@ mod tests {
         let pbx = format!("{TRUNK}{PLAN}{}", INGRESS.replace("name = \"i\"", "name = \"i\"\naccount = \"a\""));
         for caller in [line, &pbx] {
             let told = said(&(account("") + caller));
-            assert!(told.len() == 1 && told[0].starts_with("t.toml:7: account a: whoever steals"), "{told:?}");
+            assert!(told.len() == 1 && told[0].starts_with("t.toml:7: account a: a stolen password"), "{told:?}");
             for held in ["daily_spend_limit = \"50\"", "credit_limit = \"500\"", "billing = \"prepaid\""] {
                 assert_eq!(said(&(account(&format!("{held}\n")) + caller)), [""; 0], "{held}");
             }

@@ -69,7 +69,7 @@ fn numbers_do_not_lead_in_a_circle() {
     let number = |from: u32, to: u32| format!("[[number]]\nnumber = \"+4420{from}\"\nto = \"number:+4420{to}\"\n");
     let said = complaints(&format!("{}{}", number(10, 11), number(11, 10)));
     assert_eq!(said.len(), 2);
-    assert!(said[0].starts_with("t.toml:3: ") && said[0].contains("circle"), "{said:?}");
+    assert!(said[0].starts_with("t.toml:3: ") && said[0].contains("loop"), "{said:?}");
     let chain: String = (10..17).map(|at| number(at, at + 1)).collect();
     assert_eq!(complaints(&chain), [] as [&str; 0]);
     let long: String = (10..19).map(|at| number(at, at + 1)).collect();

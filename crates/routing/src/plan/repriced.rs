@@ -316,6 +316,6 @@ trunks = ["carrier"]
         };
         assert_eq!(told(LOOKS), [""; 0]);
         let [left_out] = &told(100)[..] else { panic!("one line") };
-        assert!(left_out.starts_with("checked ") && left_out.contains(" of 50 codes"), "{left_out}");
+        assert!(left_out.starts_with("checked ") && left_out.contains(" of 50 prefixes"), "{left_out}");
     }
 }

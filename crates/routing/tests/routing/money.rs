@@ -341,7 +341,7 @@ fn the_best_of_late_comes_first_and_what_fails_rests() {
     let call = Made { trunk: "pbx".into(), called: "+442012345678".into(), talked_ms: 60_000 };
     let tried = |view, quality| Tried { view, at: MARCH, quality };
     let told = |quality| replay([tried(&priorities, quality), tried(&view, quality)], [call.clone()]);
-    assert_eq!(told(&quality)[1], "1 by trunk beta, not by trunk alpha");
+    assert_eq!(told(&quality)[1], "1 via trunk beta instead of trunk alpha");
     assert_eq!(told(&Quality::default())[0], "of 1 calls 0 would take another route");
 }
 
@@ -359,7 +359,7 @@ fn calls_that_were_made_show_what_a_change_would_do() {
         replay(&after, calls().into()),
         [
             "of 4 calls 2 would take another route",
-            "2 by trunk trader-out, not by trunk alpha",
+            "2 via trunk trader-out instead of trunk alpha",
             "1 would be refused: no route to the called number",
             "cost 0 EUR, not 0.106",
             "cost 0.03 USD, not 0",
