@@ -42,7 +42,7 @@ fn whoever_speaks_the_wrong_way_or_not_at_all_is_told_and_named() {
     for (address, said, answer, why, reason) in [
         (tls(&lab), plain.as_bytes(), &b"SIP/2.0 400 TLS"[..], "plain text to a TLS port", "plain_on_tls"),
         (node.sip(), &hello[..], &ALERT[..], "speaks TLS on a port without it", "tls_on_plain"),
-        (tls(&lab), &hello[..3], &b""[..], "it takes too long", "tls_handshake"),
+        (tls(&lab), &hello[..3], &b""[..], "timed out", "tls_handshake"),
     ] {
         let mut peer = TcpStream::connect(&address).expect("somebody listens");
         peer.set_read_timeout(Some(LIMIT)).expect("a timeout");

@@ -173,7 +173,7 @@ pub(crate) mod tests {
         }
         let before = fs::read(out.join("fra-1.key")).expect("reads");
         let error = make(&out, &[subject("ams-1"), subject("fra-1")]).expect_err("refuses");
-        assert!(error.to_string().contains("fra-1.key: is there already"), "{error}");
+        assert!(error.to_string().contains("fra-1.key: already exists"), "{error}");
         assert!(!out.join("ams-1.key").exists(), "all or nothing of what can be known before");
         assert_eq!(fs::read(out.join("fra-1.key")).expect("reads"), before);
     }

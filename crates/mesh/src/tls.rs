@@ -275,7 +275,7 @@ mod tests {
         let mixed = Files { key: dir.path().join("lon-1.key"), ..files(dir.path(), "fra-1") };
         assert!(refused(&mixed, "fra-1").contains("lon-1.key is the key of another certificate"));
         let missing = refused(&files(dir.path(), "nobody"), "nobody");
-        assert!(missing.starts_with("[cluster.tls] cert: ") && missing.contains("is not there"), "{missing}");
+        assert!(missing.starts_with("[cluster.tls] cert: ") && missing.contains("does not exist"), "{missing}");
     }
 
     /// A connection between two nodes; the certificate that the one who listens has shown, and the one who dials.

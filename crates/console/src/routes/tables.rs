@@ -255,7 +255,7 @@ async fn rollback(
 ) -> Answered<Applied> {
     let Rollback { revision, dry_run, who, comment } = asked;
     if only {
-        let comment = if comment.is_empty() { format!("takes back {revision}") } else { comment };
+        let comment = if comment.is_empty() { format!("undoes {revision}") } else { comment };
         let applied = desk.tables.undo(revision, expect, Signature { who, comment }, dry_run).await?;
         return Ok(Json(answered(&desk, applied, dry_run, Vec::new())));
     }

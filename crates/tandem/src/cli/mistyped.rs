@@ -109,14 +109,14 @@ mod tests {
         let expected = [
             ("tandem aply -f x", "there is no command `aply`; did you mean `apply`?"),
             ("tandem apply -f x --dry-rum", "there is no option `--dry-rum` here; did you mean `--dry-run`?"),
-            ("tandem apply", "`--file PATHS...` is missing; see `tandem apply --help`"),
-            ("tandem apply -f x --expect two", "`two` cannot be `--expect EXPECT`; write a whole number"),
+            ("tandem apply", "`--file PATH...` is missing; see `tandem apply --help`"),
+            ("tandem apply -f x --expect two", "`two` cannot be `--expect REVISION`; write a whole number"),
             ("tandem trunks now", "unexpected argument `now`; see `tandem trunks --help`"),
             (
                 "tandem import rates --deck d --dates x f",
-                "`x` is not a valid value for `--dates DATES`; write `day-first`, `month-first`",
+                "`x` is not a valid value for `--dates ORDER`; write `day-first`, `month-first`",
             ),
-            ("tandem route t 44 --at", "`--at AT` has no value; see `tandem route --help`"),
+            ("tandem route t 44 --at", "`--at TIME` has no value; see `tandem route --help`"),
         ];
         let told = expected.map(|(words, _)| (words, said(words)));
         assert_eq!(told.each_ref().map(|(words, said)| (*words, &**said)), expected);

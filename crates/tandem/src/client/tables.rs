@@ -270,7 +270,7 @@ pub(crate) fn rollback(client: &Client, arguments: &Rollback) -> anyhow::Result<
         let would = client.send("POST", &path, &body(true))?;
         let gone = texts(&would, "changes").into_iter().filter(|line| line.starts_with("- "));
         // Later changes that would be reverted too.
-        let along = texts(&would, "notes").into_iter().map(|note| note.replacen("takes back ", "", 1));
+        let along = texts(&would, "notes").into_iter().map(|note| note.replacen("undoes ", "", 1));
         let losses: Vec<String> = along.chain(gone).collect();
         if !losses.is_empty() {
             confirm::ask(&losses)?;

@@ -348,7 +348,7 @@ async fn it_is_told_why_a_name_leads_nowhere() {
     };
     assert_eq!(why("nowhere.test", None, Transport::Udp).await, "name does not resolve");
     let tcp = why("carrier.test", None, Transport::Tcp).await;
-    assert!(tcp.contains("does not listen"), "there is no listener for TCP: {tcp}");
+    assert!(tcp.contains("has no listener"), "there is no listener for TCP: {tcp}");
     *server.mood.lock() = Mood::Broken;
     assert_eq!(why("gone.test", None, Transport::Udp).await, "no name server answers");
     assert_eq!(why("gone.test", Some(5060), Transport::Udp).await, "no name server answers");

@@ -481,7 +481,7 @@ mod tests {
         let order = ["fra-1", "⇄ fra-1: given away", "⇄ taken over", "lon-1", "<─"].map(place);
         assert!(order.is_sorted(), "{order:?}:\n{text}");
         assert!(
-            text.contains("7 rungs")
+            text.contains("7 steps")
                 && text.contains("ams-1 also carried it")
                 && text.contains("99 packets, 1 lost (1.0 %)")
         );
