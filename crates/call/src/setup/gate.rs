@@ -4,6 +4,7 @@
 use crate::context::Env;
 use crate::core::caller::Caller;
 use crate::identity::numbers;
+use crate::identity::source::Source;
 use model::country::is_american_alone;
 use routing::{Origin, Plan, Query, Refusal};
 use sip::param::Params;
@@ -43,4 +44,32 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
 /// A query for the normalised number `called`, without a caller ID.
 pub(crate) fn query<'a>(env: &'a Env<'_>, origin: Origin<'a>, called: &'a str, seed: u64) -> Query<'a> {
     Query { origin, called, caller: "", at: env.now.wall, seed, explain: false, quality: Some(&*env.settings.quality) }
+}
+
+/// The target of a REFER or redirect in normalised form. It may be written as dialled, with any tech prefix, or as a
+/// caller ID that the phone received.
+pub(crate) fn target(env: &Env<'_>, source: &Source, number: &str) -> Option<String> {
+    let notation = numbers::notation(env, source);
+    let shown = || trunk::translate::shown(number, &notation);
+    numbers::called(env, source, number).ok().or_else(shown)
+}
+
+/// The normalised target, and the plan that the sender would get by dialling it.
+pub(crate) fn plan_target(env: &Env<'_>, sender: &Source, number: &str) -> Result<(String, Plan), Refusal> {
+    let called = target(env, sender, number).ok_or(Refusal::UnknownNumber)?;
+    let plan = env.view.plan(&query(env, numbers::origin(sender), &called, 0))?;
+    Ok((called, plan))
+}
+
+/// Whether a party's calls count against a spending limit, so that no carrier may place them on its behalf.
+pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
+    env.view.account(&party.account()).is_some_and(|account| account.sell_deck.is_some() && account.is_limited())
+}
+
+/// Whether a party is a customer, whose outgoing calls come to this switch.
+pub(crate) fn dials_through_us(party: &Source) -> bool {
+    party.trunk().is_none_or(|trunk| {
+        trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())
+            && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
+    })
 }

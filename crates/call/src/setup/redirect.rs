@@ -16,7 +16,6 @@ use crate::core::attempt::{Route, Signature, Try, trunk_of};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::setup::gate;
-use crate::transfer::passing;
 use model::Redirect;
 use routing::{Attempt, Origin, Refusal, Target};
 use sip::addr::NameAddr;
@@ -52,14 +51,14 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
     let is_customer = is_customer(env, &attempt.plan, attempt.urge.is_emergency);
     let sender = Source::at(&attempt.plan.target);
     // A carrier would place the new call in its own network, without a CDR of ours.
-    let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !passing::dials_through_us(&caller.source));
-    let is_metered = is_customer && is_for_carrier && passing::is_metered(env, &sender);
+    let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !gate::dials_through_us(&caller.source));
+    let is_metered = is_customer && is_for_carrier && gate::is_metered(env, &sender);
     let followed = if is_passed && !is_metered { Followed::No } else { insert(core, env, attempt, message) };
     if followed != Followed::No || !is_customer {
         return followed;
     }
     let is_refused = |dialled: String| {
-        let refusal = passing::plan(env, &sender, &dialled).err();
+        let refusal = gate::plan_target(env, &sender, &dialled).err();
         is_metered || refusal.is_some_and(|refusal| refusal.is_forbidden() || (is_passed && is_for_carrier))
     };
     let contacts = message.values(Name::Contact).filter_map(NameAddr::parse);

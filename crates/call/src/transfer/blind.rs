@@ -21,6 +21,7 @@ use crate::media::{Codecs, Handover};
 use crate::record::{EndedBy, Record};
 use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending, Payer};
+use crate::setup::gate;
 use crate::setup::write_invite::{self, Content};
 use crate::transfer::refer::{self, Asked};
 use crate::transfer::reinvite;
@@ -236,7 +237,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     // The extension is the transferor's, so do not present it.
     identity.extension = None;
     Some(Caller {
-        called: refer::called(env, &source, &asked.number).unwrap_or_default().into(),
+        called: gate::target(env, &source, &asked.number).unwrap_or_default().into(),
         codecs: codecs_of(party.as_ref().and_then(Source::trunk).map(|trunk| &**trunk)),
         source,
         server: 0,

@@ -9,10 +9,9 @@ use crate::core::Core;
 use crate::dialog::{forward, replaces};
 use crate::effect::MediaSide;
 use crate::identity::numbers;
-use crate::identity::source::Source;
-use crate::setup::gate;
+use crate::setup::gate::{dials_through_us, is_metered, plan_target};
 use crate::transfer::refer::{self, Refused};
-use routing::{Plan, Refusal};
+use routing::Refusal;
 use sip::Message;
 use std::sync::Arc;
 
@@ -51,11 +50,11 @@ fn judge(core: &Core, env: &Env<'_>, side: MediaSide, path: usize, message: &Mes
     let receiver = core.party(side.other());
     if receiver.as_ref().is_some_and(dials_through_us) {
         // The target may be a name or an extension that only the receiver knows.
-        let planned = refer::read(message).ok().map(|asked| plan(env, &sender, &asked.number));
+        let planned = refer::read(message).ok().map(|asked| plan_target(env, &sender, &asked.number));
         let forbidden = planned.and_then(Result::err).filter(Refusal::is_forbidden);
         return forbidden.map_or(Ok(Verdict::Pass(None)), |refusal| Err(refused(refusal)));
     }
-    let (called, plan) = plan(env, &sender, &refer::read(message)?.number).map_err(refused)?;
+    let (called, plan) = plan_target(env, &sender, &refer::read(message)?.number).map_err(refused)?;
     // To a carrier an extension or a user name would mean something else.
     let is_internal = !called.starts_with('+') && plan.attempts.iter().any(|attempt| attempt.plan.is_none());
     if is_metered(env, &sender) || is_internal {
@@ -66,24 +65,4 @@ fn judge(core: &Core, env: &Env<'_>, side: MediaSide, path: usize, message: &Mes
     let number = trunk::translate::egress(&called, "", &notation, false).replace('#', "%23");
     let host = core.paths[path].leg(side.other()).flow.remote;
     Ok(Verdict::Pass(Some(format!("<sip:{number}@{host}>"))))
-}
-
-/// The normalised target, and the plan that the sender would get by dialling it.
-pub(crate) fn plan(env: &Env<'_>, sender: &Source, number: &str) -> Result<(String, Plan), Refusal> {
-    let called = refer::called(env, sender, number).ok_or(Refusal::UnknownNumber)?;
-    let plan = env.view.plan(&gate::query(env, numbers::origin(sender), &called, 0))?;
-    Ok((called, plan))
-}
-
-/// Whether a party's calls count against a spending limit, so that no carrier may place them on its behalf.
-pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
-    env.view.account(&party.account()).is_some_and(|account| account.sell_deck.is_some() && account.is_limited())
-}
-
-/// Whether a party is a customer, whose outgoing calls come to this switch.
-pub(crate) fn dials_through_us(party: &Source) -> bool {
-    party.trunk().is_none_or(|trunk| {
-        trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())
-            && trunk.egress.as_ref().is_none_or(|egress| egress.buy_deck.is_none())
-    })
 }

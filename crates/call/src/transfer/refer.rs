@@ -8,8 +8,6 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::dialog::replaces::replacement;
 use crate::effect::MediaSide;
-use crate::identity::numbers;
-use crate::identity::source::Source;
 use model::Referral;
 use sip::addr::NameAddr;
 use sip::uri::unescape;
@@ -110,12 +108,4 @@ pub(crate) fn early_refusal(core: &Core, side: MediaSide) -> Option<u16> {
         Referral::Refuse => Some(603),
         Referral::Follow => Some(491),
     }
-}
-
-/// The Refer-To number in the switch's normalised form. It may be written as dialled, with any tech prefix, or as a
-/// caller ID that the phone received.
-pub(crate) fn called(env: &Env<'_>, source: &Source, number: &str) -> Option<String> {
-    let notation = numbers::notation(env, source);
-    let shown = || trunk::translate::shown(number, &notation);
-    numbers::called(env, source, number).ok().or_else(shown)
 }
