@@ -23,7 +23,7 @@ use crate::records::answered::Connected;
 use crate::records::charging::{self, Callee, Ending, Payer};
 use crate::setup::gate;
 use crate::setup::write_invite::{self, Content};
-use crate::transfer::refer::{self, Asked};
+use crate::transfer::refer::Asked;
 use crate::transfer::reinvite;
 use model::Srtp;
 use sip::addr::NameAddr;
