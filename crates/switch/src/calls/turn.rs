@@ -194,6 +194,12 @@ impl Turn<'_> {
             }
             Voice::Mute | Voice::Curbed | Voice::Free => {}
         }
+        if self.call.takeovers() > 0
+            && let Some(call_ids) = self.call.call_ids()
+        {
+            // Any turn may end the call, and its former owner may ask about it only after that.
+            self.here.takeover.reclaim.note_connected(self.id, call_ids);
+        }
         match message {
             CallMessage::Sip { bytes, flow } => {
                 self.asked = true;

@@ -53,13 +53,13 @@ struct GivenUp {
 /// What the answers of all members say of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fate {
-    /// A node connects these legs.
+    /// A node connects these legs, or did until the call ended there.
     Connected([u64; 2]),
     /// A node has it, and has not connected both parties yet.
     Unsettled,
     /// A node of an older release has taken it, and says no more.
     Taken,
-    /// A node has taken it, and it has ended there.
+    /// A node has taken it, and it has ended there, possibly without reaching both parties.
     Over,
     /// Nobody has taken it, and nobody can any more.
     Unclaimed,
@@ -90,6 +90,28 @@ impl Fate {
     }
 }
 
+/// The legs of the calls that this node took over and connected. An entry lasts between [`KEPT`] and twice that after
+/// the call's last turn.
+#[derive(Default)]
+struct ConnectedLegs {
+    recent: BTreeMap<CallId, [u64; 2]>,
+    older: BTreeMap<CallId, [u64; 2]>,
+    rotated: Option<Instant>,
+}
+
+impl ConnectedLegs {
+    fn get(&self, call: CallId) -> Option<[u64; 2]> {
+        self.recent.get(&call).or_else(|| self.older.get(&call)).copied()
+    }
+
+    fn expire(&mut self, now: Instant) {
+        if self.rotated.is_none_or(|rotated| now.since(rotated) >= KEPT) {
+            self.older = std::mem::take(&mut self.recent);
+            self.rotated = Some(now);
+        }
+    }
+}
+
 /// See the module.
 #[derive(Default)]
 pub(crate) struct Reclaim {
@@ -100,6 +122,7 @@ pub(crate) struct Reclaim {
     /// The members that were fenced when this node last had a lease and no call in doubt.
     down: Mutex<Vec<Life>>,
     given_up: Mutex<BTreeMap<CallId, GivenUp>>,
+    connected: Mutex<ConnectedLegs>,
 }
 
 impl Reclaim {
@@ -119,9 +142,16 @@ impl Reclaim {
         }
     }
 
+    /// Records that both parties of a call that was taken over have followed it here, so that its former owner sends
+    /// them no BYE.
+    pub(crate) fn note_connected(&self, call: CallId, call_ids: [&str; 2]) {
+        self.connected.lock().recent.insert(call, call_ids.map(leg));
+    }
+
     /// Begins to ask, if there is a reason and a lease.
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
         let (replicated, is_leased) = (here.cluster.replicated(), here.cluster.holds_lease(now));
+        self.connected.lock().expire(now);
         let life = here.cluster.incarnation();
         if self.life.swap(life, Ordering::Relaxed) != life {
             self.wake();
@@ -263,7 +293,7 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
     } else if here.replication.kept.knows(call, asker) {
         Holding::Checkpoint
     } else if has_had {
-        Holding::Ended
+        here.takeover.reclaim.connected.lock().get(call).map_or(Holding::Ended, Holding::Connected)
     } else {
         Holding::Nothing
     }
