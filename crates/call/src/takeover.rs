@@ -1,8 +1,8 @@
-//! Calls that outlive their node. The owner of a call writes it down (`checkpoint`) at each point that is worth it;
-//! should it die, another node brings the call back (`restore`) and goes on with it.
+//! Call takeover. A call's owner writes a checkpoint (`checkpoint`) after each significant change; if the owner fails,
+//! another node restores the call from it (`restore`).
 //!
-//! An answered call goes on at once (`moving`): both parties are asked by re-INVITE (`reinvite`) to follow it to the
-//! new node. One that was not answered is called anew (`restart_setup`). What was under way beside that is taken back
+//! An answered call continues at once (`moving`): a re-INVITE (`reinvite`) moves both parties to the new node. For an
+//! unanswered call the callee is dialled again (`restart_setup`). Other operations in progress are rolled back
 //! (`undo`). A party that only the previous node can reach keeps signalling through that node (`crate::edge`).
 
 pub(crate) mod checkpoint;

@@ -17,7 +17,7 @@ pub(crate) type Pairs = SmallVec<[Pair; 2]>;
 pub struct StillSession {
     /// The session.
     pub id: SessionId,
-    /// The RTP addresses that sides A and B are told.
+    /// The RTP addresses advertised to sides A and B.
     pub local: [SocketAddr; 2],
     /// The RTP ports in their SDP, once known.
     pub remote_ports: [Option<u16>; 2],

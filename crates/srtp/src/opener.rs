@@ -115,12 +115,13 @@ fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header:
     let near = stream.expected.unwrap_or(if has_come { stream.rtp.highest() } else { begin });
     let first = nearest(near, header.sequence).unwrap_or(begin);
     // Allow a restart only after the first rollover; before that it would permit replays.
-    let anew = Some(begin).filter(|_| stream.is_renewed && (stream.rtp.is_empty() || stream.rtp.highest() >= ROUND));
+    let restarted =
+        Some(begin).filter(|_| stream.is_renewed && (stream.rtp.is_empty() || stream.rtp.highest() >= ROUND));
     let guesses = [
         (stream.rtp, Some(first)),
         (stream.rtp, first.checked_add(ROUND)),
         (stream.rtp, first.checked_sub(ROUND)),
-        (Window::default(), anew),
+        (Window::default(), restarted),
     ];
     let sealed: SmallVec<[u8; 512]> = SmallVec::from_slice(packet);
     let mut refused = Refused::Repeated;

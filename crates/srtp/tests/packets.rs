@@ -203,12 +203,12 @@ fn a_party_that_begins_anew_under_the_same_keys_is_heard_once_it_has_said_so() {
     let first = seal(&mut sealer, &rtp(60_000)).expect("sealed");
     assert_eq!(open(&mut opener, &first), Ok(rtp(60_000)));
     talk(&mut sealer, &mut opener, (60_001..70_000).step_by(100));
-    let mut anew = Sealer::new(&keys(suite));
-    let sealed = seal(&mut anew, &rtp(5_000)).expect("sealed");
+    let mut restarted = Sealer::new(&keys(suite));
+    let sealed = seal(&mut restarted, &rtp(5_000)).expect("sealed");
     assert_eq!(open(&mut opener, &sealed), Err(Refused::Forged));
     opener.renew();
     assert_eq!(open(&mut opener, &sealed), Ok(rtp(5_000)));
-    talk(&mut anew, &mut opener, 5_001..5_010);
+    talk(&mut restarted, &mut opener, 5_001..5_010);
     // Who goes on as he was leaves no way for what has been.
     let (mut sealer, mut opener) = pair(suite);
     talk(&mut sealer, &mut opener, (60_000..70_000).step_by(100));

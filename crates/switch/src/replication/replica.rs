@@ -21,9 +21,9 @@ pub(crate) struct Replica {
     kept: u32,
     /// The node that holds the secondary replica, and the checkpoint number it has acknowledged.
     second: Option<(NodeId, u32)>,
-    /// The life of this node in which it was sent: should that end, the call may be another node's. Only
-    /// [`Self::resume`] changes it. It stays when the backup is told that the call is over, since one that does not
-    /// hear it may take the call all the same.
+    /// The incarnation of this node that sent the checkpoint; once it ends, another node may own the call. Only
+    /// [`Self::resume`] changes it. It is kept after the call ends, because a backup that misses the end notification
+    /// may still take the call over.
     life: Option<u64>,
     /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
     hold: Option<(u32, Instant)>,

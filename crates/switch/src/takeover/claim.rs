@@ -1,9 +1,9 @@
-//! Takes over the calls of lives that are over: those of this node's shards itself, the others it hands to whoever owns
-//! theirs.
+//! Takes over the calls of ended node incarnations. This node restores the calls in its own shards and forwards the
+//! other checkpoints to their shards' owners.
 //!
-//! A call is taken by the owner of its shard and by nobody else, and the owner was moved by Raft after the dead node's
-//! lease had run out: so no call has two nodes ([`super::heirs`] has the one exception). Its channels are counted at
-//! once, before the leader of a trunk forgets what the dead node held; its peers are written to when the pacer says so.
+//! Only a shard's owner takes its calls, and Raft moves the shard only after the failed node's lease has expired, so no
+//! call has two owners ([`super::heirs`] has the one exception). Channels are counted at once, before the trunk's
+//! leader releases the failed node's quota; the re-INVITEs are paced.
 
 use super::PATIENCE;
 use super::heirs::{Choices, Chooser, Heir};
