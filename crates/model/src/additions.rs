@@ -84,6 +84,7 @@ const ADDITIONS: &[Addition] = &[
         since: 6,
         is_used: |row| matches!(row, Row::Account(account) if account.without_ledger != WithoutLedger::default()),
     },
+    Addition { column: "webhook", since: 9, is_used: |row| matches!(row, Row::Webhook(_)) },
 ];
 
 /// Losing this would route calls to the wrong country.
@@ -93,7 +94,7 @@ fn has_numbering(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.numbering.is_some(),
         Row::User(user) => user.numbering.is_some(),
         Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
-        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) => false,
+        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
     }
 }
 
@@ -118,7 +119,7 @@ fn wants_encryption(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.srtp == Srtp::Required,
         Row::User(user) => user.srtp != Srtp::Off,
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
-        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) => false,
+        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
     }
 }
 
@@ -128,7 +129,7 @@ fn wants_digest(row: &Row) -> bool {
         Row::User(user) => Some(user.digest),
         Row::Trunk(trunk) => trunk.ingress.as_ref().map(|ingress| ingress.digest),
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => None,
-        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) => None,
+        Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => None,
     };
     digest.is_some_and(|digest| digest != Algorithm::default())
 }

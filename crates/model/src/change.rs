@@ -8,6 +8,7 @@ pub use diff::Step;
 use crate::document::{Document, Scope};
 use crate::error::Error;
 use crate::row::{Kind, Row, RowKey};
+use crate::rows::Webhook;
 use crate::tables::Tables;
 use serde::{Deserialize, Serialize};
 
@@ -45,12 +46,22 @@ impl Tables {
         let mut after = self.clone();
         self.unlisted(document, scope).iter().for_each(|key| after.delete(key));
         // Keys are in an order that has plans before routes and decks before rates.
-        document.rows().cloned().for_each(|row| after.put(row));
+        document.rows().for_each(|row| after.put(self.with_stored_secret(row)));
         let faults = after.faults();
         if faults.is_empty() {
             return Ok(self.diff(&after));
         }
         Err(faults.into_iter().map(|fault| fault.into_error(Some(document))).collect())
+    }
+
+    /// Exports omit a webhook's secret, so a webhook without one keeps the one that it has.
+    fn with_stored_secret(&self, row: &Row) -> Row {
+        if let Row::Webhook(new) = row
+            && let (None, Some(stored)) = (&new.secret, self.webhooks().get(&new.name))
+        {
+            return Row::Webhook(Webhook { secret: stored.secret.clone(), ..Webhook::clone(new) }.into());
+        }
+        row.clone()
     }
 
     /// The rows to delete because the document does not list them.
@@ -80,6 +91,9 @@ impl Tables {
         }
         if declares(Kind::Screen) {
             keys.extend(self.screens().keys().cloned().map(RowKey::Screen));
+        }
+        if declares(Kind::Webhook) {
+            keys.extend(self.webhooks().keys().cloned().map(RowKey::Webhook));
         }
         if declares(Kind::Exchange) {
             keys.extend(self.exchanges().map(|row| Row::Exchange(*row).key()));

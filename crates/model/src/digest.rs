@@ -21,7 +21,7 @@ impl Row {
             }
             Self::Account(_) | Self::Deck(_) | Self::Plan(_) | Self::Route(_) => mix.bytes(&self.written()),
             Self::Trunk(_) | Self::Number(_) | Self::User(_) | Self::Screen(_) => mix.bytes(&self.written()),
-            Self::Exchange(_) => mix.bytes(&self.written()),
+            Self::Exchange(_) | Self::Webhook(_) => mix.bytes(&self.written()),
         }
         mix.0
     }
@@ -47,7 +47,9 @@ impl Row {
                 ..PlanHead::clone(plan)
             })),
             Self::Exchange(row) => Self::Exchange(Exchange { rate: row.rate.normalize(), ..*row }),
-            Self::Deck(_) | Self::Route(_) | Self::Trunk(_) | Self::Number(_) => return Cow::Borrowed(self),
+            Self::Deck(_) | Self::Route(_) | Self::Trunk(_) | Self::Number(_) | Self::Webhook(_) => {
+                return Cow::Borrowed(self);
+            }
             Self::Rate(_) | Self::User(_) | Self::Ported(_) | Self::Screen(_) => return Cow::Borrowed(self),
         })
     }

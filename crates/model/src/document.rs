@@ -18,6 +18,7 @@ mod suggestions;
 mod syntax_hints;
 mod trunk;
 mod value;
+mod webhook;
 mod written;
 
 use crate::error::{Error, Place};
@@ -168,7 +169,8 @@ impl Document {
                     let what = format!("`{name}` is managed by the cluster and cannot be applied");
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
-                "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange" => {
+                "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange"
+                | "webhook" => {
                     self.read_rows(source, name, value);
                 }
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
@@ -235,6 +237,7 @@ impl Document {
             Kind::Ported => self.add(source, accounts::ported(&mut fields), fields),
             Kind::Screen => self.add(source, accounts::screen(&mut fields), fields),
             Kind::Exchange => self.add(source, routes::exchange(&mut fields), fields),
+            Kind::Webhook => self.add(source, webhook::webhook(&mut fields), fields),
             Kind::Trunk => self.add(source, trunk::trunk(&mut fields), fields),
             Kind::Plan => {
                 let head = routes::plan(&mut fields);
@@ -282,4 +285,5 @@ const WITHIN: [(&str, &str); 5] = [
     ("emergency", "[[screen.emergency]]"),
 ];
 
-const DOCUMENT_KEYS: [&str; 9] = ["account", "trunk", "plan", "deck", "exchange", "number", "user", "ported", "screen"];
+const DOCUMENT_KEYS: [&str; 10] =
+    ["account", "trunk", "plan", "deck", "exchange", "number", "user", "ported", "screen", "webhook"];

@@ -3,7 +3,7 @@
 use crate::row::{Kind, Row};
 use crate::rows::{
     Account, Deck, Destination, Egress, Emergency, Exchange, Gateway, Ingress, Number, Numbering, PlanHead, Rate,
-    Registration, Route, RouteTrunk, Screen, Srtp, Trunk, User, WithoutLedger,
+    Registration, Route, RouteTrunk, Screen, Srtp, Trunk, User, Webhook, WithoutLedger,
 };
 use crate::tables::Tables;
 use secret::{Algorithm, Ha1};
@@ -11,7 +11,8 @@ use std::fmt::{Display, Write};
 
 impl Tables {
     /// A document that parses back to the same tables, with keys and rows in a stable order. Passwords of peers that
-    /// authenticate to us appear only as HA1. Our passwords at carriers appear in plain text.
+    /// authenticate to us appear only as HA1. Our passwords at carriers appear in plain text. Webhook secrets are
+    /// omitted.
     #[must_use]
     pub fn to_toml(&self) -> String {
         let mut text = String::new();
@@ -27,7 +28,7 @@ fn write_row(text: &mut String, row: &Row) {
         Kind::Route => "plan.route",
         Kind::Rate => "deck.rate",
         kind @ (Kind::Account | Kind::Deck | Kind::Plan | Kind::Trunk | Kind::Number) => kind.as_str(),
-        kind @ (Kind::User | Kind::Ported | Kind::Screen | Kind::Exchange) => kind.as_str(),
+        kind @ (Kind::User | Kind::Ported | Kind::Screen | Kind::Exchange | Kind::Webhook) => kind.as_str(),
     };
     if !text.is_empty() {
         text.push('\n');
@@ -38,7 +39,7 @@ fn write_row(text: &mut String, row: &Row) {
         } else {
             let _ = writeln!(text, "\n[{header}.{}]", section.name);
         }
-        for entry in section.keys {
+        for entry in section.keys.iter().filter(|entry| entry.key != WEBHOOK_SECRET) {
             let _ = writeln!(text, "{} = {}", entry.key, entry.value);
         }
     }
@@ -58,6 +59,8 @@ pub(crate) struct Entry {
     pub(crate) masked: String,
 }
 
+/// The one key that is never exported.
+const WEBHOOK_SECRET: &str = "secret";
 const MASK: &str = "\"***\"";
 
 impl Section {
@@ -138,6 +141,7 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         }
         Row::Screen(row) => screen(&mut section, row),
         Row::Exchange(row) => exchange(&mut section, row),
+        Row::Webhook(row) => webhook(&mut section, row),
         Row::Ported(row) => {
             section.text("number", row.number);
             section.text("lrn", row.lrn);
@@ -268,6 +272,16 @@ fn screen(to: &mut Section, row: &Screen) {
     if !row.emergency.is_empty() {
         to.put("emergency", bracket(row.emergency.iter().map(emergency)));
     }
+}
+
+fn webhook(to: &mut Section, row: &Webhook) {
+    to.text("name", &row.name);
+    to.text("url", &row.url);
+    if let Some(secret) = &row.secret {
+        to.secret(WEBHOOK_SECRET, quote(&secret.text()), MASK.into());
+    }
+    to.list("events", &row.events);
+    to.optional("account", row.account.as_ref());
 }
 
 fn emergency(entry: &Emergency) -> String {

@@ -37,9 +37,9 @@ pub use notation::Notation;
 pub use row::{Kind, Row, RowKey};
 pub use rows::{
     Account, BadExtension, Billing, ByReason, CallerPolicy, Cidr, Currency, Deck, Destination, Dials, Egress,
-    Emergency, Exchange, Extension, Format, Gateway, Identity, Ingress, MAX_CHAIN, Media, Name, Number, Numbering,
-    Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route, RouteTrunk, Screen,
-    Short, Srtp, Transport, Trunk, User, WithoutLeader, WithoutLedger,
+    Emergency, EventType, Exchange, Extension, Format, Gateway, Identity, Ingress, MAX_CHAIN, Media, Name, Number,
+    Numbering, Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route, RouteTrunk,
+    Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
 };
 pub use tables::Tables;
 

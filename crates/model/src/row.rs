@@ -2,7 +2,7 @@
 
 use crate::digits::{E164, Prefix};
 use crate::rows::{
-    Account, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Rate, Route, Screen, Trunk, User, words,
+    Account, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Rate, Route, Screen, Trunk, User, Webhook, words,
 };
 use clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -34,6 +34,8 @@ words! {
         Screen = "screen",
         /// `[[exchange]]`.
         Exchange = "exchange",
+        /// `[[webhook]]`.
+        Webhook = "webhook",
     }
 }
 
@@ -62,6 +64,8 @@ pub enum Row {
     Screen(Arc<Screen>),
     /// An exchange rate.
     Exchange(Exchange),
+    /// A subscription to events.
+    Webhook(Arc<Webhook>),
 }
 
 impl Row {
@@ -84,6 +88,7 @@ impl Row {
             Self::Ported(row) => RowKey::Ported(row.number),
             Self::Screen(row) => RowKey::Screen(row.name.clone()),
             Self::Exchange(row) => RowKey::Exchange { from: row.from, to: row.to, since: row.since },
+            Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
         }
     }
 }
@@ -134,6 +139,8 @@ pub enum RowKey {
         /// The effective date.
         since: Option<Wall>,
     },
+    /// By name.
+    Webhook(Name),
 }
 
 impl RowKey {
@@ -152,6 +159,7 @@ impl RowKey {
             Self::Ported(_) => Kind::Ported,
             Self::Screen(_) => Kind::Screen,
             Self::Exchange { .. } => Kind::Exchange,
+            Self::Webhook(_) => Kind::Webhook,
         }
     }
 
@@ -163,6 +171,7 @@ impl RowKey {
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) => bytes.extend_from_slice(name.as_bytes()),
+            Self::Webhook(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Number(number) | Self::Ported(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
             }
@@ -197,6 +206,7 @@ impl RowKey {
             Kind::Trunk => Self::Trunk(name()?),
             Kind::User => Self::User(name()?),
             Kind::Screen => Self::Screen(name()?),
+            Kind::Webhook => Self::Webhook(name()?),
             Kind::Number => Self::Number(number()?),
             Kind::Ported => Self::Ported(number()?),
             Kind::Rate => {
@@ -218,7 +228,7 @@ impl RowKey {
     }
 }
 
-const KINDS: [Kind; 11] = [
+const KINDS: [Kind; 12] = [
     Kind::Account,
     Kind::Deck,
     Kind::Rate,
@@ -230,6 +240,7 @@ const KINDS: [Kind; 11] = [
     Kind::Ported,
     Kind::Screen,
     Kind::Exchange,
+    Kind::Webhook,
 ];
 
 /// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
@@ -246,6 +257,7 @@ const fn tag(kind: Kind) -> u8 {
         Kind::Ported => b'O',
         Kind::Screen => b'S',
         Kind::Exchange => b'X',
+        Kind::Webhook => b'W',
     }
 }
 
@@ -278,7 +290,7 @@ impl fmt::Display for RowKey {
         write!(f, "{} ", self.kind())?;
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => f.write_str(name),
-            Self::Trunk(name) | Self::User(name) | Self::Screen(name) => f.write_str(name),
+            Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
             Self::Number(number) | Self::Ported(number) => write!(f, "{number}"),
             Self::Rate { deck, prefix, from } => {
                 write!(f, "{deck} {prefix:?}")?;

@@ -12,6 +12,7 @@ mod plan;
 mod screen;
 mod trunk;
 mod user;
+mod webhook;
 mod word;
 
 pub use account::{Account, Billing, Currency, WithoutLedger};
@@ -27,6 +28,7 @@ pub use trunk::{
     WithoutLeader,
 };
 pub use user::User;
+pub use webhook::{EventType, Webhook, WebhookSecret};
 pub(crate) use word::{check_words, is_name, words};
 
 use std::sync::Arc;

@@ -15,7 +15,7 @@ use crate::change::Change;
 use crate::digits::E164;
 use crate::error::Error;
 use crate::row::{Row, RowKey};
-use crate::rows::{Account, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User};
+use crate::rows::{Account, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User, Webhook};
 use clock::Wall;
 use rust_decimal::Decimal;
 use std::collections::BTreeMap;
@@ -37,6 +37,7 @@ pub struct Tables {
     ported: Arc<PortedRows>,
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
     exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
+    webhooks: Arc<BTreeMap<Name, Arc<Webhook>>>,
 }
 
 impl Tables {
@@ -88,6 +89,12 @@ impl Tables {
         &self.screens
     }
 
+    /// The webhooks by name.
+    #[must_use]
+    pub fn webhooks(&self) -> &BTreeMap<Name, Arc<Webhook>> {
+        &self.webhooks
+    }
+
     /// The exchange rates, ordered by currency pair and effective date.
     pub fn exchanges(&self) -> impl Iterator<Item = &Exchange> {
         self.exchanges.values()
@@ -131,6 +138,7 @@ impl Tables {
             RowKey::User(name) => self.users.get(name).cloned().map(Row::User),
             RowKey::Ported(number) => self.ported.get(*number).map(|lrn| Row::Ported(Ported { number: *number, lrn })),
             RowKey::Screen(name) => self.screens.get(name).cloned().map(Row::Screen),
+            RowKey::Webhook(name) => self.webhooks.get(name).cloned().map(Row::Webhook),
             RowKey::Exchange { from, to, since } => {
                 self.exchanges.get(&(*from, *to, *since)).copied().map(Row::Exchange)
             }
@@ -151,6 +159,7 @@ impl Tables {
             .chain(self.ported.iter().map(Row::Ported))
             .chain(self.screens.values().cloned().map(Row::Screen))
             .chain(self.exchanges.values().copied().map(Row::Exchange))
+            .chain(self.webhooks.values().cloned().map(Row::Webhook))
     }
 
     /// Whether there are no rows.
@@ -219,6 +228,7 @@ impl Tables {
             Row::User(row) => drop(Arc::make_mut(&mut self.users).insert(row.name.clone(), row)),
             Row::Ported(row) => Arc::make_mut(&mut self.ported).put(row),
             Row::Screen(row) => drop(Arc::make_mut(&mut self.screens).insert(row.name.clone(), row)),
+            Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
             Row::Exchange(row) => {
                 Arc::make_mut(&mut self.exchanges).insert((row.from, row.to, row.since), row);
             }
@@ -273,6 +283,7 @@ impl Tables {
             RowKey::User(name) => drop(Arc::make_mut(&mut self.users).remove(name)),
             RowKey::Ported(number) => Arc::make_mut(&mut self.ported).delete(*number),
             RowKey::Screen(name) => drop(Arc::make_mut(&mut self.screens).remove(name)),
+            RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),
             RowKey::Exchange { from, to, since } => {
                 Arc::make_mut(&mut self.exchanges).remove(&(*from, *to, *since));
             }

@@ -11,7 +11,7 @@ mod warnings;
 use crate::document::{Document, nearest};
 use crate::error::Error;
 use crate::row::{Kind, RowKey};
-use crate::rows::{Account, Name, Screen, User};
+use crate::rows::{Account, Name, Screen, User, Webhook};
 use crate::tables::Tables;
 
 /// Maximum number of names searched for a spelling suggestion.
@@ -36,6 +36,7 @@ impl Tables {
         self.accounts().values().for_each(|row| rules.account(row));
         self.users().values().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
+        rules.webhooks();
         rules.trunks();
         rules.routes();
         rules.numbers();
@@ -112,6 +113,7 @@ impl Rules<'_> {
             Kind::Trunk => tables.trunks().contains_key(name),
             Kind::User => tables.users().contains_key(name),
             Kind::Screen => tables.screens().contains_key(name),
+            Kind::Webhook => tables.webhooks().contains_key(name),
             Kind::Number | Kind::Ported | Kind::Exchange => true,
         };
         // Finding a suggestion is slow, and a list may have a million wrong names.
@@ -135,6 +137,7 @@ impl Rules<'_> {
             Kind::Trunk => Box::new(tables.trunks().keys()),
             Kind::User => Box::new(tables.users().keys()),
             Kind::Screen => Box::new(tables.screens().keys()),
+            Kind::Webhook => Box::new(tables.webhooks().keys()),
             Kind::Number | Kind::Ported | Kind::Exchange => Box::new(std::iter::empty()),
         };
         let near: Vec<&str> =
@@ -164,6 +167,21 @@ impl Rules<'_> {
         let key = RowKey::User(row.name.clone());
         self.refer(&key, "account", Kind::Account, row.account.as_ref());
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
+    }
+
+    fn webhooks(&mut self) {
+        for (at, row) in self.tables.webhooks().values().enumerate() {
+            let key = RowKey::Webhook(row.name.clone());
+            self.refer(&key, "account", Kind::Account, row.account.as_ref());
+            if row.secret.is_none() {
+                let mend = "write `secret`; generate one with `echo whsec_$(openssl rand -base64 32)`";
+                self.fault(key.clone(), "secret", "a new webhook needs a `secret`".into(), mend);
+            }
+            if at == Webhook::MOST {
+                let what = format!("there are more than {} webhooks", Webhook::MOST);
+                self.fault(key, "name", what, "delete one, or let one receiver distribute the events");
+            }
+        }
     }
 
     fn screen(&mut self, row: &Screen) {

@@ -100,6 +100,7 @@ fn values(row: &Row) -> usize {
             row.codecs.len() + ingress + egress
         }
         Row::Route(row) => row.trunks.len(),
+        Row::Webhook(row) => row.events.len(),
         Row::Account(_)
         | Row::Deck(_)
         | Row::Rate(_)

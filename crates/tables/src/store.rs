@@ -109,7 +109,12 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
         RowKey::Plan(name) => RowKey::Route { plan: name.clone(), prefix: model::Prefix::EMPTY, hours: None },
         RowKey::Deck(name) => RowKey::Rate { deck: name.clone(), prefix: model::Prefix::EMPTY, from: None },
         RowKey::Account(_) | RowKey::Rate { .. } | RowKey::Route { .. } | RowKey::Trunk(_) => return,
-        RowKey::Number(_) | RowKey::User(_) | RowKey::Ported(_) | RowKey::Screen(_) | RowKey::Exchange { .. } => return,
+        RowKey::Number(_)
+        | RowKey::User(_)
+        | RowKey::Ported(_)
+        | RowKey::Screen(_)
+        | RowKey::Exchange { .. }
+        | RowKey::Webhook(_) => return,
     };
     let first = body.to_bytes();
     // The first child key is the parent's name, a NUL, and a prefix of eight zero bytes.

@@ -65,6 +65,7 @@ impl Tables {
             (None, None) => {}
         });
         walk(self.screens(), after.screens(), |was, new| step(take, was, new, Row::Screen, RowKey::Screen));
+        walk(self.webhooks(), after.webhooks(), |was, new| step(take, was, new, Row::Webhook, RowKey::Webhook));
         walk(self.exchange_rows(), after.exchange_rows(), |was, new| {
             take(match new {
                 Ok((_, row)) => put(was.is_some(), Row::Exchange(*row)),

@@ -71,7 +71,7 @@ fn timezone(value: &Value<'_>) -> Read<Name> {
 }
 
 /// An HTTP or HTTPS URL with a host.
-fn url(value: &Value<'_>) -> Read<Name> {
+pub(super) fn url(value: &Value<'_>) -> Read<Name> {
     const LONGEST: usize = 1024;
     let text = text(value)?;
     let rest = text.strip_prefix("https://").or_else(|| text.strip_prefix("http://"));

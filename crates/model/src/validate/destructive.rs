@@ -60,6 +60,7 @@ impl Tables {
                 (Kind::User, tables.users().len()),
                 (Kind::Ported, tables.ported().len()),
                 (Kind::Screen, tables.screens().len()),
+                (Kind::Webhook, tables.webhooks().len()),
             ]
         };
         for ((kind, was), (_, now)) in counts(self).into_iter().zip(counts(after)) {

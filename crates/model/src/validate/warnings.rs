@@ -66,7 +66,7 @@ impl Tables {
                     doubts.number(row);
                 }
                 Row::Exchange(row) => doubts.exchange(row),
-                Row::Number(_) | Row::Ported(_) => {}
+                Row::Number(_) | Row::Ported(_) | Row::Webhook(_) => {}
             }
         }
         let said = |Doubt { text, more, .. }: Doubt| match more {

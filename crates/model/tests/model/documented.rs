@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The sections of the page, each with a document in which `KEY` stands where its keys do.
-const SECTIONS: [(&str, &str); 18] = [
+const SECTIONS: [(&str, &str); 19] = [
     ("`[[account]]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\nKEY"),
     ("Numbering", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.numbering]\nKEY"),
     ("`[[trunk]]`", "[[trunk]]\nname = 'a'\nKEY\n[trunk.ingress]\nfrom = ['192.0.2.1']"),
@@ -32,6 +32,7 @@ const SECTIONS: [(&str, &str); 18] = [
     ("`[[user]]`", "[[user]]\nname = 'a'\nha1 = 'HASH'\nKEY"),
     ("`[[screen]]`", "[[screen]]\nname = 'a'\nKEY"),
     ("`[[screen.emergency]]`", "[[screen]]\nname = 'a'\n[[screen.emergency]]\nnumber = '112'\ntrunks = ['t']\nKEY"),
+    ("`[[webhook]]`", "[[webhook]]\nname = 'a'\nurl = 'https://h'\nKEY"),
 ];
 
 fn page(name: &str) -> String {

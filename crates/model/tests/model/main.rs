@@ -8,6 +8,7 @@ mod lists;
 mod pieces;
 mod rate_sheets;
 mod validation;
+mod webhooks;
 mod workbooks;
 
 use model::{Change, Document, Error, Scope, Tables};

@@ -85,7 +85,7 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
             Head::Deck(deck) => Some(Row::Deck(deck)),
             Head::Plan(plan) => Some(Row::Plan(plan)),
             Head::Account(_) | Head::Rate(_) | Head::Route(_) | Head::Trunk(_) | Head::Number(_) => None,
-            Head::User(_) | Head::Ported(_) | Head::Screen(_) | Head::Exchange(_) => None,
+            Head::User(_) | Head::Ported(_) | Head::Screen(_) | Head::Exchange(_) | Head::Webhook(_) => None,
         }));
     })?;
     Ok(heads)
@@ -152,6 +152,7 @@ enum Head {
     Ported(IgnoredAny),
     Screen(IgnoredAny),
     Exchange(IgnoredAny),
+    Webhook(IgnoredAny),
 }
 
 fn key(import: RequestId, piece: u32) -> Vec<u8> {

@@ -58,6 +58,7 @@ pub(crate) fn count(tables: &Tables) -> u64 {
         tables.users().len(),
         tables.ported().len(),
         tables.screens().len(),
+        tables.webhooks().len(),
         tables.exchanges().count(),
     ];
     (rates + routes + rest.into_iter().sum::<usize>()) as u64

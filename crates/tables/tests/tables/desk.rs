@@ -91,6 +91,11 @@ from = "USD"
 to = "EUR"
 rate = "0.9213"
 since = "2026-01-01T00:00:00Z"
+
+[[webhook]]
+name = "portal"
+url = "https://portal.example/events"
+secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 "#;
 
 /// The service of one folder.

@@ -19,6 +19,7 @@ fn altered(row: &Row) -> Option<Row> {
         Kind::Ported => json.replace("447999000001", "447999000009"),
         Kind::Screen => json.replace("4487", "4488"),
         Kind::Exchange => json.replace("0.9213", "0.9214"),
+        Kind::Webhook => json.replace("portal.example", "other.example"),
     };
     (other != json).then(|| serde_json::from_str(&other).unwrap())
 }
