@@ -155,8 +155,8 @@ impl Call {
         self.run(&env, Some(event));
     }
 
-    /// Reserves more credit when due, and returns whether credit is exhausted. In that case media stops first and the
-    /// CDR records the time. A node without a lease can do no more than that, but charging has still ended.
+    /// Reserves more credit when due, and returns whether credit is exhausted. If it is, media is stopped and the CDR
+    /// records the end time, so charging ends even if this node has no lease and cannot send BYE.
     fn pay(&mut self, env: &Env<'_>) -> bool {
         let (core, state) = (&mut self.core, &mut self.state);
         let Some(call) = state.answered_mut().filter(|_| !core.has_run_dry) else { return false };
@@ -203,7 +203,8 @@ impl Call {
         self.handle_input(cx, now, Input::Hangup { reason: "ended elsewhere" });
     }
 
-    /// A party wants to replace the keys negotiated by another node: sends it our certificate in a re-INVITE.
+    /// Sends our certificate fingerprint in a re-INVITE to a party that wants to replace DTLS keys negotiated by
+    /// another node.
     fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<Event> {
         let core = &mut self.core;
         // If another re-INVITE is pending, skip this one: the request will be repeated.
@@ -290,7 +291,7 @@ impl Call {
         effect
     }
 
-    /// Serialises the call. Empty before there is anything worth replicating, and once the call is clearing.
+    /// Serialises the call. Returns no bytes if the call has no state to replicate yet, or is clearing.
     #[must_use]
     pub fn checkpoint(&self, now: Now) -> Vec<u8> {
         self.snapshot(now).map_or_else(Vec::new, |checkpoint| checkpoint.encode())

@@ -28,7 +28,7 @@ impl Local {
 /// The node's SIP listeners.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Locals {
-    /// In the order of preference.
+    /// The listeners, in order of preference.
     pub sip: Vec<Local>,
     /// Local networks: those on our side of a NAT, or one of two networks that we bridge. Peers there reach our bound
     /// addresses directly.
@@ -110,7 +110,7 @@ mod tests {
         text.parse().expect("an address")
     }
 
-    /// Listens on the first of each pair, and is known by the second.
+    /// Builds listeners from pairs of bound and advertised address.
     fn locals(listeners: &[(&str, &str)], network: &str) -> Locals {
         let local = |(bound, told): &(&str, &str)| Local {
             transport: Transport::Udp,
@@ -120,7 +120,7 @@ mod tests {
         Locals { sip: listeners.iter().map(local).collect(), networks: vec![network.parse().expect("a network")] }
     }
 
-    /// What a partner is told, and from where it is reached.
+    /// The address advertised to a peer, and the local address from which it is reached.
     fn told(locals: &Locals, remote: &str) -> (String, String) {
         let remote = address(remote);
         let local = locals.pick(Transport::Udp, remote).expect("a listener").bound;

@@ -41,17 +41,19 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Upper limit on the numbers skipped for a checkpoint's age, because sequence numbers end at 2^31 (RFC 3261 §8.1.1.5).
+/// The most CSeq numbers and SDP versions skipped on account of a checkpoint's age. CSeq numbers must stay below 2^31
+/// (RFC 3261 §8.1.1.5).
 const MOST_SPARE: u32 = 1_000_000;
 
-/// How many numbers a takeover skips, because the previous owner may have used them.
+/// How many branch and transaction numbers a takeover skips, because the previous owner may have used them.
 const NUMBER_GAP: u32 = 1_000;
 
-/// The largest effect buffer that is kept for reuse after a turn.
+/// The largest effect buffer that is kept for reuse after an input has been processed.
 const USUAL_EFFECTS: usize = 64;
 
 thread_local! {
-    /// The effect buffer, which a call borrows for one turn. Reuse keeps it in the CPU cache and avoids reallocation.
+    /// The effect buffer, which a call borrows while it processes one input. Reuse keeps it in the CPU cache and avoids
+    /// reallocation.
     static ROOM: Cell<VecDeque<Effect>> = const { Cell::new(VecDeque::new()) };
 }
 
@@ -63,7 +65,7 @@ pub(crate) struct Core {
     name: Box<str>,
     pub(crate) chance: Chance,
     pub(crate) out: VecDeque<Effect>,
-    /// Events still to be processed in this turn, in addition to the input.
+    /// Events raised while processing the current input that are still to be handled.
     pub(crate) events: VecDeque<Event>,
     /// The last number used for a branch or transaction.
     last_number: u32,
@@ -78,7 +80,7 @@ pub(crate) struct Core {
     pub(crate) route: Option<Box<Route>>,
     /// The number of attempts so far. Numbering is continuous and includes transfers.
     pub(crate) attempts: u32,
-    /// Early dialogs; after the answer just the one.
+    /// The pairs of caller and callee legs: one per early dialog, and exactly one after the answer.
     pub(crate) paths: SmallVec<[Box<Path>; 1]>,
     pub(crate) media: Media,
     /// The codecs that may be offered to each side.
@@ -95,7 +97,7 @@ pub(crate) struct Core {
     pub(crate) reinvite: Option<TransferReinvite>,
     /// The attended transfer in progress, which asks another call for one of its parties.
     pub(crate) attended: Option<Box<AttendedTransfer>>,
-    /// The leg that was replaced in this turn, and its side.
+    /// The leg that was replaced while processing the current input, and its side.
     pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
     /// The event whose SDP offer is waiting for a port allocation.
     pub(crate) delayed: Option<Box<Event>>,
@@ -105,11 +107,12 @@ pub(crate) struct Core {
     pub(crate) rests: bool,
     /// The call was ended because credit ran out.
     pub(crate) has_run_dry: bool,
-    /// A party has ended the call by BYE or CANCEL, or knows it no more.
+    /// A party ended the call by BYE or CANCEL, or reported that it no longer knows the call.
     pub(crate) is_ended_by_party: bool,
-    /// The caller may have had its answer from a former node, and is to be moved here.
+    /// The previous owner may already have sent the caller a 2xx, so the caller needs a re-INVITE from this node.
     pub(crate) must_move_caller: bool,
-    /// It was taken over at the address that it had before, so an ACK may not show which 2xx the caller has read.
+    /// The new owner has the same SIP address as the previous one, so an ACK does not show whose 2xx the caller
+    /// received.
     pub(crate) has_same_address: bool,
 }
 
@@ -151,7 +154,7 @@ impl Core {
         }
     }
 
-    /// Returns the next number for a branch, send mark and transaction. Never returns 0.
+    /// Returns the next ID for a branch, send effect or transaction. Never returns 0.
     pub(crate) fn number(&mut self) -> u32 {
         self.last_number = self.last_number.wrapping_add(1).max(1);
         self.last_number
@@ -179,15 +182,15 @@ impl Core {
         self.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MOST_SPARE);
     }
 
-    /// How many sequence numbers and SDP versions to skip for an intermediate takeover that this checkpoint does not
-    /// reflect. The later takeover sees a checkpoint that is older by at least the time it took to detect the earlier
-    /// node's failure.
+    /// How many CSeq numbers and SDP versions to skip, in case another node took the call over after this checkpoint
+    /// was written and then failed too. The count grows with the checkpoint's age, so a later takeover always skips
+    /// more than an earlier one.
     pub(crate) const fn spare(&self) -> u32 {
         self.staleness
     }
 
-    /// Like [`Self::spare`], but summed over all takeovers, for a dialog that is in no checkpoint. Each node skipped
-    /// that many of its predecessor's numbers and continued from there.
+    /// Like [`Self::spare`], but summed over all takeovers, for a dialog that is in no checkpoint. Each owner skipped
+    /// ahead of its predecessor, so the skips add up.
     pub(crate) const fn spare_of_all(&self) -> u32 {
         self.last_number.saturating_sub(NUMBER_GAP)
     }
@@ -278,14 +281,14 @@ impl Core {
         self.tx.shrink();
     }
 
-    /// Borrows the effect buffer left by the previous turn on this thread, of any call.
+    /// Borrows this thread's reusable effect buffer, which all calls share.
     pub(crate) fn take_room(&mut self) {
         if self.out.capacity() == 0 {
             self.out = ROOM.take();
         }
     }
 
-    /// Returns the effect buffer for the next turn, once all effects are executed.
+    /// Returns the effect buffer to this thread for reuse, once all effects are executed.
     pub(crate) fn leave_room(&mut self) {
         let room = std::mem::take(&mut self.out);
         if (1..=USUAL_EFFECTS).contains(&room.capacity()) {

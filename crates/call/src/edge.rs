@@ -18,8 +18,8 @@ pub enum Dependence {
 }
 
 impl Call {
-    /// Says that the flows of an answered call belong to `node`, which `is_running` or has died. To be called before
-    /// [`Self::take_over`] on another node, or before the checkpoint that hands the call over is written.
+    /// Records that the flows of an answered call use the sockets of `node`, and whether that node `is_running`. Call
+    /// it before [`Self::take_over`] on another node, or before writing the checkpoint for a hand-over.
     pub fn leave_node(&mut self, node: u64, is_running: bool) {
         if !self.is_answered() {
             return;
@@ -31,12 +31,12 @@ impl Call {
                 continue;
             }
             let through = Flow { edge: node, ..leg.flow };
-            // A connection to a party that is pinned would have to pass its NAT too.
+            // A new connection to a party behind NAT would be blocked too.
             let is_tied = leg.pinned || !leg.accepts_connections(is_certified);
             if is_running && is_tied {
                 leg.flow = through;
             } else if is_running || (is_tied && through.transport == Transport::Udp) {
-                // A party may filter by address without any sign of it; a NAT mapping outlives a crash of the node.
+                // A party may silently filter by source address, and its NAT mapping survives a crash of the node.
                 leg.previous = Some(Box::new(through));
             }
         }
@@ -54,7 +54,7 @@ impl Call {
         let servers = core.tx.servers.iter().filter(|server| server.is_open()).map(|server| server.to);
         let clients = core.tx.clients.iter().filter(|client| client.is_needed()).map(|client| client.to);
         let dependence = |flow: Flow| {
-            // A datagram is retransmitted until the node is back; a connection takes its transactions with it.
+            // UDP requests are retransmitted until the node is back, but transactions on a connection are lost with it.
             let is_at_risk = self.moving.is_some() || (flow.transport.is_reliable() && !self.is_set_up());
             if is_at_risk { Dependence::InProgress } else { Dependence::Established }
         };

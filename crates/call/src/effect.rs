@@ -36,7 +36,7 @@ pub enum Effect {
         /// The trunk or SIP user.
         from: Target,
     },
-    /// Remember that a call was offered to a customer's PBX, which may forward it.
+    /// Record that a call was offered to a customer's PBX, so that the PBX may forward it with the original caller ID.
     Delivered(Delivery),
     /// Find out whether any node recently reported this [`Effect::Delivered`]. Answered by
     /// [`crate::Input::DeliveryChecked`].
@@ -49,7 +49,7 @@ pub enum Effect {
         target: Target,
         /// Seed for the weighted shuffle.
         seed: u64,
-        /// How the attempt relates to the call's other attempts.
+        /// Whether other attempts remain, and whether this is an emergency call.
         urge: AttemptFlags,
         /// The credit that the paying account must have. Otherwise the result is [`crate::input::Refused::Credit`].
         wants: Option<Reservation>,
@@ -106,7 +106,7 @@ pub enum Effect {
     Ended,
 }
 
-/// A registered party that an in-dialog request does not reach.
+/// A registered party that does not respond to an in-dialog request.
 #[derive(Clone, Debug)]
 pub struct Absent {
     /// The mark of the request's [`Effect::Send`].
@@ -119,7 +119,7 @@ pub struct Absent {
     pub tried: Vec<Flow>,
     /// How long the request has been unanswered.
     pub waited: Duration,
-    /// How long to watch.
+    /// How long to watch for a new registration.
     pub patience: Duration,
 }
 
@@ -257,7 +257,7 @@ pub enum Stage {
     Agreed,
     /// The side has made an offer and must now be able to receive media (RFC 3264 §5.1).
     Offered {
-        /// The other side is a new party without SDP yet. Otherwise it was only on hold.
+        /// The other side is a new party that has sent no SDP yet, rather than a party that was on hold.
         to_new: bool,
     },
 }
@@ -318,12 +318,12 @@ pub enum Point {
     C1,
     /// The answer is about to go to the caller.
     C2,
-    /// The caller's ACK arrived and carried nothing new. The only change is that the 2xx is no longer pending
-    /// ([`Checkpoint::acknowledged`]).
+    /// The caller's ACK arrived without changing the session. The checkpoint differs only in that the 2xx is no longer
+    /// pending ([`Checkpoint::acknowledged`]).
     ///
     /// [`Checkpoint::acknowledged`]: crate::Checkpoint::acknowledged
     C3,
-    /// The session changed: re-INVITE, UPDATE, refresh, the answer to a late offer.
+    /// The session changed through a re-INVITE, an UPDATE, a refresh or the answer to a late offer.
     C4,
     /// The call has ended.
     C6,
@@ -363,7 +363,7 @@ pub enum Event {
         /// Ingress or egress.
         direction: Direction,
     },
-    /// The far end rang: from the INVITE to the first 180 or 183, or to the answer.
+    /// The callee is ringing. Reports the time from the INVITE to the first 180 or 183, or to the answer.
     Rang {
         /// The egress trunk's name.
         trunk: Arc<str>,
@@ -385,7 +385,7 @@ pub enum Event {
         trunk: Arc<str>,
         /// Ingress or egress.
         direction: Direction,
-        /// From answer to end.
+        /// The time from answer to end.
         duration: Duration,
     },
     /// The quality of the audio received from a side over the whole call.

@@ -14,7 +14,7 @@ pub struct CallId {
     pub shard: u16,
     /// The shard's epoch when the call began.
     pub epoch: u32,
-    /// Random.
+    /// A random number that identifies the call within its shard.
     pub call: u64,
 }
 

@@ -15,7 +15,7 @@ use std::sync::Arc;
 pub enum Input {
     /// A validated SIP message for this call.
     Message {
-        /// The message: [`sip::Message::check`] has passed, and a request knows its source
+        /// The message. It has passed [`sip::Message::check`], and a request has its source address recorded
         /// ([`sip::Message::from_source`]).
         message: Message,
         /// The flow on which it arrived.
@@ -44,7 +44,7 @@ pub enum Input {
     Anchored(Option<SmallVec<[[SocketAddr; 2]; 1]>>),
     /// The first media packet from a side was received.
     MediaHeard(MediaSide),
-    /// Both sides should have sent media since the answer, but at most one did.
+    /// One-way or no audio: both sides should have sent media since the answer, but at most one did.
     MediaUnheard {
         /// The side that sent media, if any.
         heard: Option<MediaSide>,
@@ -146,7 +146,7 @@ pub struct Hop {
     pub gateway: Option<Arc<str>>,
     /// The host part of the Request-URI, with its port if one was written.
     pub host: Arc<str>,
-    /// The whole Request-URI instead, when a registered contact prescribes it.
+    /// The complete Request-URI, for a registered contact. It overrides `host`.
     pub uri: Option<Arc<str>>,
     /// Path of a registration, to be written as Route.
     pub route: Option<Arc<str>>,
@@ -194,9 +194,9 @@ pub struct SideStats {
 /// Media statistics of a call.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct MediaStats {
-    /// From leg A.
+    /// Statistics of the media received from leg A.
     pub a: SideStats,
-    /// From leg B.
+    /// Statistics of the media received from leg B.
     pub b: SideStats,
 }
 

@@ -78,13 +78,13 @@ impl Call {
         Some(path.legs.each_ref().map(|leg| leg.dialog.call_id()))
     }
 
-    /// How often another node has taken it over.
+    /// How many times the call has been taken over by another node.
     #[must_use]
     pub const fn takeovers(&self) -> u32 {
         self.core.takeovers
     }
 
-    /// Whether a party has ended it, and not a timeout or a limit.
+    /// Whether a party ended the call, rather than a timeout or a limit.
     #[must_use]
     pub const fn is_ended_by_party(&self) -> bool {
         self.core.is_ended_by_party

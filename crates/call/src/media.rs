@@ -45,7 +45,8 @@ struct Offer {
     from: MediaSide,
     /// The offer as received, parsed once for all forks that answer it.
     session: Arc<Session>,
-    /// A reliable answer came: UPDATE may follow, while other forks may still answer (RFC 3262 §5).
+    /// A reliable provisional response carried an answer. UPDATE is now allowed, and other forks may still answer (RFC
+    /// 3262 §5).
     settled: bool,
     /// The SDP previously sent to the other side, which applies again if it rejects the offer. Not checkpointed: a
     /// takeover sends new SDP anyway.
@@ -54,7 +55,7 @@ struct Offer {
     /// An answer was already applied to the relay, so a repetition needs no update.
     #[serde(skip)]
     answered: bool,
-    /// It has just come from its sender, and is not an earlier SDP that we repeat.
+    /// The offer was just received from a party, rather than being an earlier SDP that we repeat.
     #[serde(skip)]
     is_received: bool,
 }
@@ -85,10 +86,10 @@ pub(crate) struct Media {
     /// Pending relay updates for an unanswered offer.
     #[serde(skip)]
     early: Vec<Steer>,
-    /// The call was taken over, and the relay of this node has had no agreed update yet.
+    /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,
-    /// `None` if keys pass end to end. Stored separately, at the end of a checkpoint.
+    /// The SRTP state; `None` if keys pass end to end. Stored separately, at the end of a checkpoint.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
 }
@@ -260,7 +261,7 @@ impl Media {
         Ok(out)
     }
 
-    /// [`Self::offer`] of a description that was read already, and has the layout of the call.
+    /// Like [`Self::offer`], for SDP that is already parsed and whose `m=` lines match the call's streams.
     pub(crate) fn offer_read(
         &mut self,
         from: MediaSide,

@@ -46,17 +46,17 @@ pub enum EndedBy {
 pub struct Row {
     /// The call.
     pub call: CallId,
-    /// From 1; the row's `id` is `call-attempt`.
+    /// The attempt number, starting at 1. The row's `id` is `call-attempt`.
     pub attempt: u32,
     /// Whether this row closes the call.
     pub is_final: bool,
     /// When the INVITE was received or, for a later attempt, sent.
     pub started: Wall,
-    /// First 180 or 183.
+    /// When the first 180 or 183 arrived.
     pub ringing: Option<Wall>,
-    /// 2xx.
+    /// When the call was answered (2xx).
     pub answered: Option<Wall>,
-    /// BYE, CANCEL or final response.
+    /// When the BYE, CANCEL or final failure response ended it.
     pub ended: Wall,
     /// From answer to end, by the monotonic clock, in milliseconds.
     pub duration_ms: u64,
@@ -72,16 +72,16 @@ pub struct Row {
     /// The account of the egress trunk or SIP user.
     #[serde(deserialize_with = "text")]
     pub egress_account: Arc<str>,
-    /// As received.
+    /// The calling number as received.
     #[serde(deserialize_with = "text")]
     pub caller_in: Arc<str>,
-    /// As received.
+    /// The called number as received.
     #[serde(deserialize_with = "text")]
     pub called_in: Arc<str>,
-    /// As sent.
+    /// The calling number as sent.
     #[serde(deserialize_with = "text")]
     pub caller_out: Arc<str>,
-    /// As sent.
+    /// The called number as sent.
     #[serde(deserialize_with = "text")]
     pub called_out: Arc<str>,
     /// The LRN of a ported number.
@@ -90,7 +90,7 @@ pub struct Row {
     /// The prefix of the matching route.
     #[serde(deserialize_with = "text")]
     pub prefix: Arc<str>,
-    /// From INVITE to the first 180 or 183.
+    /// Post-dial delay in milliseconds, from the INVITE to the first 180 or 183.
     pub pdd_ms: Option<u64>,
     /// The final status of the attempt.
     pub sip_code: u16,
@@ -104,11 +104,11 @@ pub struct Row {
     /// Encoding name of the audio, such as `PCMA`.
     #[serde(deserialize_with = "text")]
     pub codec: Arc<str>,
-    /// Lower of both sides; 0 if unknown.
+    /// The MOS of the worse side; 0 if unknown.
     pub mos: f32,
-    /// Higher of both sides.
+    /// The jitter of the worse side, in milliseconds.
     pub jitter_ms: f32,
-    /// Higher of both sides.
+    /// The packet loss of the worse side, in percent.
     pub loss_percent: f32,
     /// The number of takeovers by another node.
     pub takeovers: u32,

@@ -101,7 +101,7 @@ pub(crate) struct Try {
     pub(crate) ringing: Option<Now>,
     /// The caller has received ringing or an announcement.
     pub(crate) rang: bool,
-    /// Flags that relate this attempt to the remaining ones.
+    /// Whether other attempts remain, and whether this is an emergency call.
     pub(crate) urge: AttemptFlags,
     /// The attempt has been counted in the metrics.
     pub(crate) is_counted: bool,
@@ -131,7 +131,7 @@ pub(crate) struct Try {
     pub(crate) insists: bool,
     /// The hop rejected mandatory SDES too, so DTLS-SRTP is offered.
     pub(crate) offers_handshake: bool,
-    /// It refuses the handshake with the feedback profile (SAVPF), and is offered it without.
+    /// The hop rejected DTLS-SRTP with the feedback profile (SAVPF), so SAVP is offered instead.
     pub(crate) refuses_feedback: bool,
     /// The hop is connected over WebSocket but rejected DTLS-SRTP, so it is not a WebRTC client.
     pub(crate) is_plain: bool,
@@ -192,7 +192,7 @@ impl Try {
         self.offers_handshake || (!self.is_plain && self.hops.front().is_some_and(Hop::is_web))
     }
 
-    /// The key exchange properties of the path to the current hop.
+    /// The properties of the connection to the current hop that determine the SRTP key exchange.
     pub(crate) fn way(&self, env: &Env<'_>) -> Way {
         let hop = self.hops.front();
         Way {

@@ -52,8 +52,8 @@ pub(crate) struct Caller {
     pub(crate) emergency: bool,
     /// The caller requested privacy, which also applies to parties joined later.
     pub(crate) hidden: bool,
-    /// Our tags of early dialogs that the caller knows but we have ended: those of a previous owner and of failed
-    /// attempts.
+    /// Our To tags of early dialogs that we have ended without notifying the caller: those of a previous owner and of
+    /// failed attempts.
     pub(crate) told: Box<[Box<str>]>,
 }
 
@@ -107,7 +107,7 @@ impl Caller {
         }
     }
 
-    /// Records the tags of early dialogs that the caller knows but we have ended.
+    /// Records the To tags of early dialogs that we have ended without notifying the caller.
     pub(crate) fn remember<'t>(&mut self, tags: impl Iterator<Item = &'t str>) {
         let mut told = std::mem::take(&mut self.told).into_vec();
         told.extend(tags.map(Box::from));
@@ -131,7 +131,7 @@ pub(crate) fn unread(env: &Env<'_>, caller: &Caller) -> Option<Unread> {
     if is_unread { numbers::called(env, &caller.source, &caller.called_in).err() } else { None }
 }
 
-/// Whether a request belongs to an early dialog that the caller knows but we have ended.
+/// Whether a request belongs to an early dialog that we have ended without notifying the caller.
 pub(crate) fn was_told(caller: &Caller, request: &Message) -> bool {
     let tag = request.to_tag().unwrap_or("");
     request.call_id() == &*caller.call_id && caller.told.iter().any(|told| **told == *tag)

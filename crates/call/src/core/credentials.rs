@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// nonce.
 const MOST: u8 = 4;
 
-/// Headers with credentials.
+/// Authorization and Proxy-Authorization headers.
 pub(crate) type Headers = SmallVec<[(Name, String); 1]>;
 
 /// The challenges to one request, and the trunk whose password answers them.

@@ -83,7 +83,8 @@ impl Core {
         Some(maker.known_by(env.settings.fingerprint.clone()))
     }
 
-    /// Restores the offer of the INVITE being answered. Several INVITEs may be outstanding, each with its own offer.
+    /// Selects the SDP offer of the INVITE being answered. With forking, several INVITEs are outstanding, each with its
+    /// own offer.
     pub(crate) fn recall_offer(&mut self, client: u32) {
         // A later negotiation takes precedence.
         if !self.media.is_secured() || self.media.open_offer() != Some(MediaSide::A) {
@@ -99,7 +100,7 @@ impl Core {
         self.tx.client(client)?.request.as_ref().and_then(Sent::message)?.sdp()
     }
 
-    /// Restores the configured SRTP policy of the party on one side, which was not replaced after all.
+    /// Restores the configured SRTP policy of the party on one side after its replacement failed.
     pub(crate) fn restore_wish(&mut self, side: MediaSide) {
         let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
         if let Some(party) = self.party(side) {

@@ -20,7 +20,7 @@ pub(crate) struct About {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Loss {
     Timeout,
-    /// With the cause, if TLS failed.
+    /// The message could not be sent. Holds the cause if TLS failed.
     Unreachable(Option<sip::TlsFault>),
 }
 
@@ -49,7 +49,8 @@ pub(crate) enum Event {
         about: About,
         loss: Loss,
     },
-    /// The ACK of a 2xx of ours. `late` is the INVITE on the other leg whose ACK waits for its body.
+    /// The ACK of our 2xx arrived. With a late offer, `late` is the INVITE on the other leg, whose ACK must carry this
+    /// ACK's SDP answer.
     Acknowledged {
         side: MediaSide,
         late: Option<u32>,

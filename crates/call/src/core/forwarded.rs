@@ -24,15 +24,16 @@ fn restricted_account(trunk: &Trunk) -> Option<&Arc<str>> {
         .filter(|_| trunk.ingress.as_ref().is_some_and(|ingress| ingress.caller_policy == CallerPolicy::Owned))
 }
 
-/// The delivery to record for an attempt, so that its target can forward the call with the caller's number.
+/// The record that this caller was offered to the attempt's account. It later allows that account to forward the call
+/// with the caller's number.
 pub(crate) fn delivery(caller: &Caller, target: &Target) -> Option<Delivery> {
     let (Target::Trunk(trunk) | Target::Registered(trunk)) = target else { return None };
     let account = Arc::clone(restricted_account(trunk)?);
     Some(Delivery { account, caller: caller.identity.from.as_ref()?.parse().ok()? })
 }
 
-/// The delivery that an INVITE claims to forward: From has a foreign number, and Diversion (RFC 5806) or History-Info
-/// (RFC 7044) has a number of the account.
+/// The earlier call that an INVITE claims to forward: From has a foreign number, and Diversion (RFC 5806) or
+/// History-Info (RFC 7044) has a number of the account.
 pub(crate) fn claim(env: &Env<'_>, caller: &Caller, invite: &Message) -> Option<Delivery> {
     let account = restricted_account(caller.source.trunk()?)?;
     if caller.identity.privacy || env.view.is_emergency(&caller.called) {
@@ -47,7 +48,7 @@ pub(crate) fn claim(env: &Env<'_>, caller: &Caller, invite: &Message) -> Option<
     Some(Delivery { account: Arc::clone(account), caller: original })
 }
 
-/// Shows the original caller of a confirmed [`claim`].
+/// Presents the original caller ID once a [`claim`] is confirmed.
 pub(crate) fn show(caller: &mut Caller, original: E164) {
     let number = Some(original.to_string());
     caller.identity.asserted.clone_from(&number);

@@ -22,7 +22,7 @@ pub(crate) struct Leg {
     pub(crate) flow: Flow,
     /// The flow through the call's previous node, as a fallback until the party has followed the call.
     pub(crate) previous: Option<Box<Flow>>,
-    /// Whether `flow` is where the peer was heard last, whatever its Contact says: it is behind NAT.
+    /// The peer is behind NAT, so `flow` follows the source address of its messages instead of its Contact.
     pub(crate) pinned: bool,
     pub(crate) timer: Option<SessionTimer>,
     /// When the session timer started.
@@ -133,14 +133,15 @@ impl Leg {
         if self.flow.is_between_calls() {
             return;
         }
-        // The remote end of the lost connection distinguishes the party's old registration from its next one.
+        // Keep the lost connection's remote address: it distinguishes the party's old registration from its next one.
         let remote = if returns && self.takes_no_connection() { self.flow.remote } else { self.reachable_at() };
         let transport = self.flow.transport;
         let local = locals.pick(transport, remote).map_or(self.flow.local, |local| local.bound);
         self.flow = Flow::new(transport, local, remote);
     }
 
-    /// The flow from a listener of this node that bypasses the leg's edge node, if the party can be reached that way.
+    /// A flow directly from this node to the party, bypassing the node that holds the leg's socket. `None` if the party
+    /// cannot be reached that way.
     pub(crate) fn direct_flow(&self, locals: &Locals, is_certified: bool) -> Option<Flow> {
         let (transport, remote) = (self.flow.transport, self.listens_at());
         let is_reachable = self.accepts_connections(is_certified) && !Realm::hides(remote.ip(), self.flow.remote.ip());
@@ -154,8 +155,8 @@ impl Leg {
         !self.takes_no_connection() || (is_certified && self.flow.transport == Transport::Tls)
     }
 
-    /// Whether we cannot connect to a registering party: a WebRTC client does not listen, and a phone has no TLS
-    /// certificate. A proxy in the route set may have one.
+    /// Whether we cannot open a connection to a registering party: a WebRTC client does not listen, and a phone has no
+    /// TLS server certificate. A proxy in the route set may have one.
     fn takes_no_connection(&self) -> bool {
         match self.flow.transport {
             Transport::Udp | Transport::Tcp => false,
@@ -281,7 +282,7 @@ mod tests {
         }
     }
 
-    /// A caller that came from `remote` and wants its requests at `contact`.
+    /// The leg of a caller with source address `remote` and this Contact.
     fn leg(transport: Transport, remote: &str, contact: &str, edge: u64, pinned: bool) -> Leg {
         let invite = format!(
             "INVITE sip:b@us SIP/2.0\r\nVia: SIP/2.0/UDP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
@@ -294,7 +295,7 @@ mod tests {
         Leg::new(dialog, flow, pinned, &invite, &Locals::default())
     }
 
-    /// Where requests go to a caller that was heard from `heard`, with these addresses in Via and Contact.
+    /// The destination of requests to a caller with source address `heard` and these Via and Contact addresses.
     fn way(heard: &str, via: &str, contact: &str, roams: bool) -> String {
         let heard = heard.parse::<SocketAddr>().expect("an address");
         let via = sip::uri::host_ip(via);
@@ -307,23 +308,23 @@ mod tests {
     #[test]
     fn requests_go_where_the_contact_says_unless_only_its_own_network_knows_that_place() {
         for (heard, via, contact, goes) in [
-            // A pair of border controllers, a load balancer, a name in Via.
+            // Redundant SBCs, a load balancer, or a host name in Via.
             ("192.0.2.1:5060", "192.0.2.1", "sip:a@192.0.2.9:5070", "192.0.2.9:5070"),
             ("192.0.2.1:40000", "10.0.0.5", "sip:a@192.0.2.1:5070", "192.0.2.1:5070"),
             ("192.0.2.1:5060", "sbc.example.com", "sip:a@192.0.2.9", "192.0.2.9:5060"),
             ("10.0.0.1:5060", "10.0.0.1", "sip:a@10.0.0.2", "10.0.0.2:5060"),
-            // Behind NAT: from the Internet, and within a company.
+            // Behind NAT, on the Internet or within a company network.
             ("192.0.2.1:1024", "192.168.1.5", "sip:a@192.168.1.5", "192.0.2.1:1024"),
             ("192.0.2.1:1024", "192.0.2.1", "sip:a@100.64.1.5", "192.0.2.1:1024"),
             ("10.0.0.1:1024", "192.168.1.5", "sip:a@192.168.1.5", "10.0.0.1:1024"),
             ("127.0.0.1:1024", "127.0.0.1", "sip:a@10.0.0.9", "127.0.0.1:1024"),
             ("192.0.2.1:1024", "192.0.2.1", "sip:a@0.0.0.0", "192.0.2.1:1024"),
-            // A name is not resolved here.
+            // Host names are not resolved here.
             ("192.0.2.1:1024", "192.0.2.1", "sip:a@pbx.example.com", "192.0.2.1:1024"),
         ] {
             assert_eq!(way(heard, via, contact, false), goes, "{heard} {via} {contact}");
         }
-        // Who is known by a password may be behind NAT and believe to know its public address.
+        // A digest-authenticated peer behind NAT may advertise a wrong public address.
         assert_eq!(way("192.0.2.1:1024", "192.168.1.5", "sip:a@192.0.2.1:5060", true), "192.0.2.1:1024");
         assert_eq!(way("192.0.2.1:1024", "192.0.2.1", "sip:a@192.0.2.1:5070", true), "192.0.2.1:5070");
     }
@@ -374,7 +375,7 @@ mod tests {
         let leg_of = |contact| leg(Transport::Tcp, "192.0.2.1:40000", contact, 0, true);
         let next = leg_of("sip:a@192.0.2.1:5070;transport=tcp");
         assert_eq!(moved(next), ("203.0.113.2:5062".into(), "192.0.2.1:5070".into(), 0, 0));
-        // A name is not resolved here, and a hop of another transport is another hop.
+        // Host names are not resolved here, and a different transport means a different hop.
         for contact in ["sip:a@carrier.example", "sip:a@192.0.2.1;transport=udp"] {
             assert_eq!(moved(leg_of(contact)).1, "192.0.2.1:40000", "{contact}");
         }

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 /// The transferor's leg, detached from the call.
 #[derive(Clone, Debug)]
 pub(crate) struct Transferor {
-    /// The side on which it was.
+    /// The side of the call that the transferor was on.
     pub(crate) side: MediaSide,
     pub(crate) leg: Leg,
-    /// For the BYE: by then the leg's channel is released, and with it the reference to its trunk.
+    /// Digest credentials for the BYE. They are stored because the leg's trunk is no longer known by then.
     pub(crate) credentials: Option<Box<Credentials>>,
 }
 
@@ -37,7 +37,7 @@ impl TransferReinvite {
         Self { side, at: Some(at), tries: 0, answers: false, vital: true }
     }
 
-    /// A non-vital re-INVITE: the other party changed its address or the media that it accepts.
+    /// An optional re-INVITE, which reports that the other party changed its address or the media that it accepts.
     pub(crate) const fn news(side: MediaSide, at: Instant) -> Self {
         Self { vital: false, ..Self::new(side, at) }
     }

@@ -20,17 +20,18 @@ use std::time::Duration;
 /// How long a re-INVITE or session refresh waits for a party to reconnect. PBXs commonly retry a failed registration
 /// after 60 s, and RFC 5626 §4.5 lets a phone wait as long.
 const ABSENCE: Duration = Duration::from_secs(90);
-/// The same for a BYE, which keeps nobody waiting: two such retries. Shorter than the longest clearing of a call.
+/// How long a BYE waits for a party to reconnect: two registration retries. It delays no other party, and is shorter
+/// than the timeout for clearing a call.
 const BYE_ABSENCE: Duration = Duration::from_secs(140);
-/// The shortest and longest interval between two rounds of copies.
+/// The shortest and longest interval between resending a request over all alternative flows.
 const INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
 /// How long one [`Effect::AwaitReconnect`] watches the registrar. It is repeated while the request is unanswered.
 const SEARCH: Duration = Duration::from_secs(8);
-/// Flows that one request is sent over.
+/// The most flows that one request is sent over.
 const MAX_FLOWS: usize = 8;
 
 impl Core {
-    /// The party on a side of a path, if it registers and can be found that way. A gateway cannot.
+    /// The SIP user or registered trunk on one side, which the registrar can locate. `None` for a gateway.
     pub(crate) fn registrant(&self, path: usize, side: MediaSide) -> Option<Source> {
         let leg = self.paths.get(path).map(|path| path.leg(side)).filter(|leg| !leg.flow.is_between_calls())?;
         let is_gateway = matches!(self.resources.seized_target(leg.attempt), Some(Target::Trunk(_)));
@@ -66,7 +67,7 @@ impl Core {
         let may_be_cut_off = reconnects && (self.takeovers > 0 || leg.flow.edge != 0);
         let patience = absence(client.purpose).filter(|_| may_be_cut_off).unwrap_or_default().max(timers.give_up());
         client.prolong(patience.saturating_sub(timers.give_up()));
-        // While the call moves, each moment without a response may be one without audio.
+        // Retry sooner during a takeover, because the party may have no audio until it responds.
         let first = if leg.previous.is_some() { timers.t1() } else { INTERVALS[0] };
         client.recovery = Some(Box::new(Recovery {
             party,
@@ -79,7 +80,8 @@ impl Core {
         }));
     }
 
-    /// Sends the copies that are due, and keeps the search for each silent party running.
+    /// Resends unanswered requests over their alternative flows when due, and keeps watching the registrar for their
+    /// parties.
     pub(crate) fn recover_due(&mut self, now: Instant) {
         let is_due = |client: &Client| client.recovery.as_ref().is_some_and(|recovery| recovery.due <= now);
         let due: SmallVec<[u32; 2]> =
@@ -110,12 +112,13 @@ impl Core {
         let mut flows: SmallVec<[Flow; 2]> = recovery.tried.iter().copied().filter(is_repeated).collect();
         flows.extend(recovery.next_fallback());
         for flow in flows {
-            // Without a mark: a copy that cannot be sent does not fail the transaction.
+            // No send mark, so that a copy that cannot be sent does not fail the transaction.
             self.send(outline, request.clone(), flow, 0);
         }
     }
 
-    /// Has the registrar watched for the party of a request. Returns `false` if the party does not register.
+    /// Starts watching the registrar for a new registration by a request's recipient. Returns `false` if that party
+    /// does not register.
     pub(crate) fn seek(&mut self, now: Instant, mark: u32) -> bool {
         let Some(client) = self.tx.client(mark) else { return false };
         let Some((request, recovery)) = client.sent().zip(client.recovery.as_deref_mut()) else { return false };
@@ -150,13 +153,13 @@ impl Core {
             self.resend_over(mark, flow);
             return true;
         }
-        // A datagram that this node cannot send is no sign of a party that will register again.
+        // A UDP send error on this node does not suggest that the party will register again.
         let may_return = failed.transport.is_reliable() || failed.edge != 0;
         let awaits_connection = recovery.tried.iter().any(|flow| flow.connection == Flow::ANY_CONNECTION);
         awaits_connection || (may_return && self.seek(now, mark))
     }
 
-    /// The party of an unanswered request has registered, or sent a request of its own, over this flow.
+    /// Handles a new flow on which the recipient of an unanswered request has registered or sent a request.
     pub(crate) fn on_return(&mut self, mark: u32, flow: Flow) {
         let Some(recovery) = self.tx.client(mark).and_then(|client| client.recovery.as_deref_mut()) else { return };
         recovery.searches_until = Instant::ORIGIN;
@@ -165,20 +168,20 @@ impl Core {
         }
         recovery.tried.push(flow);
         self.resend_over(mark, flow);
-        // It is met where it was heard, whatever its Contact says.
+        // Keep sending to this source address, regardless of the party's Contact.
         let Some(side) = self.tx.client(mark).map(|client| client.side) else { return };
         let legs = self.paths.iter_mut().map(|path| path.leg_mut(side));
         legs.filter(|leg| leg.flow == flow).for_each(|leg| leg.pinned = true);
     }
 
-    /// A request of the party on a side has moved its leg to this flow: requests that wait for the party follow.
+    /// Redirects pending requests to the new flow after the party on one side has sent a request over it.
     pub(crate) fn on_moved(&mut self, side: MediaSide, flow: Flow) {
         let waiting = self.tx.clients.iter().filter(|client| client.side == side && client.recovery.is_some());
         let waiting: SmallVec<[u32; 2]> = waiting.map(|client| client.id).collect();
         waiting.into_iter().for_each(|mark| self.on_return(mark, flow));
     }
 
-    /// The first response to a request has arrived over `heard`: the leg keeps the flow that worked.
+    /// Ends flow recovery when a request gets its first response, over `heard`. The leg keeps the flow that worked.
     pub(crate) fn end_recovery(&mut self, mark: u32, heard: &Flow) {
         let Some(recovery) = self.tx.client(mark).and_then(|client| client.recovery.take()) else { return };
         if recovery.tried.len() == 1 {

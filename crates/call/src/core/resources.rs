@@ -13,7 +13,7 @@ pub(crate) struct Resources {
     admitted: Option<Target>,
     seized: SmallVec<[(u32, Target); 1]>,
     anchored: bool,
-    /// Pending Admit, Seize and Anchor requests.
+    /// Pending requests for the ingress channel, an egress channel and relay ports.
     admitting: Option<Target>,
     /// The flag marks a request whose result is no longer wanted.
     seizing: SmallVec<[(u32, Target, bool); 1]>,

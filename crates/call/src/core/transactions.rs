@@ -161,7 +161,7 @@ impl Purpose {
 /// The cancellation state of an INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cancelling {
-    /// Not requested.
+    /// Cancellation was not requested.
     No,
     /// Requested, but waiting for the first provisional response (RFC 3261 §9.1).
     Wanted,
@@ -169,7 +169,7 @@ pub(crate) enum Cancelling {
     Sent,
 }
 
-/// The ACK of a 2xx, to be sent again with every retransmission.
+/// The ACK of a 2xx, resent for each retransmission of that 2xx.
 #[derive(Clone, Debug)]
 pub(crate) struct Acked {
     pub(crate) tag: Box<str>,
@@ -198,9 +198,9 @@ pub(crate) struct Recovery {
     pub(crate) began: Instant,
     /// When the transaction times out.
     pub(crate) until: Instant,
-    /// When the next round of copies is due.
+    /// When the request is next resent over its alternative flows.
     pub(crate) due: Instant,
-    /// When the running search ends.
+    /// When the current watch of the registrar expires.
     pub(crate) searches_until: Instant,
 }
 
@@ -215,7 +215,7 @@ impl Recovery {
 /// A client transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    /// Unique in the call. Also the mark of its send effects.
+    /// Unique in the call. Also identifies the transaction's send effects.
     pub(crate) id: u32,
     /// The branch suffix: the transaction's own number or, for a CANCEL, that of its INVITE.
     pub(crate) branch: u32,
@@ -240,7 +240,7 @@ pub(crate) struct Client {
     pub(crate) roams: bool,
     /// Credentials for answering challenges; `None` if we have no password.
     pub(crate) credentials: Option<Box<Credentials>>,
-    /// Other flows to its party, until the first response.
+    /// Alternative flows to the recipient, kept until the first response.
     pub(crate) recovery: Option<Box<Recovery>>,
     /// The attempt of an abandoned INVITE to a paid carrier, kept until its final response for the CDR of a late
     /// answer.
@@ -288,7 +288,7 @@ impl Client {
         }
     }
 
-    /// Waits longer for a response than RFC 3261 §17.1 says.
+    /// Extends the transaction timeout beyond that of RFC 3261 §17.1.
     pub(crate) fn prolong(&mut self, by: Duration) {
         match &mut self.machine {
             ClientMachine::Invite(machine) => machine.prolong(by),
@@ -330,7 +330,7 @@ impl Client {
         self.sent()
     }
 
-    /// The request, as long as it may have to be sent again.
+    /// The serialised request, while it may still need retransmission.
     pub(crate) fn sent(&self) -> Option<Bytes> {
         match &self.machine {
             ClientMachine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
@@ -352,7 +352,7 @@ impl Client {
         Outline { method: Method::Ack, is_within: false, ..self.outline }
     }
 
-    /// Builds the CANCEL if it may go out now.
+    /// Builds the CANCEL, if it may be sent now.
     pub(crate) fn cancel(&mut self, now: Instant, reason: Option<&str>) -> Option<Bytes> {
         match &mut self.machine {
             ClientMachine::Invite(machine) => machine.cancel(now, reason),

@@ -14,7 +14,7 @@ pub(crate) fn give_up(core: &mut Core, env: &Env<'_>, client: u32, reason: Optio
     let Some(entry) = core.tx.client(client) else { return };
     entry.purpose = Purpose::Abandoned;
     let attempt = entry.attempt;
-    // A peer that has not responded at all does not keep a channel.
+    // Release the channel at once if the peer has not responded at all.
     if entry.is_calling() {
         core.resources.surrender(&mut core.out, attempt);
     }

@@ -1,4 +1,4 @@
-//! Ending a dialog: BYE, its reason, and requests still pending between the parties.
+//! Ending a dialog: sends BYE with its reason, and ends the requests still pending between the parties.
 
 use crate::context::Env;
 use crate::core::transactions::{Cancelling, Purpose};

@@ -42,7 +42,7 @@ impl Core {
 
     /// Releases a leg's channel.
     pub(crate) fn give_back(&mut self, leg: &Leg) {
-        // The guest attempt number matches no channel.
+        // A party that joined through Replaces holds no channel, so nothing is released for it.
         if leg.attempt == 0 {
             self.resources.leave(&mut self.out);
         } else {

@@ -100,8 +100,8 @@ fn accept(core: &mut Core, env: &Env<'_>, server: u32, path: usize, refreshed: O
 }
 
 /// Maps one party's failure status to the status sent to the other. A challenge is not forwarded (RFC 3261 §22),
-/// because the party has no credentials for the other side. A status that ends a dialog (RFC 5057 §5.1) refers to the
-/// other leg, but would end this one too. Subscriptions are end to end, so their status is kept.
+/// because the party has no credentials for the other side. A status that ends a dialog (RFC 5057 §5.1) is replaced,
+/// because it would end this leg's dialog too. Responses about subscriptions, which are end to end, keep their status.
 pub(crate) const fn told(method: Method, code: u16) -> u16 {
     match code {
         401 | 407 => 403,

@@ -34,7 +34,7 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
         Ok(side) => side,
         Err(code) => return refuse(core, env, &message, flow, code),
     };
-    // Over UDP it is retransmitted, and can be accepted once the pending exchange has ended.
+    // Over UDP the request is retransmitted, so it can be accepted once the pending exchange has ended.
     if let Some(code) = glare::glare(core, side, 0, &message) {
         return if flow.transport.is_reliable() { refuse(core, env, &message, flow, code) } else { None };
     }
@@ -132,7 +132,7 @@ pub(crate) fn names_dialog(message: &Message) -> bool {
         && uri.and_then(|target| target.parsed_uri()).is_some_and(|uri| replacement(uri.headers).is_some())
 }
 
-/// Replaces (RFC 3891) among the headers of a Refer-To URI.
+/// The Replaces header (RFC 3891) embedded in a Refer-To URI.
 pub(crate) fn replacement(headers: &str) -> Option<&str> {
     let named = headers.split('&').map(|header| header.split_once('=').unwrap_or((header, "")));
     named.filter(|(name, _)| name.eq_ignore_ascii_case("Replaces")).map(|(_, value)| value).next()

@@ -31,7 +31,7 @@ pub(crate) struct Said<'a> {
 impl<'a> Said<'a> {
     pub(crate) fn of(invite: &'a Message) -> Self {
         let from = invite.from().map_or("", |from| from.display);
-        // A carrier that reads the asserted identity alone would show no name where only From has one.
+        // Copy the name from From, because some carriers read only the asserted identity.
         let known = if wants_privacy(invite) { "" } else { from };
         let asserted = asserted(invite);
         let named = asserted.iter().map(|identity| identity.display).find(|name| !name.is_empty());
@@ -82,7 +82,7 @@ pub(crate) fn wants_privacy(message: &Message) -> bool {
     };
     let by_header =
         message.lines(Name::Privacy).flat_map(|line| line.split([';', ','])).any(|value| asks(value.trim()));
-    // `full-network` is treated as `full`.
+    // Treat `full-network` as `full`.
     let by_party = |address: NameAddr<'_>| {
         address.params.get("privacy").is_some_and(|value| value.split(['-', ',']).next().is_some_and(asks))
     };

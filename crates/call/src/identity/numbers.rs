@@ -25,8 +25,8 @@ pub(crate) fn account_called<'a>(trunk: &'a Trunk, dialled: &str) -> Option<&'a 
     (*trunk.name == *dialled || *register.username == *dialled).then_some(register)
 }
 
-/// The number that `source` meant by [`dialled`]. A carrier that we register with calls our account name, and puts the
-/// DID in P-Called-Party-ID (RFC 7315 §4.2) or To.
+/// The number that `source` is calling, which is usually [`dialled`]. A carrier that we register with calls our
+/// account name, and puts the DID in P-Called-Party-ID (RFC 7315 §4.2) or To.
 pub(crate) fn wanted(env: &Env<'_>, source: &Source, invite: &Message) -> String {
     let dialled = dialled(invite).unwrap_or_default();
     let Some(register) = source.trunk().and_then(|trunk| account_called(trunk, &dialled)) else { return dialled };

@@ -39,7 +39,8 @@ impl Source {
         }
     }
 
-    /// The target against which its channels are counted. A SIP user may have its own limit, or share its account's.
+    /// The trunk or SIP user against which the party's channels are counted. A SIP user may have its own limit, or
+    /// share its account's.
     pub(crate) fn place(&self, view: &View) -> Option<Target> {
         let shares = |user: &User| user.account.as_ref().is_some_and(|account| view.pool(account).is_some());
         match self {

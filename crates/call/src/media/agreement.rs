@@ -1,5 +1,5 @@
-//! The negotiated session, used to avoid involving the other side: detects whether an offer, or an answer to our own
-//! offer, changes anything for it.
+//! Compares SDP with the negotiated session. An offer or answer that changes nothing for the other party need not be
+//! forwarded to it.
 
 use crate::effect::{Effect, MediaSide};
 use crate::media::{Codecs, Media};
@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// The negotiated parameters of one stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Term {
-    /// Whether media comes from leg A, and from leg B.
+    /// Whether leg A and leg B each send media.
     flows: [bool; 2],
     /// The names of the common codecs, sorted alphabetically.
     codecs: Vec<Box<str>>,
@@ -76,16 +76,16 @@ impl Media {
         self.exchange(out, side, &offer, other.body()).ok()
     }
 
-    /// Offers `from`'s current SDP to a party that requested an offer. A side that only answered a hold is not holding
-    /// itself, so this resumes the call (RFC 6337 §5.3).
+    /// Offers `from`'s current SDP to a party that sent an offerless re-INVITE. If `from` had only accepted that
+    /// party's hold, the offer resumes the call (RFC 6337 §5.3).
     pub(crate) fn offer_as_before(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
         let said = self.said(from)?;
         let said = if self.offerer == from { said } else { resumed(said) };
         self.offer_read(from, Arc::new(said), codecs).ok()
     }
 
-    /// Handles `from` accepting an offer without SDP. The offerer needs an answer (RFC 3261 §13.2.1), so it gets
-    /// `from`'s last SDP. A side that only answered a hold is not holding itself. `None` if `from` has never sent SDP.
+    /// Builds the SDP answer when `from` accepts an offer without sending SDP (RFC 3261 §13.2.1). It uses `from`'s last
+    /// SDP, without any hold that `from` had only accepted. `None` if `from` has never sent SDP.
     pub(crate) fn answer_as_before(
         &mut self,
         out: &mut VecDeque<Effect>,

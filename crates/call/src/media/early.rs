@@ -48,7 +48,7 @@ impl Media {
         steers
     }
 
-    /// Returns the next pending relay update, after all other effects of the turn.
+    /// Returns the next pending relay update. These follow all other effects of the current input.
     pub(crate) fn poll_early(&mut self) -> Option<Effect> {
         let steer = self.early.pop();
         if self.early.is_empty() {

@@ -33,7 +33,7 @@ pub(super) fn section(told: &Session, index: usize, audio_index: Option<usize>) 
     }
 }
 
-/// Whether a peer's audio has the marks of WebRTC.
+/// Whether a peer's audio stream has WebRTC-specific attributes.
 pub(super) fn is_webrtc(said: &Stream<'_>) -> bool {
     said.attribute("mid").is_some() && said.attribute_of_any("ice-ufrag").is_some()
 }
@@ -140,8 +140,8 @@ pub(super) fn answer(
         maker.fingerprint()?.clone_into(&mut own.fingerprint);
     }
     own.ice = own.ice.filter(|_| does_ice);
-    // An association keeps its roles (RFC 8842 §5.3). A new one is started by the peer, which knows first when its
-    // packets get through (RFC 5763 §5).
+    // An existing DTLS association keeps its roles (RFC 8842 §5.3). The peer initiates a new one, because it is the
+    // first to know that its packets get through (RFC 5763 §5).
     let ids = said.and_then(|said| said.attribute("tls-id")).zip(offer.attribute("tls-id"));
     let is_kept = is_certified && ids.is_none_or(|(before, now)| before == now);
     let was_active = told.zip(said).and_then(|(told, said)| terms(told, said)).is_some_and(|terms| terms.active);

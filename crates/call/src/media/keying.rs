@@ -36,8 +36,8 @@ pub(crate) struct Security {
     /// The configured SRTP policy of each party.
     wishes: [Srtp; 2],
     maker: KeyMaker,
-    /// The next offer to this party has a new key, because it has a new peer whose packets must not be protected with
-    /// the old one's key.
+    /// The next offer to this party needs a new key, because it has a new peer and the previous peer's key must not be
+    /// reused.
     renews: [bool; 2],
     /// The SRTP state of each side of each stream.
     reached: Vec<Reached>,
@@ -59,10 +59,10 @@ pub(crate) struct Way {
     pub(crate) shakes: bool,
     /// The party's signalling is unencrypted, so it must not carry SDES keys.
     pub(crate) is_read: bool,
-    /// It is connected over WebSocket, and presumably a browser. Matters only until it has sent SDP.
+    /// The party is connected over WebSocket, so it is presumably a browser. Only used until it has sent SDP.
     #[serde(skip)]
     pub(crate) is_web: bool,
-    /// It has refused `UDP/TLS/RTP/SAVPF` and is offered `UDP/TLS/RTP/SAVP`. Matters only until it has sent SDP.
+    /// The party rejected `UDP/TLS/RTP/SAVPF` and is offered `UDP/TLS/RTP/SAVP`. Only used until it has sent SDP.
     #[serde(skip)]
     pub(crate) refuses_feedback: bool,
 }
@@ -87,7 +87,7 @@ struct Reached {
 
 type Streams = SmallVec<[Option<Keying>; 2]>;
 
-/// How the streams of an SDP body are keyed on the leg that it is sent to.
+/// The SRTP attributes to write into the streams of an outgoing SDP body.
 #[derive(Default)]
 pub(super) struct Keyed {
     pub(super) streams: Streams,
@@ -109,7 +109,8 @@ pub(super) struct DtlsPeer {
 }
 
 impl Keyed {
-    /// The keying for media that bypasses the relay. Strips keys that must not be sent over unencrypted signalling.
+    /// The SRTP attributes for media that bypasses the relay. Strips keys that must not be sent over unencrypted
+    /// signalling.
     fn passing(security: Option<&Security>) -> Self {
         let hides = security.is_some_and(|security| security.ways.iter().any(|way| way.is_read));
         Self { hides, ..Self::default() }
@@ -159,7 +160,8 @@ pub(crate) fn is_certified(answer: &Session) -> bool {
     answer.medias().any(|stream| !stream.is_rejected() && !stream.fingerprints().is_empty())
 }
 
-/// The keying for an offer whose media bypasses the relay. Fails if mandatory encryption would lose its keys.
+/// The SRTP attributes for an offer whose media bypasses the relay. Fails if encryption is mandatory and its keys would
+/// be stripped.
 fn pass_offer(security: Option<&Security>, offer: &Session) -> Result<Keyed, Error> {
     let passing = Keyed::passing(security);
     let is_required = security.is_some_and(|security| security.wishes.contains(&Srtp::Required));
@@ -235,7 +237,7 @@ impl Security {
         }
     }
 
-    /// The keying of an offer to a party. `told` and `said` are the SDP last sent to and received from it.
+    /// The SRTP attributes of an offer to a party. `told` and `said` are the SDP last sent to and received from it.
     fn key_offer(
         &mut self,
         to: MediaSide,
@@ -256,7 +258,7 @@ impl Security {
         Ok(Keyed { streams: offer.medias().enumerate().map(stream).collect(), refused, ..Keyed::default() })
     }
 
-    /// The offer of a stream to a party that uses no handshake.
+    /// The SRTP attributes for offering a stream to a party that does not use DTLS-SRTP.
     fn offer(
         &mut self,
         to: MediaSide,
@@ -285,8 +287,8 @@ impl Security {
         keying(&proto, offered.map(line), stream)
     }
 
-    /// The keying of the answer to a party's offered stream. `answered` is the other party's answer; `told` and `said`
-    /// are the SDP last sent to and received from the offerer.
+    /// The SRTP attributes of the answer to a party's offered stream. `answered` is the other party's answer; `told`
+    /// and `said` are the SDP last sent to and received from the offerer.
     fn answer(
         &mut self,
         from: MediaSide,
@@ -406,7 +408,7 @@ impl Media {
         true
     }
 
-    /// The last progress of a side in `stream`, or in any stream if that is `None`.
+    /// The last reported SRTP state of a side in `stream`, or in any stream if that is `None`.
     pub(super) fn progress(&self, side: MediaSide, stream: Option<usize>) -> Option<Arc<[Progress; 2]>> {
         let is_its = |reached: &&Reached| reached.side == side && stream.is_none_or(|stream| reached.stream == stream);
         self.security.as_ref()?.reached.iter().rfind(is_its).map(|reached| reached.progress.clone())
@@ -428,7 +430,7 @@ impl Media {
         if self.is_secured() { [self.told(side), self.said(side)] } else { [None, None] }
     }
 
-    /// The keying of an offer to a party.
+    /// The SRTP attributes of an offer to a party.
     pub(super) fn key_offer(&mut self, to: MediaSide, offer: &Session) -> Result<Keyed, Error> {
         let ([told, said], is_ours) = (self.in_force(to), self.is_secured());
         if !is_ours {
@@ -445,7 +447,7 @@ impl Media {
         Keyed::passing(self.security.as_deref().filter(|_| self.bypasses()))
     }
 
-    /// The keying of our answer to `from`'s offer, derived from the other side's `answer`.
+    /// The SRTP attributes of our answer to `from`'s offer, derived from the other side's `answer`.
     pub(super) fn key_answer(&mut self, from: MediaSide, offer: &Session, answer: &Session) -> Keyed {
         let ([told, said], is_ours) = (self.in_force(from), self.is_secured());
         if !is_ours {
@@ -551,7 +553,7 @@ impl Handover {
         self.security.as_ref().is_none_or(|security| security.offers_plain(self.side))
     }
 
-    /// The keying of the offer to the new party.
+    /// The SRTP attributes of the offer to the new party.
     pub(super) fn key_offer(&mut self) -> Result<Keyed, Error> {
         let told = self.local.last().and_then(|told| Session::from_bytes(told.clone()).ok());
         match &mut self.security {

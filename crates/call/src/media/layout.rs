@@ -1,7 +1,7 @@
 //! Maps the `m=` lines of a DTLS leg to the streams of the call.
 //!
-//! A DTLS leg is offered only the audio, as its first `m=` line, whatever else the other leg has. Its SDP is brought
-//! into the layout of the call when it arrives, so that everything else can pair streams by index.
+//! A DTLS leg is offered only the audio, as its first `m=` line, whatever other streams the call has. Incoming SDP from
+//! it is reordered to match the call's streams, so that all other code can pair streams by index.
 
 use crate::effect::MediaSide;
 use crate::media::{Media, compact, handshake};
@@ -9,7 +9,8 @@ use bytes::Bytes;
 use sip::sdp::{Error, Session, agreeing, with_audio_at};
 
 impl Media {
-    /// The answer of `from` to this offer, as [`agreeing`] has it. It is kept, so it is copied out of its datagram.
+    /// Parses `from`'s answer to this offer and checks it with [`agreeing`]. The result is long-lived, so the body is
+    /// copied out of its datagram.
     pub(super) fn read_answer(&self, from: MediaSide, offer: &Session, body: &Bytes) -> Result<Session, Error> {
         let answer = Session::from_bytes(compact(body))?;
         let is_elsewhere = |index: &usize| answer.live_audio().is_some_and(|(now, _)| now != *index);
@@ -18,7 +19,7 @@ impl Media {
         agreeing(offer, moved.unwrap_or(answer))
     }
 
-    /// A new offer from a DTLS leg in the layout of the call; `None` if it needs no change.
+    /// Reorders a new offer from a DTLS leg to match the call's streams; `None` if it needs no change.
     pub(super) fn align_offer(&self, from: MediaSide, offer: &Session) -> Option<Session> {
         if !self.is_secured() || handshake::audio(offer).is_none() {
             return None;

@@ -19,7 +19,7 @@ impl Media {
         self.ports.iter().map(|sides| sides.map(|former| Port { peer: former.ip(), held: None })).collect()
     }
 
-    /// Numbers the next description to a side behind any that a former node may have sent it.
+    /// Raises the version of the next SDP to a side above any that a previous owner may have sent.
     pub(crate) fn renumber(&mut self, side: MediaSide, spare: u32) {
         self.local[side.index()].take_over(spare);
     }

@@ -9,8 +9,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 impl Media {
-    /// Steers the relay by what offer and answer agree on. After a takeover it also gets the progress of the former
-    /// one.
+    /// Configures the relay from a negotiated offer and answer. After a takeover, also passes on the previous node's
+    /// SRTP state.
     pub(super) fn steer(
         &mut self,
         out: &mut VecDeque<Effect>,

@@ -17,7 +17,7 @@ pub(crate) enum Treatment {
     Forwarders,
     /// Another address of the sender. Forwarded with its host replaced, and only without privacy (RFC 3323 §4.1).
     People,
-    /// A URI of a resource that the sender provides.
+    /// A URI of a resource hosted by the sender.
     Places,
     /// A ring tone indication.
     Ringing,

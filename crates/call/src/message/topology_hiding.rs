@@ -17,7 +17,8 @@ use sip::{Builder, Flow, Message, Name};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-/// How many trailing digits of a withheld number are searched for. They are the same in every notation.
+/// How many trailing digits of a withheld number to search headers for. These digits are the same in every number
+/// format.
 const TELLING_DIGITS: usize = 8;
 
 /// The rules for forwarding one message's headers.
@@ -35,7 +36,7 @@ pub(crate) struct TopologyHiding<'a> {
     trusted: bool,
     /// Digit strings that must not appear in any header.
     secrets: SmallVec<[String; 2]>,
-    /// The presented number is the one that the caller's network signed.
+    /// The presented caller ID is the one covered by the caller's Identity signature.
     is_signed: bool,
     /// Emergency services may fetch additional data about the caller (RFC 7852), even with privacy.
     is_emergency: bool,

@@ -11,9 +11,9 @@ use std::sync::Arc;
 /// An answered call.
 #[derive(Clone, Debug)]
 pub(crate) struct Connected {
-    /// The row that was opened last, which becomes the final one.
+    /// The most recently opened CDR row, which becomes the call's final row.
     pub(crate) callee: Callee,
-    /// The side of its leg.
+    /// The side of the call that `callee` describes.
     pub(crate) side: MediaSide,
     /// The row of the other leg, if we called that leg too.
     pub(crate) other: Option<Box<Callee>>,
@@ -53,7 +53,7 @@ impl Connected {
         self
     }
 
-    /// The context with the end time of a side's leg: now, unless it ended earlier.
+    /// The context for closing a side's CDR row, with its time set to when that leg ended.
     pub(crate) fn end_of<'a>(&self, side: MediaSide, env: &Env<'a>) -> Env<'a> {
         let left = self.left.filter(|(left, _)| *left == side).map(|(_, at)| at);
         Env { now: left.or(self.over_since.as_deref().copied()).unwrap_or(env.now), ..*env }

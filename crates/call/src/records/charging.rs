@@ -54,14 +54,14 @@ impl Payer {
     }
 }
 
-/// The callee's fields of a CDR row. This is what remains of an answered attempt until the call ends.
+/// The callee's fields of a CDR row. They are all that is kept of an attempt after it is answered.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Callee {
     pub(crate) attempt: u32,
     pub(crate) started: Wall,
     pub(crate) ringing: Option<Wall>,
     pub(crate) answered: Option<Wall>,
-    /// By the monotonic clock.
+    /// The answer time on the monotonic clock.
     pub(crate) answered_mono: Option<Instant>,
     pub(crate) trunk: Arc<str>,
     pub(crate) account: Arc<str>,
@@ -72,7 +72,7 @@ pub(crate) struct Callee {
     pub(crate) prefix: Arc<str>,
     pub(crate) pdd_ms: Option<u64>,
     pub(crate) call_id: Arc<str>,
-    /// `None` if the caller pays.
+    /// The transferor that pays; `None` if the caller pays.
     pub(crate) payer: Option<Box<Payer>>,
     /// The rates, set at the answer. Stored separately, at the end of a checkpoint.
     #[serde(skip)]
@@ -150,7 +150,7 @@ impl Callee {
             .map(Arc::new)
     }
 
-    /// From answer to `now`.
+    /// The time from the answer to `now`.
     pub(crate) fn duration(&self, now: Instant) -> Option<Duration> {
         self.answered_mono.map(|answered| now.since(answered))
     }
@@ -244,7 +244,7 @@ impl Core {
             deal: Some(Arc::new(Deal { payer: Arc::default(), sold: None, exchange: None, ..deal })),
             ..Callee::of(attempt)
         };
-        // A leg without any duration would cost nothing.
+        // Use a non-zero duration, so that the first billing increment is charged.
         let released = Env { now: env.now.after(Duration::from_millis(1)), ..*env };
         // A node that takes the call over must not reuse the row's number.
         self.out.push_back(Effect::Checkpoint(Point::C4));

@@ -9,7 +9,7 @@ use rust_decimal::Decimal;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Seconds reserved at a time, rounded up to whole billing increments.
+/// How many seconds of talk time each credit request covers, rounded up to whole billing increments.
 const STRETCH: u64 = 60;
 /// More credit is requested this long before the reservation runs out, or after half of the remaining time if that is
 /// later. This covers small reservations, and retries after a request got nothing, because a payment may arrive
@@ -120,7 +120,7 @@ impl Meter {
         self.ask_at.is_some_and(|at| at <= now)
     }
 
-    /// Schedules a credit request now, and lets the call continue until it is answered, however long that takes.
+    /// Schedules a credit request now, and lets the call continue until the response arrives.
     pub(crate) const fn look(&mut self, now: Instant) {
         (self.ask_at, self.until) = (Some(now), None);
     }

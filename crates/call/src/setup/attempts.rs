@@ -47,8 +47,8 @@ impl Core {
     /// Defers an attempt whose carrier is known to be unavailable. Nothing was sent, and the others go first.
     pub(crate) fn put_off(&mut self, attempt: &Try) {
         self.note(Note::PutOff { attempt: attempt.number });
-        // The next one has this number: no record speaks of what was not tried. A late answer may have taken a number
-        // since.
+        // Give the number to the next attempt, because a deferred attempt has no CDR row. That is not possible if a
+        // late answer has used a higher number since.
         if self.attempts == attempt.number {
             self.attempts -= 1;
         }

@@ -28,7 +28,7 @@ pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
     core.respond(env, server, code, reply.finish());
 }
 
-/// Says why no media fitted or the SDP could not be read, where that is what a refusal means.
+/// Adds a Warning header if the call is rejected for incompatible media or unparsable SDP.
 fn warn(core: &Core, env: &Env<'_>, reply: &mut Builder, code: u16) {
     let explains = |unfit: &Unfit| code == 488 || matches!(unfit, Unfit::Said(error) if error.status() == code);
     if let (Some(caller), Some(unfit)) = (&core.caller, core.unfit.filter(explains)) {

@@ -63,13 +63,14 @@ pub(crate) fn with_caller(core: &Core, invite: &Message, tag: &str) -> Option<Di
     Some(dialog)
 }
 
-/// Whether a path's ringing need not be forwarded, because another phone of the same SIP user is already ringing.
+/// Whether an early dialog's ringing need not be forwarded, because another phone of the same SIP user is already
+/// ringing.
 pub(crate) fn is_covered(core: &Core, path: usize) -> bool {
     let Some(own) = core.paths.get(path) else { return false };
     !own.is_told && core.paths.iter().any(|other| other.is_told && other.invite != own.invite)
 }
 
-/// Moves an answered path that the caller has not seen into the dialog that rang, unless that dialog carried more than
+/// Sends a fork's answer in the caller's existing early dialog instead of a new one, if that dialog has carried only
 /// ringing.
 pub(crate) fn reveal(core: &mut Core, path: usize) {
     let (Some(invite), Some(tag)) = (core.invite.clone(), core.caller.as_ref().map(|caller| caller.tag.clone())) else {
@@ -86,7 +87,7 @@ pub(crate) fn reveal(core: &mut Core, path: usize) {
 }
 
 impl Path {
-    /// Whether the caller's dialog has carried SDP or requests, so that no other path can take it over.
+    /// Whether the caller's early dialog has carried SDP or requests, so that no other fork can reuse it.
     fn is_bound(&self, invite: &Message) -> bool {
         let (first, dialog) = (invite.cseq().map(|cseq| cseq.number), &self.leg(MediaSide::A).dialog);
         self.is_told && (self.early.is_some() || dialog.remote_seq() != first || dialog.local_seq() > 0)

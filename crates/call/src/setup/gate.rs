@@ -1,5 +1,6 @@
-//! The call's entry to the outbound gate. Every leg is normalised (`trunk::translate`), then screened, authorised and
-//! assigned a payer (`routing`), and finally has credit reserved when its attempt begins (`attempts.rs`).
+//! The checks on every outbound leg (the "outbound gate"). The number is normalised (`trunk::translate`), then
+//! screened, authorised and assigned a paying account (`routing`). Credit is reserved later, when the attempt begins
+//! (`attempts.rs`).
 
 use crate::context::Env;
 use crate::core::caller::Caller;
@@ -10,7 +11,7 @@ use routing::{Origin, Plan, Query, Refusal};
 use sip::param::Params;
 use sip::uri::unescape;
 
-/// Plans the call that `caller` dialled or asked for by REFER.
+/// Routes the call that `caller` dialled or requested by REFER.
 pub(crate) fn plan(env: &Env<'_>, caller: &Caller, seed: u64) -> Result<Plan, Refusal> {
     let shown = caller.identity.asserted.as_deref().or(caller.identity.from.as_deref()).unwrap_or("");
     env.view.plan(&Query { caller: shown, ..query(env, numbers::origin(&caller.source), &caller.called, seed) })
@@ -41,7 +42,7 @@ pub(crate) fn passes_parameters(env: &Env<'_>, caller: &Caller, parameters: &str
     !parameters.iter().any(|(name, value)| name.eq_ignore_ascii_case("rn") && value.is_some_and(is_blocked))
 }
 
-/// A query for the normalised number `called`, without a caller ID.
+/// A routing query for the normalised number `called`, without a caller ID.
 pub(crate) fn query<'a>(env: &'a Env<'_>, origin: Origin<'a>, called: &'a str, seed: u64) -> Query<'a> {
     Query { origin, called, caller: "", at: env.now.wall, seed, explain: false, quality: Some(&*env.settings.quality) }
 }
@@ -54,14 +55,15 @@ pub(crate) fn target(env: &Env<'_>, source: &Source, number: &str) -> Option<Str
     numbers::called(env, source, number).ok().or_else(shown)
 }
 
-/// The normalised target, and the plan that the sender would get by dialling it.
+/// The normalised target, and the routes that the sender would get by dialling it.
 pub(crate) fn plan_target(env: &Env<'_>, sender: &Source, number: &str) -> Result<(String, Plan), Refusal> {
     let called = target(env, sender, number).ok_or(Refusal::UnknownNumber)?;
     let plan = env.view.plan(&query(env, numbers::origin(sender), &called, 0))?;
     Ok((called, plan))
 }
 
-/// Whether a party's calls count against a spending limit, so that no carrier may place them on its behalf.
+/// Whether a party's calls count against a spending limit. Such calls must not be placed by a carrier on the party's
+/// behalf.
 pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
     env.view.account(&party.account()).is_some_and(|account| account.sell_deck.is_some() && account.is_limited())
 }

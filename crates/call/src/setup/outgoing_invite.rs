@@ -54,7 +54,7 @@ struct Branch {
     progress_until: Instant,
     /// The hop has sent a response.
     heard: bool,
-    /// An earlier 480, which may really have been a rejection of the offered keys.
+    /// An earlier 480, which may really have been a rejection of the offered SRTP keys.
     absent: Option<Box<Message>>,
 }
 
@@ -70,11 +70,11 @@ struct Refusal {
 /// holds it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
-    /// Keep waiting.
+    /// Keep waiting for a response.
     Wait,
     /// A provisional response beyond 100.
     Rings,
-    /// A 2xx.
+    /// The callee answered with a 2xx.
     Answered,
     /// Resend the INVITE of the updated [`OutgoingInvite::attempt`] with [`OutgoingInvite::again`].
     Again,
@@ -345,7 +345,7 @@ impl OutgoingInvite {
                 if is_over { Step::Failed(failure, "redirect target not allowed") } else { step }
             }
             Followed::InCircles => {
-                // Exchange routing error: such a carrier cannot complete the call, and another may.
+                // Exchange routing error: this carrier cannot complete the call, but another may.
                 let failure = Failure::Response { code: message.code().unwrap_or(302), q850: Some(25) };
                 self.on_refusal(core, env, Refusal { failure, message: Some(Box::new(message.clone())) })
             }
@@ -486,7 +486,7 @@ impl Refusal {
         match self.failure.code() {
             600.. => 0,
             486 => 1,
-            // The same phone, reached by another route.
+            // The same phone was reached by another route.
             482 => 5,
             408 | 500..=599 => 4,
             480 => 3,

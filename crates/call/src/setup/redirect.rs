@@ -1,14 +1,14 @@
-//! Redirections (RFC 3261 §8.1.3.4): what a 3xx makes of the plan, where the trunk's policy is to follow it.
+//! Redirections (RFC 3261 §8.1.3.4): turns a 3xx into new attempts, if the trunk's policy is to follow it.
 //!
-//! A carrier's 3xx names a number: the new attempt calls the number of the Contact through the same trunk, whatever
-//! host the Contact names, and the payer still pays for the number that it asked for. The Contact of a customer (a user
-//! or a PBX) is planned as that customer's own call. Both pass the outbound gate. Contacts without a number are not
-//! followed.
+//! A carrier may redirect only to a number. The new attempt calls the Contact's number through the same trunk, ignoring
+//! the Contact's host, and the paying account is still charged for the original number. A redirect by a customer (a SIP
+//! user or PBX) is routed as that customer's own call. Both are screened and authorised like any outbound leg. Contacts
+//! without a number are not followed.
 //!
-//! No place is called twice for the same (RFC 3261 §8.1.3.4). A number with its routing number (RFC 4694) is not the
-//! same as without: servers for ported numbers answer so, and the carrier sends the call on by it. Nor is a number with
-//! a signature: services for STIR answer with one (RFC 8224), in a header of their 3xx or of its Contact (RFC 3261
-//! §19.1.1). Every later attempt to call that number carries it, through whatever trunk.
+//! No target is tried twice (RFC 3261 §8.1.3.4). The same number counts as a new target if the 3xx adds a routing
+//! number (RFC 4694), as number portability servers do, or an Identity signature (RFC 8224), as STIR signing services
+//! do. The signature may be a header of the 3xx or embedded in its Contact (RFC 3261 §19.1.1). Every later attempt to
+//! that number carries it, on any trunk.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -27,9 +27,10 @@ use trunk::Failure;
 /// The most Contacts followed per response.
 const MOST: usize = 4;
 
-/// The outcome of a customer's redirect to a number that it may not call: call rejected.
+/// The failure for a customer's redirect to a number that it may not call: call rejected.
 const FORBIDDEN: Failure = Failure::Response { code: 403, q850: Some(21) };
-/// The outcome of a carrier's: no route to destination, so that the next carrier is tried with the original number.
+/// The failure for a carrier's forbidden redirect: no route to destination, so that the next carrier is tried with the
+/// original number.
 const UNAVAILABLE: Failure = Failure::Response { code: 503, q850: Some(3) };
 
 /// The outcome of a 3xx.
@@ -37,15 +38,16 @@ const UNAVAILABLE: Failure = Failure::Response { code: 503, q850: Some(3) };
 pub(crate) enum Followed {
     /// New attempts were inserted before the remaining ones.
     Yes,
-    /// The response is for the caller.
+    /// The 3xx is forwarded to the caller.
     No,
-    /// The outbound gate refused its targets; the attempt fails with this.
+    /// None of the targets is allowed, so the attempt fails with this status.
     Refused(Failure),
     /// The redirection is a loop.
     InCircles,
 }
 
-/// Follows a 3xx or leaves it to the caller. In that case a customer's targets are screened as for a passed REFER.
+/// Follows a 3xx, or leaves it to be forwarded to the caller. A customer's targets are screened even then, as for a
+/// forwarded REFER.
 pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
     let is_passed = trunk_of(&attempt.plan.target).is_some_and(|trunk| trunk.redirect != Redirect::Follow);
     let is_customer = is_customer(env, &attempt.plan, attempt.urge.is_emergency);
@@ -123,7 +125,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
     Followed::Yes
 }
 
-/// The Contacts by their `q`, the best first (RFC 3261 §8.1.3.4).
+/// The Contacts in descending order of `q` (RFC 3261 §8.1.3.4).
 fn preferred(message: &Message) -> impl Iterator<Item = NameAddr<'_>> {
     let mut contacts: Vec<_> = message.values(Name::Contact).filter_map(NameAddr::parse).collect();
     let q = |contact: &NameAddr<'_>| contact.params.get("q").and_then(|q| q.parse().ok()).unwrap_or(1.0_f32);
@@ -159,11 +161,12 @@ fn is_same(former: &Attempt, next: &Attempt) -> bool {
     former.called == next.called && name(&former.target) == name(&next.target)
 }
 
-/// Whether the callee of an attempt is a customer, which places calls by a plan of its own, and not a carrier.
+/// Whether an attempt's callee is a customer with its own routing plan, rather than a carrier.
 fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
     let Target::Trunk(trunk) = &attempt.target else { return true };
     let has_plan = trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some());
-    // A route may lead to a customer's PBX too; its decks tell it from a carrier that also sends us calls.
+    // A route may also lead to a customer's PBX. Unlike a carrier that also sends us calls, it has a sell deck and no
+    // buy deck.
     let only_buys = || {
         let account = trunk.account.as_ref().and_then(|account| env.view.account(account));
         account.is_some_and(|account| account.sell_deck.is_some())

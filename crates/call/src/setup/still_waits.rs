@@ -23,7 +23,7 @@ const EVERY: Duration = Duration::from_secs(35);
 /// then.
 const UNACKNOWLEDGED: Duration = Duration::from_secs(8);
 
-/// How long it is given before it gets a re-INVITE instead: the answer was sent twice by then.
+/// How long to wait for the caller's ACK before sending a re-INVITE instead. The 2xx has been sent twice by then.
 const ACK_GRACE: Duration = Duration::from_secs(1);
 
 /// Probes the caller while the callee rings.
@@ -91,10 +91,10 @@ impl Vigil {
     }
 }
 
-/// Whether a caller that does not acknowledge its answer knows the call at all. The last word of a node that is gone
-/// may have been that the callee is busy: then the caller is through with the call, and who answers another node would
-/// listen to nobody for half a minute. Or it was an answer, and the caller still sends there. A re-INVITE settles both;
-/// where the ACK has to bring the SDP answer none can be sent, and the caller is only asked.
+/// Handles a caller that does not acknowledge the 2xx after a takeover. The failed node may have sent it a final
+/// response after its last checkpoint. If that was a failure, the caller has ended the call and the callee would hear
+/// silence for 32 s. If it was a 2xx, the caller still sends to the failed node. A re-INVITE resolves both cases. With
+/// a late offer no re-INVITE is possible, so the caller is only probed with OPTIONS.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Doubt {
     at: Option<Instant>,
@@ -113,7 +113,7 @@ impl Doubt {
         self.at
     }
 
-    /// Asks, if it is time; returns whether the re-INVITE is due instead.
+    /// Sends the probe when due, or returns `true` if a re-INVITE is due instead.
     pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
         let is_due = self.at.take_if(|at| env.now.mono >= *at).is_some();
         if is_due && self.is_late_offer {

@@ -102,7 +102,7 @@ fn notation_of(env: &Env<'_>, attempt: &Try) -> Notation {
     env.view.notation(attempt.plan.target.as_origin())
 }
 
-/// The number in From.
+/// The caller ID to write in From.
 fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
     caller.identity.shown_to(&caller.source.account(), &attempt.plan)
 }
@@ -160,9 +160,9 @@ pub(crate) const fn failure_of(error: &sip::sdp::Error) -> Failure {
 
 /// The contents of an INVITE other than its parties.
 pub(crate) struct Content<'a> {
-    /// The leg that it opens.
+    /// The side of the leg that the INVITE creates.
     pub(crate) side: MediaSide,
-    /// Max-Forwards.
+    /// The Max-Forwards value.
     pub(crate) forwards: u8,
     pub(crate) content_type: &'a str,
     pub(crate) body: &'a [u8],

@@ -52,8 +52,8 @@ impl Answering {
         };
         core.route = None;
         let call = open(core, env, &attempt);
-        // Send the ACK only after the checkpoint: a callee without an ACK hangs up by itself, but one with it waits for
-        // a BYE.
+        // Send the ACK only after the checkpoint. If this node fails, a callee without an ACK hangs up by itself,
+        // whereas an acknowledged one waits for a BYE.
         if late.is_none() {
             ack::acknowledge(core, env, attempt.client, 0, "", b"");
         }
@@ -83,8 +83,8 @@ impl Answering {
             Event::Acknowledged { side: MediaSide::A, late, message } => {
                 core.must_move_caller =
                     self.doubt.is_some() && late.is_none() && !ack::is_for_this_node(core, env, &message);
-                // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds in this turn,
-                // or an earlier attempt's channel was released meanwhile.
+                // A full checkpoint is needed if more changed than the ACK: a deferred request proceeds now, or an
+                // earlier attempt's channel was released meanwhile.
                 let has_changed = core.held.is_some() || core.resources.seized_targets().len() != self.channels;
                 let mut point = if has_changed { Point::C4 } else { Point::C3 };
                 if let Some(client) = late {

@@ -38,7 +38,7 @@ impl Connected {
         session_timers::poll_timeout(core).into_iter().chain(owed).chain([self.until]).min()
     }
 
-    /// Whether the call was restored from a checkpoint without the transfer for which a party had already hung up.
+    /// Whether a party had hung up for a transfer that was lost when the call was restored from its checkpoint.
     pub(crate) fn is_lost(&self, core: &Core) -> bool {
         self.left.is_none() && core.paths.first().is_some_and(|path| path.legs.iter().any(|leg| leg.gone))
     }
@@ -218,7 +218,8 @@ impl Connected {
         }
     }
 
-    /// Follows up on a forwarded request. If it `replaces` the party on a side, it may have succeeded or failed by now.
+    /// Updates the state after a forwarded request. `replaces` is the side whose party the request replaces, which may
+    /// have succeeded or failed by now.
     fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, replaces: Option<MediaSide>) -> State {
         let replaced = core.replaced.take();
         let is_replaced = replaced.is_some();

@@ -136,7 +136,7 @@ impl Transferring {
         if let State::Connected(call) = state {
             return State::Transferring(Box::new(Self { call, transfer, stage }));
         }
-        // The new leg's CDR row precedes the final one, while messages stay in CSeq order.
+        // Write the new leg's CDR row before the final one, without reordering the SIP messages.
         let end = core.out.split_off(before);
         close(core, env, &transfer, &stage);
         core.out.extend(end);

@@ -216,7 +216,7 @@ impl Trying {
             match refer::early_refusal(core, side) {
                 Some(code) => core.refuse(env, server, code),
                 None if passing::pass(core, env, server, side, path, message) => {}
-                // It would have to be followed, which needs an answered call.
+                // We would have to perform the transfer ourselves, which requires an answered call.
                 None => core.refuse(env, server, 491),
             }
             return State::Trying(self);

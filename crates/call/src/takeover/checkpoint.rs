@@ -75,7 +75,7 @@ impl Flavor for Writer<'_> {
 
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
-        /// Up to this length, pushing bytes is cheaper than calling the system's copy routine.
+        /// Up to this length, pushing bytes one by one is cheaper than `memcpy`.
         const FEW: usize = 4;
         if bytes.len() <= FEW {
             bytes.iter().for_each(|byte| self.0.push(*byte));
@@ -90,8 +90,8 @@ impl Flavor for Writer<'_> {
     }
 }
 
-/// The checkpoint of a call, which may be `moving` to this node. `None` before there is anything worth replicating, and
-/// once the call is clearing.
+/// Creates the checkpoint of a call, including one that is still `moving` to this node. `None` if the call has no state
+/// to replicate yet, or is clearing.
 pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Option<Checkpoint> {
     snapshot(core, state, moving, now).map(Checkpoint)
 }
@@ -196,7 +196,7 @@ fn invites(core: &Core) -> Vec<Out> {
     out.collect()
 }
 
-/// Like [`answer_out`], during a takeover: the previous owner's 2xx, already resent from here or still to be resent.
+/// Like [`answer_out`], during a takeover: the previous owner's 2xx, whether or not this node has resent it yet.
 fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
     let repeated = answer_out(core).and_then(|answer| {
         let (invite, late) = moving.owed()?;

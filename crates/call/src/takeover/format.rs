@@ -46,7 +46,7 @@ pub(crate) struct Snapshot {
     /// Identity signatures of the route.
     #[serde(skip_deserializing)]
     pub(crate) signatures: Vec<Signature>,
-    /// The call can continue without the re-INVITE of [`Established::reinvite`].
+    /// The pending re-INVITE ([`Established::reinvite`]) is optional: the call can continue without it.
     #[serde(skip_deserializing)]
     pub(crate) is_reinvite_news: bool,
     /// Prices of an answered call, one entry per open CDR. Empty in a checkpoint of an older release.
@@ -128,7 +128,7 @@ pub(crate) struct Established {
     pub(crate) media: Media,
     pub(crate) anchored: bool,
     pub(crate) callee: Callee,
-    /// The side of `callee`'s leg. `other` is the other leg's row.
+    /// The side of the call that `callee` describes. `other` is the other leg's CDR row.
     pub(crate) side: MediaSide,
     pub(crate) other: Option<Box<Callee>>,
     /// The time since the answer of each of the two rows, and since the first answer.
@@ -170,7 +170,7 @@ pub(crate) struct LegPart {
     pub(crate) updates: bool,
     pub(crate) attempt: u32,
     pub(crate) gone: bool,
-    /// Interval in seconds, whether we refresh, and how long it has run.
+    /// The session timer: its interval in seconds, whether we refresh, and the time since the last refresh.
     pub(crate) timer: Option<(u32, bool, Duration)>,
 }
 
@@ -198,7 +198,7 @@ pub(crate) struct Setup {
     pub(crate) bound: bool,
     /// The corresponding early dialogs with the callee.
     pub(crate) early: Vec<LegPart>,
-    /// Stored separately, at the end of the checkpoint.
+    /// Identity headers from signing services. Stored separately, at the end of the checkpoint.
     #[serde(skip)]
     pub(crate) signatures: Vec<Signature>,
 }
@@ -266,7 +266,7 @@ pub(crate) struct AttemptPart {
     pub(crate) prefix: Prefix,
     pub(crate) ring_seconds: Option<u32>,
     pub(crate) forwarded_by: Option<E164>,
-    /// Stored in the extension block.
+    /// The paying account and billed number. Stored in the extension block.
     #[serde(skip)]
     pub(crate) bill_to: Option<Arc<BillTo>>,
 }

@@ -44,8 +44,8 @@ pub(crate) struct Moving {
     legs: [TakeoverReinvite; 2],
     /// The previous owner's 200, which the caller may not have received.
     answer: Option<Box<AnswerPart>>,
-    /// If the 200 to the caller was unacknowledged: the CSeq of the INVITE to the callee, and whether its ACK must wait
-    /// for the caller's SDP answer.
+    /// Set if the 200 to the caller was unacknowledged: the CSeq of the INVITE to the callee, and whether its ACK must
+    /// wait for the caller's SDP answer.
     owed: Option<(u32, bool)>,
 }
 
@@ -102,14 +102,13 @@ impl Moving {
         Some(Box::new(moving))
     }
 
-    /// Moves only the caller of a call that this node has placed again and answered. The former node may have answered
-    /// it too, after its last checkpoint; the caller then takes this node's 2xx for a retransmission and does not read
-    /// it.
+    /// Re-invites only the caller, for a call that this node redialled and answered. The previous owner may also have
+    /// answered it after its last checkpoint, in which case the caller ignores this node's 2xx as a retransmission.
     pub(crate) fn of_caller(core: &mut Core, env: &Env<'_>) -> Box<Self> {
         core.media.renumber(MediaSide::A, core.spare_of_all());
         core.events.push_back(Event::Alarm);
         let legs = [TakeoverReinvite::new(MediaSide::A, env.now.mono), TakeoverReinvite::done(MediaSide::B)];
-        // If the caller does not follow, the call ends at its answer: nobody has heard anything.
+        // If the caller does not move, the call ends at its answer time, because no audio has flowed.
         let heard = Now { mono: Instant::ORIGIN, wall: Wall(0) };
         Box::new(Self { ports_until: None, heard, legs, answer: None, owed: None })
     }

@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The longest Retry-After that is honoured.
 const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 
-/// A party that has not responded for so long has had no audio since the takeover.
+/// The time without a response after which a party is assumed to have had no audio since the takeover.
 const MISSING: Duration = Duration::from_secs(5);
 
 /// The takeover state of one leg.
@@ -95,7 +95,7 @@ impl TakeoverReinvite {
         }
     }
 
-    /// Of a leg that is on this node already.
+    /// The state for a leg that already uses this node.
     pub(crate) fn done(side: MediaSide) -> Self {
         Self { stage: Stage::Done, ..Self::new(side, Instant::ORIGIN) }
     }
@@ -231,8 +231,8 @@ impl TakeoverReinvite {
         }
     }
 
-    /// A party that knows only one address of ours may reject requests from any other. Returns whether the leg had a
-    /// flow through the call's previous node left to try.
+    /// Falls back to the flow through the call's previous node, and returns whether there was one. A party that knows
+    /// only that address may reject requests from any other.
     fn turn_to_previous_node(&self, core: &mut Core) -> bool {
         let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
         let Some(previous) = leg.previous.take() else { return false };

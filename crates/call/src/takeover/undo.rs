@@ -72,7 +72,7 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) 
     client.purpose = Purpose::Abandoned;
     client.attempt = out.attempt;
     client.cancelling = Cancelling::Wanted;
-    // It may have had credentials.
+    // The original INVITE may have carried credentials.
     client.outline = client.outline.proving(true);
     let request = client.request.as_ref().and_then(sip::Sent::message);
     if let Some(heard) = request.filter(|_| place == Restored::Elsewhere).and_then(|request| {

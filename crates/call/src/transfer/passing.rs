@@ -1,7 +1,7 @@
-//! The outbound gate for a REFER under the policy `pass`.
+//! Screens a REFER that is forwarded under the policy `pass`.
 //!
-//! A phone or PBX that receives the REFER places the new call through this switch, where it is gated like any other. A
-//! carrier places it in its own network, without a CDR of ours, so the sender must be allowed to dial the target
+//! A phone or PBX that receives the REFER places the new call through this switch, where it is screened like any other.
+//! A carrier places it in its own network, without a CDR of ours, so the sender must be allowed to dial the target
 //! itself.
 
 use crate::context::Env;
@@ -15,15 +15,16 @@ use routing::Refusal;
 use sip::Message;
 use std::sync::Arc;
 
-/// What becomes of the REFER.
+/// How to handle the REFER.
 enum Verdict {
-    /// It is passed on, with this Refer-To if one is given.
+    /// Forward it, with this Refer-To if one is given.
     Pass(Option<String>),
     /// The switch has to place the call itself.
     Follow,
 }
 
-/// Passes the REFER to the other leg or refuses it. Returns `false`, with nothing done, if it has to be followed.
+/// Forwards the REFER to the other leg or rejects it. Returns `false`, with nothing done, if the switch must perform
+/// the transfer itself.
 #[must_use]
 pub(crate) fn pass(
     core: &mut Core,
@@ -42,7 +43,8 @@ pub(crate) fn pass(
 }
 
 fn judge(core: &Core, env: &Env<'_>, side: MediaSide, path: usize, message: &Message) -> Result<Verdict, Refused> {
-    // Without a party the REFER comes from a joined call, which has gated it. One with Replaces is never passed on.
+    // A REFER without a party comes from another call of ours, which has already screened it. One with Replaces is
+    // never forwarded.
     let Some(sender) = core.party(side).filter(|_| !replaces::names_dialog(message)) else {
         return Ok(Verdict::Pass(None));
     };
@@ -55,7 +57,7 @@ fn judge(core: &Core, env: &Env<'_>, side: MediaSide, path: usize, message: &Mes
         return forbidden.map_or(Ok(Verdict::Pass(None)), |refusal| Err(refused(refusal)));
     }
     let (called, plan) = plan_target(env, &sender, &refer::read(message)?.number).map_err(refused)?;
-    // To a carrier an extension or a user name would mean something else.
+    // A carrier would misinterpret an extension or a user name.
     let is_internal = !called.starts_with('+') && plan.attempts.iter().any(|attempt| attempt.plan.is_none());
     if is_metered(env, &sender) || is_internal {
         return Ok(Verdict::Follow);

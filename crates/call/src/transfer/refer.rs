@@ -1,8 +1,8 @@
-//! REFER within a call (RFC 3515): whose policy counts, what it asks for, and what is wrong with it.
+//! In-dialog REFER (RFC 3515): parsing, validation and the choice of policy.
 //!
-//! `pass` hands the request to the other leg, which transfers itself (`passing.rs`); `refuse` is 603; `follow` is a
-//! transfer that the switch carries out by itself (`state/transferring.rs`). One that names another call of ours
-//! (`attended.rs`) is never passed: nobody else knows that call.
+//! `pass` forwards the request to the other leg, whose party performs the transfer (`passing.rs`). `refuse` responds
+//! with 603. `follow` makes the switch perform the transfer (`state/transferring.rs`). A REFER that names another call
+//! of ours (`attended.rs`) is never forwarded, because only this switch knows that dialog.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -32,9 +32,9 @@ pub(crate) struct Asked {
 /// Why a REFER is rejected.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Refused {
-    /// With this code.
+    /// Rejected with this status code.
     Code(u16),
-    /// With 420, for these options.
+    /// Rejected with 420, because these option tags are unsupported.
     Unsupported(String),
 }
 

@@ -107,7 +107,8 @@ pub(crate) fn on_response(
         ack::acknowledge(core, env, client, 0, "", b"");
         session_timers::refreshed(core, env, side, message);
         let body = message.sdp();
-        // The new party has this party's old address. That only matters if the media bypasses the relay.
+        // The new party's address is the one that this party had before. That only matters if the media bypasses the
+        // relay.
         let moved = core.media.bypasses() && body.as_ref().is_some_and(|body| core.media.moves(side, body));
         let answered = match body {
             Some(body) => core.media.answer(&mut core.out, side, &body, true, true).map(Some),

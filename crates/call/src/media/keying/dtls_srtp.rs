@@ -7,12 +7,13 @@ use sip::sdp::{Media as Stream, Session};
 use std::net::SocketAddr;
 
 impl Security {
-    /// Whether a handshake has given keys to a side. They stay valid if its audio moves to another stream of the call.
+    /// Whether a DTLS handshake has produced keys for a side. They stay valid if its audio moves to another stream of
+    /// the call.
     fn has_keys(&self, side: MediaSide) -> bool {
         self.shaken.iter().any(|shaken| shaken.side == side)
     }
 
-    /// How an offer is keyed for a party that wants a handshake, or has made one; `None` for any other party.
+    /// The SRTP attributes of an offer to a party that uses DTLS-SRTP; `None` for any other party.
     pub(super) fn offer_handshake(
         &mut self,
         to: MediaSide,
@@ -41,7 +42,7 @@ impl Security {
             streams[index] = Some(handshake::offer(&mut self.maker, ours.as_ref(), has_keys, proto, at)?);
         }
         let peer = DtlsPeer {
-            // An offer that nobody has answered binds nothing: it may have gone to another phone.
+            // Ignore our previous offer if it was never answered, because it may have gone to another phone.
             layout: said.and(told).cloned(),
             said: said.cloned(),
             is_webrtc: theirs.map_or(way.is_web, |theirs| handshake::is_webrtc(&theirs)),
@@ -50,7 +51,7 @@ impl Security {
         Some(Keyed { session, streams, refused, hides: false, dtls: Some(peer) })
     }
 
-    /// How the answer is keyed to a party that offers a handshake; `None` if another of its streams was accepted.
+    /// The SRTP attributes of the answer to a DTLS-SRTP offer; `None` if another of the party's streams was accepted.
     pub(super) fn answer_handshake(
         &mut self,
         from: MediaSide,
