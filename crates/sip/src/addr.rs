@@ -5,7 +5,7 @@ use crate::param::{Params, find_outside_quotes, trim, trim_start};
 use crate::uri::Uri;
 use memchr::memchr;
 
-/// One address over borrowed text.
+/// A parsed address that borrows the header's text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct NameAddr<'a> {
     /// The display name as written, quotes kept; empty if there is none.

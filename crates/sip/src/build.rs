@@ -246,8 +246,8 @@ impl Builder {
         }
     }
 
-    /// Ends the line that begins at `from`. Control characters become spaces: one peer's text must not end a line at
-    /// another peer, cut a C string short or steer a terminal.
+    /// Ends the line that begins at `from`. Control characters become spaces, so that one peer's text cannot inject a
+    /// line break, a NUL or a terminal escape sequence at another.
     fn end_line(&mut self, from: usize) {
         let line = &mut self.out[from..];
         if may_have_control(line) {
@@ -459,7 +459,7 @@ mod tests {
             }
             let bytes = builder.finish_with("x/y", &vec![b'z'; body]);
             let length = bytes.len();
-            // What only one holds gives its vector back.
+            // Uniquely owned `Bytes` convert back to their vector without copying.
             let vector = Vec::from(bytes);
             assert!(vector.capacity() <= length + length / 4, "{} for {length}", vector.capacity());
         }

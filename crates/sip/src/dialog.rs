@@ -87,9 +87,10 @@ struct Asked<'a> {
 }
 
 impl Dialog {
-    /// As the UAS of `request`, which we answer with `local_tag` in To (RFC 3261 §12.1.1).
+    /// Creates the dialog as the UAS of `request`, which we answer with `local_tag` in To (RFC 3261 §12.1.1).
     ///
-    /// Early until [`Self::confirm_as_uas`]. `None` if the request lacks what a dialog needs, such as a Contact.
+    /// The dialog is early until [`Self::confirm_as_uas`]. `None` if the request lacks a required header, such as
+    /// Contact.
     #[must_use]
     pub fn uas(request: &Message, local_tag: &str) -> Option<Self> {
         let (from, target) = (request.get(Name::From)?, request.contact()?.uri);
@@ -113,7 +114,7 @@ impl Dialog {
         })
     }
 
-    /// As the UAC of `request`, which `response` (101–299 with a To tag) answers (RFC 3261 §12.1.2).
+    /// Creates the dialog as the UAC of `request`, from its `response` (101–299 with a To tag; RFC 3261 §12.1.2).
     ///
     /// `None` if the response forms no dialog. A missing To tag counts as an empty one (RFC 2543 peers) in a 2xx only.
     #[must_use]
@@ -163,7 +164,7 @@ impl Dialog {
         })
     }
 
-    /// We sent a 2xx.
+    /// Confirms the dialog after we have sent a 2xx.
     pub fn confirm_as_uas(&mut self) {
         self.early = false;
     }
@@ -196,7 +197,7 @@ impl Dialog {
     /// ACK and CANCEL carry their INVITE's number and are not checked.
     ///
     /// # Errors
-    /// 500 if the number is lower than the previous one.
+    /// Returns 500 if the number is lower than the previous one.
     pub fn accept(&mut self, cseq: CSeq) -> Result<(), Reject> {
         if matches!(cseq.method, Method::Ack | Method::Cancel) {
             return Ok(());
@@ -363,7 +364,7 @@ impl Dialog {
         self.route_set.iter().map(|route| &**route)
     }
 
-    /// Whether it was made over `sips:`.
+    /// Whether the dialog was established with a `sips:` URI.
     #[must_use]
     pub const fn is_secure(&self) -> bool {
         self.secure

@@ -87,15 +87,15 @@ pub struct Flow {
     pub local: SocketAddr,
     /// The peer's address.
     pub remote: SocketAddr,
-    /// For streams: which connection, unique in this process; 0 where there is none yet.
+    /// For stream transports, the connection ID, unique in this process; 0 if there is no connection yet.
     pub connection: u64,
     /// The cluster node that owns the socket; 0 means the local node.
     pub edge: u64,
 }
 
 impl Flow {
-    /// As [`Self::connection`]: the newest connection that the peer's host has opened to the edge node, if there is
-    /// one.
+    /// A value for [`Self::connection`] that selects the newest connection that the peer's host has opened to the edge
+    /// node, if there is one.
     pub const ANY_CONNECTION: u64 = u64::MAX;
 
     /// A flow from a local listener, without a connection.

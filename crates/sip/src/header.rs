@@ -6,7 +6,7 @@ use crate::param::{Params, decimal};
 /// `CSeq: number method`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct CSeq {
-    /// Below 2^31 (RFC 3261 §8.1.1.5).
+    /// The sequence number, below 2^31 (RFC 3261 §8.1.1.5).
     pub number: u32,
     /// The method.
     pub method: Method,
@@ -21,7 +21,7 @@ pub struct RAck {
     pub cseq: CSeq,
 }
 
-/// Who refreshes a session (RFC 4028 §4), from the view of a transaction.
+/// Which side of the transaction refreshes the session (RFC 4028 §4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Refresher {
     /// The side that sent the request.

@@ -44,9 +44,9 @@ pub enum Answer {
 /// A NAPTR record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Naptr {
-    /// Lower first.
+    /// The order; lower is used first.
     pub order: u16,
-    /// Lower first among equal orders.
+    /// The preference among records of equal order; lower is used first.
     pub preference: u16,
     /// `s` for a record that leads to SRV; others are not for SIP.
     pub flags: String,
@@ -59,7 +59,7 @@ pub struct Naptr {
 /// An SRV record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Srv {
-    /// Lower first.
+    /// The priority; lower is used first.
     pub priority: u16,
     /// The share among equal priorities.
     pub weight: u16,

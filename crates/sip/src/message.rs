@@ -262,7 +262,7 @@ impl Message {
             .and_then(|field| self.text.get(field.value))
     }
 
-    /// Whether a list of option tags (Supported, Require, Allow…) holds `token`, in any case.
+    /// Whether a list of option tags (Supported, Require, Allow…) contains `token`, ignoring case.
     #[must_use]
     pub fn lists(&self, name: Name, token: &str) -> bool {
         self.values(name).any(|value| value.eq_ignore_ascii_case(token))

@@ -46,8 +46,8 @@ impl Outline {
     }
 }
 
-/// Whether a message has a description with keys (RFC 4568 §9.1), also wrapped as in RFC 5939. All of it is searched: a
-/// body may end with an empty line, as a message without one does.
+/// Whether a message contains SDP with SRTP keys (RFC 4568 §9.1), including keys wrapped as in RFC 5939. The whole
+/// message is searched, because a trailing empty line does not prove that there is no body.
 fn has_key(message: &[u8]) -> bool {
     static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"crypto"));
     KEY.find(message).is_some()

@@ -26,7 +26,7 @@ impl<'a> Params<'a> {
         })
     }
 
-    /// The value of `name` in any case; `Some("")` for a parameter without a value.
+    /// The value of `name`, ignoring case; `Some("")` for a parameter without a value.
     #[must_use]
     pub fn get(self, name: &str) -> Option<&'a str> {
         // Use the slow path for quotes, which can hide separators, and for rare non-ASCII text, which can contain
@@ -44,14 +44,14 @@ impl<'a> Params<'a> {
         }
     }
 
-    /// Whether `name` is there at all.
+    /// Whether the parameter `name` is present.
     #[must_use]
     pub fn has(self, name: &str) -> bool {
         self.get(name).is_some()
     }
 }
 
-/// The value of the parameter that `piece` begins with, if that is `name`; nothing in `piece` is quoted.
+/// The value of the parameter at the start of `piece`, if its name is `name`. `piece` must not contain quotes.
 fn value_of<'a>(piece: &'a str, name: &str) -> Option<&'a str> {
     let (head, tail) = piece.split_at_checked(name.len())?;
     if !head.eq_ignore_ascii_case(name) {

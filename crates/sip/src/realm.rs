@@ -7,7 +7,7 @@ use std::net::IpAddr;
 pub enum Realm {
     /// Globally routable.
     Internet,
-    /// Within one company or one carrier (RFC 1918, RFC 4193, RFC 6598).
+    /// Private or carrier-grade NAT address space (RFC 1918, RFC 4193, RFC 6598).
     Private,
     /// Link-local (RFC 3927), loopback or unspecified.
     Here,

@@ -55,7 +55,7 @@ impl Sent {
     pub fn condensed(&self) -> Self {
         let parts = [self.uri, self.from, self.call_id].map(|place| self.bytes.get(place.range()).unwrap_or_default());
         let bytes = Bytes::from(parts.concat());
-        // None of them is longer than the message was.
+        // No value is longer than the original message.
         let ends = parts.map(|part| u16::try_from(part.len()).unwrap_or(u16::MAX));
         let (from, call_id) = (ends[0], ends[0] + ends[1]);
         let in_from = |at: u16| from + at.saturating_sub(self.from.0);

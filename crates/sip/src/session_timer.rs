@@ -101,7 +101,7 @@ impl Policy {
     pub fn answered(&self, now: Instant, response: &Message) -> Option<SessionTimer> {
         let agreed = response.session_expires()?;
         let sane = (LEAST_SECONDS..=MOST_SECONDS).contains(&agreed.seconds);
-        // Without a refresher the UAC, which is us, does it.
+        // Without a refresher parameter the UAC refreshes, which is us.
         sane.then(|| SessionTimer::new(now, agreed.seconds, agreed.refresher != Some(Refresher::Uas)))
     }
 }

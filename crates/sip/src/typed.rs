@@ -104,7 +104,7 @@ mod tests {
         for code in (100_u16..700).filter(|code| !matches!(rsip::StatusCode::from(*code), rsip::StatusCode::Other(..)))
         {
             let plain = ["Progress", "Success", "Redirection", "Request Failure", "Server Failure", "Global Failure"];
-            // 201 is a mistake of rsip, which means 202; 409 and 411 are of RFC 2543 and HTTP.
+            // rsip has 201 by mistake for 202; 409 and 411 come from RFC 2543 and HTTP.
             assert!(matches!(code, 201 | 409 | 411) || !plain.contains(&crate::status::reason(code)), "{code}");
         }
     }

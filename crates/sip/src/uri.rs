@@ -16,7 +16,7 @@ pub enum Scheme {
     Other,
 }
 
-/// A URI over borrowed text.
+/// A parsed URI that borrows its text.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Uri<'a> {
     /// The scheme.
@@ -211,7 +211,8 @@ pub fn host_ip(host: &str) -> Option<IpAddr> {
     }
 }
 
-/// The grammar of RFC 3261 wrongly wrote a third colon before an embedded IPv4 address, which RFC 5118 §4.10 tolerates.
+/// Accepts a third colon before an embedded IPv4 address. RFC 3261's grammar has it by mistake, and RFC 5118 §4.10
+/// tolerates it.
 fn three_colons(inner: &str) -> Option<Ipv6Addr> {
     let (front, v4) = inner.split_once(":::")?;
     v4.parse::<std::net::Ipv4Addr>().ok()?;

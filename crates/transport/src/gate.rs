@@ -122,7 +122,7 @@ mod tests {
         assert!(sizes.iter().all(|size| *size <= SOURCES / PARTS + 1), "{sizes:?}");
         assert!(sizes.iter().all(|size| *size > SOURCES / PARTS / 2), "sources spread over all parts: {sizes:?}");
         assert!(gate.admit(now, IpAddr::from([192, 0, 2, 7]), true), "a trunk does not share with strangers");
-        // All are idle later, and each new source finds room.
+        // Later all sources are idle, so each new one gets a bucket.
         gate.admit(now + Duration::from_secs(20), IpAddr::from([192, 0, 2, 1]), false);
         let sizes = gate.parts.each_ref().map(|part| part.lock().buckets.len());
         assert!(sizes.contains(&1), "{sizes:?}");

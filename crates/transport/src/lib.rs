@@ -243,8 +243,7 @@ impl Transports {
             Ok(()) => return Sent::Handed,
             Err(refused) => refused,
         };
-        // The connection that the message came over is gone: a response may open one to the same address (RFC 3261
-        // §18.2.2).
+        // The request's connection is gone, so a response may open a new one to the same address (RFC 3261 §18.2.2).
         let may_connect = !link::is_web(to.transport) && to.connection != Flow::ANY_CONNECTION;
         let Some(outgoing) = refused.filter(|_| may_connect) else { return Sent::Unreachable };
         if self.streams.tell(stream::Spawn::Connect(*to, outgoing)) { Sent::Handed } else { Sent::Unreachable }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// Class selector 5, signalling (RFC 4594 §4.2, figure 3), in the TOS byte.
 const CS5: u32 = 40 << 2;
-/// Kernel buffer: at 1 KB a message, some 4,000 of them survive a stall.
+/// The kernel buffer size. At 1 KB per message, it holds about 4,000 during a stall.
 const BUFFER: usize = 4 << 20;
 /// The minimum IPv6 link MTU (RFC 8200 §5).
 const LEAST_MTU: libc::c_int = 1_280;
@@ -39,7 +39,7 @@ pub(super) fn datagrams(address: SocketAddr, shared: bool) -> io::Result<Socket>
 /// `address` gives the socket's family.
 ///
 /// # Errors
-/// The OS error.
+/// Returns the OS error.
 pub fn may_be_cut(socket: &impl AsFd, address: SocketAddr) -> io::Result<()> {
     if address.is_ipv4() {
         return Ok(set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT)?);

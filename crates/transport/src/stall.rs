@@ -140,7 +140,7 @@ mod tests {
         Instant::from_micros(1_000_000 + ms * 1_000)
     }
 
-    /// Both clocks; the wall clock is ahead by so much.
+    /// Both clocks, with the wall clock ahead by the given amount.
     fn now(at: u64, ahead: u64) -> Now {
         Now { mono: ms(at), wall: Wall(1_800_000_000_000 + at + ahead) }
     }

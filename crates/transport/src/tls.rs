@@ -186,7 +186,7 @@ impl Tls {
     /// The names that identify a peer that presented this chain; empty if it presented none.
     ///
     /// # Errors
-    /// Why the certificate is not trusted.
+    /// Returns the reason if the certificate is not trusted.
     pub(crate) fn names(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<Names, rustls::Error> {
         self.trust.peer_names(chain.unwrap_or_default())
     }

@@ -18,7 +18,7 @@ const ALONE: usize = 8;
 /// The sockets of one address.
 pub(super) struct Listener {
     pub(super) local: SocketAddr,
-    /// At least one.
+    /// The sockets; at least one.
     sockets: Vec<Arc<dyn Datagrams>>,
 }
 

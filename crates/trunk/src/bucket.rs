@@ -1,4 +1,5 @@
-//! A token bucket whose tokens can be lent before they are spent. It does not track borrowers.
+//! A token bucket whose tokens can be allocated to other nodes ("lent") before they are spent. It does not track which
+//! node has them.
 //!
 //! Its depth is one second's worth of calls. A lent token occupies the bucket until its spending time is known, so
 //! lending never allows a burst larger than the depth.
@@ -6,7 +7,7 @@
 use clock::Instant;
 use std::time::Duration;
 
-/// One token, in level units.
+/// One token, in millionths of a call.
 const CALL: u64 = 1_000_000;
 
 /// The bucket. Levels are in millionths of a call, which equals microseconds times CPS.
@@ -17,7 +18,7 @@ pub(crate) struct Bucket {
     lent: u64,
     /// The time up to which the level is computed.
     at: Instant,
-    /// Since when lent tokens have blocked refilling; `at` if they have not.
+    /// Since when tokens allocated to nodes have blocked refilling; `at` if they have not.
     held_back_from: Instant,
 }
 
@@ -38,7 +39,7 @@ impl Bucket {
         self.held_back_from = self.at;
     }
 
-    /// Whole tokens that can be taken or lent.
+    /// The whole tokens that can be spent or allocated.
     pub(crate) fn available(&mut self, now: Instant) -> u32 {
         self.settle(now);
         u32::try_from(self.level / CALL).unwrap_or(u32::MAX)
@@ -53,7 +54,7 @@ impl Bucket {
         there
     }
 
-    /// Lends `tokens`, which must be available.
+    /// Allocates `tokens`, which must be available.
     pub(crate) fn lend(&mut self, tokens: u32) {
         let tokens = u64::from(tokens) * CALL;
         debug_assert!(tokens <= self.level, "more is lent than there is");
@@ -61,7 +62,7 @@ impl Bucket {
         self.lent += tokens;
     }
 
-    /// Returns unspent lent tokens.
+    /// Returns allocated tokens that were not spent.
     pub(crate) fn give_back(&mut self, now: Instant, tokens: u32) {
         self.settle(now);
         let tokens = (u64::from(tokens) * CALL).min(self.lent);
@@ -69,7 +70,7 @@ impl Bucket {
         self.level = (self.level + tokens).min(self.depth().saturating_sub(self.lent));
     }
 
-    /// Records lent tokens as spent no later than `when`, and credits the refill missed since then.
+    /// Records allocated tokens as spent no later than `when`, and credits the refill missed since then.
     pub(crate) fn spend(&mut self, now: Instant, tokens: u32, when: Instant) {
         self.settle(now);
         let tokens = (u64::from(tokens) * CALL).min(self.lent);

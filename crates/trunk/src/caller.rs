@@ -42,7 +42,7 @@ pub enum Names {
     None,
     /// Only names that contain no other phone number.
     WithoutNumbers,
-    /// All.
+    /// All display names.
     All,
 }
 

@@ -1,9 +1,9 @@
 //! Release causes: maps SIP status codes to and from Q.850 (RFC 3398), and decides whether a failed attempt fails over.
 //! It does not choose the next route.
 //!
-//! The meaning decides, not the code alone. Carriers use 480, 500 and 503 for many things, and the Reason header
-//! distinguishes them. A busy or unanswering callee is the same through the next carrier, whereas a carrier without
-//! free circuits implies nothing about the callee.
+//! Failover depends on the cause, not on the status code alone. Carriers use 480, 500 and 503 for many things, and the
+//! Reason header distinguishes them. A busy or unanswering callee would be the same through the next carrier, whereas a
+//! carrier without free circuits implies nothing about the callee.
 
 use crate::Reject;
 use crate::gateway::Outcome;
@@ -168,9 +168,10 @@ pub const fn q850_of_sip(code: u16) -> u8 {
         482 | 483 => 25,
         484 => 28,
         486 | 600 => 17,
-        // The caller has hung up; the RFC sends no cause, Q.850 calls it normal.
+        // The caller has hung up. RFC 3398 gives no cause, and Q.850 calls it normal.
         487 => 16,
-        // By its Warning header 488 may mean several; bearer capability is nearest to "no codec in common".
+        // 488 may mean several things, depending on its Warning header. Bearer capability is nearest to "no codec in
+        // common".
         488 | 606 => 65,
         400 | 409 | 481 | 491 | 500 | 503 => 41,
         502 => 38,
@@ -233,7 +234,7 @@ mod tests {
         }
     }
 
-    /// Whether an answer with a cause leads to the next carrier, by the usual list.
+    /// Whether a response with this cause triggers failover under the default `reroute` list.
     fn goes_on(code: u16, cause: u8, rang: bool) -> bool {
         Failure::Response { code, q850: Some(cause) }.reroutes(&Egress::REROUTE, rang)
     }
@@ -266,7 +267,7 @@ mod tests {
                 assert!(goes_on(code, cause, true), "{code} with cause {cause} is the carrier's own trouble");
             }
         }
-        // Whoever wants busy numbers tried again gets that however it is said.
+        // If busy is configured to fail over, it does so however the carrier signals it.
         assert!(Failure::Response { code: 480, q850: Some(17) }.reroutes(&[486], false));
     }
 

@@ -76,7 +76,7 @@ struct Waiting<T> {
     not_before: Instant,
 }
 
-/// Calls that wait for their turn.
+/// The queue of calls waiting to be taken over.
 #[derive(Debug)]
 pub struct Pacer<T> {
     urgent: Vec<Waiting<T>>,
@@ -171,7 +171,7 @@ mod tests {
         ([127, 0, 9, last], 5060).into()
     }
 
-    /// Calls that go out in `until` ms, when each of them hears `said`.
+    /// The number of calls released within `until` ms if each gets the response `said`.
     fn sent(pacer: &mut Pacer<u32>, until: u64, said: Said) -> Vec<u32> {
         let mut all = Vec::new();
         for at in (0..until).step_by(10) {

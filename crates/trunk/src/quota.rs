@@ -1,8 +1,8 @@
 //! Cluster-wide channel and CPS limits of one trunk.
 //!
-//! One [`Leader`] per trunk, on the owner of the trunk's shard, allocates channels and call starts to one [`Member`]
-//! per node. Calls use their node's quota without a request; a member asks only when it has run out. Both are pure:
-//! they return messages to send and read no clock. Their host must guarantee that:
+//! One [`Leader`] per trunk, on the owner of the trunk's shard, allocates channels and call starts (CPS tokens) to one
+//! [`Member`] per node. Calls use their node's quota without a request; a member asks only when it has run out. Both
+//! are pure: they return messages to send and read no clock. Their host must guarantee that:
 //!
 //! - A leader is created once per [`Term`]. A restarted node or recreated leader has a greater term.
 //! - Joins, fencings and leader changes are committed in one order, and every node sees them in that order. So a former
@@ -35,11 +35,11 @@ pub const PROBE: Duration = Duration::from_secs(1);
 pub const MAX_WAIT: Duration = Duration::from_secs(5);
 /// Calls of one node that may wait for the leader at a time.
 pub const MAX_WAITING: usize = 4096;
-/// Call starts expire this long after the member requested them.
+/// Granted CPS tokens expire this long after the member requested them.
 pub const VALID: Duration = Duration::from_millis(500);
-/// Spent starts are reported to the leader this soon after the first.
+/// The delay between spending a CPS token and reporting it to the leader.
 pub const TELL: Duration = Duration::from_millis(50);
-/// Channels that were idle for so long are returned.
+/// The idle time after which a node returns unused channels.
 pub const IDLE: Duration = Duration::from_secs(5);
 /// How long a fenced node's quota stays counted. All members are then queried twice, so that the node taking over its
 /// calls is waited for even if it is unreachable.
@@ -58,9 +58,9 @@ pub enum Refusal {
     Channels,
     /// The CPS limit is exceeded.
     Rate,
-    /// The leader of the limits is out of reach, or has not decided in [`MAX_WAIT`].
+    /// The leader of the limits is unreachable, or has not decided within [`MAX_WAIT`].
     Leader,
-    /// [`MAX_WAITING`] calls wait already.
+    /// [`MAX_WAITING`] calls are already waiting.
     Crowded,
 }
 
@@ -108,7 +108,7 @@ pub struct Term {
 pub struct Peer {
     /// The node.
     pub node: u64,
-    /// Rises with each start of its process.
+    /// The incarnation, which increases with each start of the node's process.
     pub incarnation: u64,
     /// False while the node is presumed dead but not yet fenced. Its replies are not waited for.
     pub alive: bool,

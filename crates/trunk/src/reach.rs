@@ -21,9 +21,10 @@ pub struct Report {
     pub quiet_ms: u32,
     /// The node has calls.
     pub has_calls: bool,
-    /// It has taken over calls of shards that it does not own, so messages may have to look for their call there.
+    /// The node has taken over calls of shards that it does not own, so messages for unknown calls may have to be
+    /// forwarded to it.
     pub has_guests: bool,
-    /// Trunks of which no gateway is usable.
+    /// The trunks that have no usable gateway.
     pub unreachable: BTreeSet<Name>,
     /// Trunk addresses from which the node has recently received UDP traffic.
     pub partners: Vec<SocketAddr>,
@@ -34,7 +35,7 @@ pub struct Report {
 pub struct Reports(pub BTreeMap<u64, Arc<Report>>);
 
 impl Reports {
-    /// Whether it can matter which of these nodes carries a call.
+    /// Whether these nodes differ in which trunks they reach, so that the choice of node matters.
     #[must_use]
     pub fn differ(&self, nodes: &[u64]) -> bool {
         let reports = || nodes.iter().filter_map(|node| self.0.get(node));
@@ -78,7 +79,7 @@ impl Reports {
 mod tests {
     use super::*;
 
-    /// Nodes 1, 2, … with the trunks that they miss.
+    /// Reports for nodes 1, 2, …, each with the trunks that it cannot reach.
     fn reports(missed: &[&[&str]]) -> Reports {
         let report = |trunks: &&[&str]| Report {
             unreachable: trunks.iter().copied().map(Name::from).collect(),

@@ -4,10 +4,10 @@ use crate::Reject;
 use model::Prefix;
 use model::{Ingress, Screen};
 
-/// The trunk's `allow` and `deny` lists, of which `deny` wins.
+/// Applies the trunk's `allow` and `deny` lists; `deny` takes precedence.
 ///
 /// # Errors
-/// A 403 with cause 21 (call rejected).
+/// Returns a 403 with cause 21 (call rejected).
 pub fn destination(ingress: &Ingress, called: Prefix) -> Result<(), Reject> {
     if begins(&ingress.deny, called) {
         return refuse("destination denied to the trunk");
@@ -18,10 +18,10 @@ pub fn destination(ingress: &Ingress, called: Prefix) -> Result<(), Reject> {
     Ok(())
 }
 
-/// The block lists. Emergency calls pass them all.
+/// Applies the blocklists. Emergency calls are exempt.
 ///
 /// # Errors
-/// A 403 with cause 21 (call rejected).
+/// Returns a 403 with cause 21 (call rejected).
 pub fn blocks<'a>(
     screens: impl IntoIterator<Item = &'a Screen>,
     caller: Option<Prefix>,

@@ -13,7 +13,7 @@ use model::Notation;
 use routing::{Origin, View};
 use std::borrow::Cow;
 
-/// Fewest digits of an international number without `+` or `00`; what is shorter is a short code or an emergency
+/// The fewest digits of an international number without `+` or `00`. Anything shorter is a short code or an emergency
 /// number.
 pub const MIN_INTERNATIONAL: usize = 7;
 /// Most digits of an international number (E.164 §6.2.1).
@@ -110,7 +110,7 @@ fn without_prefix<'n>(plain: &'n str, tech_prefix: &str) -> Option<&'n str> {
     plain.strip_prefix(tech_prefix).or_else(|| plain.strip_prefix('+')?.strip_prefix(tech_prefix))
 }
 
-/// Takes off `tel:` and parameters, and from numbers the separators.
+/// Strips `tel:` and parameters, and visual separators from numbers.
 fn plain(dialled: &str) -> Cow<'_, str> {
     let scheme = dialled.get(..4).filter(|scheme| scheme.eq_ignore_ascii_case("tel:"));
     let dialled = &dialled[scheme.map_or(0, str::len)..];

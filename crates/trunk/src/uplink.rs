@@ -1,17 +1,18 @@
-//! Decides whether a node has lost its uplink: it receives nothing from its partners, although they answer other nodes.
+//! Decides whether a node has lost its uplink: it receives nothing from its SIP peers, although they answer other
+//! nodes.
 //!
 //! Silence alone proves nothing, because the node may be idle or the carrier may be down. It only starts a check, in
-//! which the node sends OPTIONS to its partners. If none answers, the check is repeated while other nodes probe the
-//! same partners. An outage of a partner looks the same from every node, so it never counts.
+//! which the node sends OPTIONS to its peers. If none answers, the check is repeated while other nodes probe the same
+//! peers. An outage of a peer looks the same from every node, so it never counts.
 
 use clock::Instant;
 use std::time::Duration;
 
 /// How long a check waits for answers: three transmissions of an OPTIONS over UDP (RFC 3261 §17.1.2.2).
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Silence that starts a check on a node with [`Stake::Calls`].
+/// The period without traffic that starts a check on a node with [`Stake::Calls`].
 const QUIET: Duration = Duration::from_secs(2);
-/// Silence that starts a check on a node with [`Stake::Standby`].
+/// The period without traffic that starts a check on a node with [`Stake::Standby`].
 const QUIET_STANDBY: Duration = Duration::from_secs(15);
 /// Pause after a check that found nothing wrong here. It limits the OPTIONS that a quiet node sends.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -19,11 +20,11 @@ const PAUSE: Duration = Duration::from_secs(10);
 const PAUSE_LOST: Duration = Duration::from_secs(2);
 /// Consecutive checks that other nodes must confirm. One is not enough: a partner may recover in the middle of a check.
 const CONFIRMATIONS: u8 = 2;
-/// How long partners must be heard again before the node returns to service.
+/// How long traffic from peers must have resumed before the node returns to service.
 const HOLD: Duration = Duration::from_secs(15);
-/// The hold time doubles with each loss that follows a return within [`STABLE`], up to this.
+/// The longest hold time. It doubles with each loss that follows a return to service within [`STABLE`].
 const MAX_HOLD: Duration = Duration::from_secs(480);
-/// After so long in service, earlier losses are forgotten.
+/// The time in service after which earlier uplink losses are forgotten.
 const STABLE: Duration = Duration::from_secs(600);
 
 /// The current impact of losing the uplink.
@@ -51,9 +52,9 @@ pub enum Check {
 pub enum Finding {
     /// This node received SIP or media from a partner during the check.
     Heard,
-    /// It received nothing, and no other node got an answer or was asked.
+    /// This node received nothing, and other nodes got no response either or were not asked.
     Silent,
-    /// It received nothing, and another node got an answer.
+    /// This node received nothing, but another node got a response.
     SilentOnlyHere,
 }
 
@@ -65,7 +66,7 @@ enum State {
         confirmations: u8,
     },
     Lost,
-    /// Lost, but every check since then has been answered.
+    /// The uplink was lost, but every check since then has been answered.
     Recovering {
         since: Instant,
     },
@@ -107,7 +108,7 @@ impl Uplink {
         now.since(self.heard_at)
     }
 
-    /// SIP or media has arrived from a partner.
+    /// Records that SIP or media has arrived from a peer.
     pub fn handle_heard(&mut self, now: Instant) {
         self.heard_at = now;
         self.state = match self.state {
@@ -131,7 +132,7 @@ impl Uplink {
         }
     }
 
-    /// A check has ended.
+    /// Handles the result of a check.
     pub fn handle_finding(&mut self, now: Instant, finding: Finding) {
         if finding == Finding::Heard {
             self.handle_heard(now);
@@ -166,13 +167,13 @@ impl Uplink {
 mod tests {
     use super::*;
 
-    /// What the network does: whether partners answer this node, and whether they answer the others.
+    /// The simulated network: whether peers respond to this node, and whether they respond to the others.
     type Network = (bool, bool);
     const HEALTHY: Network = (true, true);
     const NO_UPLINK: Network = (false, true);
     const CARRIER_DOWN: Network = (false, false);
 
-    /// A node without media, so that it hears nothing but the answers to its checks.
+    /// A node without media, so that it receives only the responses to its checks.
     struct Node {
         uplink: Uplink,
         now: Instant,
@@ -223,7 +224,7 @@ mod tests {
         for seconds in (1..40).chain([3600]) {
             let mut node = Node::new(Stake::Calls);
             node.run(seconds, CARRIER_DOWN);
-            // The carrier is back in time for the other nodes' probes, and too late for ours.
+            // The carrier recovers in time for the other nodes' probes, but too late for ours.
             node.run(1, NO_UPLINK);
             node.run(60, HEALTHY);
             assert_eq!(node.changes, 0, "after {seconds} s");

@@ -10,9 +10,9 @@ use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::time::Duration;
 
-/// Hexadecimal digits of the time in a nonce.
+/// The number of hexadecimal digits of the timestamp in a nonce.
 const TIME_DIGITS: usize = 10;
-/// Hexadecimal digits of the HMAC in a nonce.
+/// The number of hexadecimal digits of the HMAC in a nonce.
 const PROOF_DIGITS: usize = 32;
 
 /// Issues and verifies digest challenges statelessly: any node with the same secret accepts the nonce.
@@ -99,7 +99,7 @@ impl Challenger {
         }
     }
 
-    /// Whether we made the nonce, and not too long ago.
+    /// Whether the nonce is ours and has not expired.
     fn is_fresh(&self, nonce: &str, wall: Wall) -> bool {
         let now = wall.0 / 1_000;
         // Allow for clock skew between nodes: a nonce may be slightly in the future.

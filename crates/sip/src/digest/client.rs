@@ -13,7 +13,7 @@ use std::fmt;
 pub struct Challenge {
     proxy: bool,
     algorithm: Algorithm,
-    /// Raw text, as the digest covers it.
+    /// The realm as raw text, because the digest is computed over that.
     realm: Box<str>,
     nonce: Box<str>,
     opaque: Option<Box<str>>,
@@ -97,8 +97,8 @@ impl Challenge {
         self.stale
     }
 
-    /// Whether `other` comes from the same realm and kind: answering it again with the same password is useless unless
-    /// stale.
+    /// Whether `other` has the same realm and header type. Answering it again with the same password is pointless
+    /// unless it is stale.
     #[must_use]
     pub fn same_realm(&self, other: &Self) -> bool {
         self.proxy == other.proxy && self.realm == other.realm

@@ -5,7 +5,7 @@ use crate::message::Message;
 use crate::name::Name;
 use secret::Algorithm;
 
-/// One digest over borrowed text. Values are raw: without quotes, escapes untouched.
+/// Parsed digest credentials that borrow the header's text. Values are raw: without quotes, and with escapes untouched.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Credentials<'a> {
     username: &'a str,

@@ -39,7 +39,7 @@ pub(super) struct ViaAt {
 }
 
 impl Known {
-    /// Reads them from a message whose lines are indexed.
+    /// Extracts the values from a message whose lines are indexed.
     pub(super) fn of(message: &Message) -> Self {
         let address = |name| {
             let addr = NameAddr::parse(message.get(name)?)?;

@@ -28,7 +28,7 @@ pub enum ParseError {
     /// More than [`MAX_FIELDS`] header lines.
     #[error("too many headers")]
     TooManyHeaders,
-    /// The header section never ends, or holds a line without a colon before anything could be read.
+    /// The header section never ends, or has no header that can be read.
     #[error("bad header section")]
     Headers,
 }

@@ -9,9 +9,9 @@ use bytestring::ByteString;
 
 #[derive(Clone)]
 pub(super) enum Text {
-    /// All of it is UTF-8.
+    /// The whole message is valid UTF-8.
     Whole(ByteString),
-    /// Some of it is not.
+    /// Part of the message is not valid UTF-8.
     Parts(Bytes),
 }
 

@@ -13,7 +13,7 @@ pub enum Host<'a> {
 }
 
 impl<'a> Host<'a> {
-    /// From `IN IP4 192.0.2.1`, with or without a multicast TTL and count after a slash; `None` if malformed.
+    /// Parses `IN IP4 192.0.2.1`, with or without a multicast TTL and count after a slash; `None` if malformed.
     pub(super) fn parse(value: &'a str) -> Option<Self> {
         let mut words = value.split_ascii_whitespace();
         let (net, kind, address) = (words.next()?, words.next()?, words.next()?);

@@ -58,8 +58,8 @@ pub fn following(offer: Session, former: &Session) -> Session {
     Session::from_bytes(out.into()).unwrap_or(offer)
 }
 
-/// `session` in the layout of `like`: its audio becomes stream `index`, and all other streams are refused. `None` if it
-/// has no live audio, or `like` has no such stream.
+/// Reorders `session` to match the `m=` lines of `like`: its audio becomes stream `index`, and all other streams are
+/// rejected. `None` if it has no live audio, or `like` has no such stream.
 #[must_use]
 pub fn with_audio_at(session: &Session, index: usize, like: &Session) -> Option<Session> {
     let (_, audio) = session.live_audio().filter(|_| index < like.media_count())?;
@@ -96,7 +96,7 @@ fn refuse(out: &mut Vec<u8>, media: &Media<'_>) {
     refuse_as(out, media, media.proto());
 }
 
-/// The same with another transport protocol.
+/// Appends a rejected stream with a different transport protocol.
 pub(super) fn refuse_as(out: &mut Vec<u8>, media: &Media<'_>, proto: &str) {
     let format = media.formats().next().unwrap_or("0");
     // A write to a vector cannot fail.

@@ -21,7 +21,7 @@ pub struct LocalDescription {
 }
 
 impl LocalDescription {
-    /// For a new leg, its session identifier drawn from `seed`.
+    /// Creates the state for a new leg, with a session identifier derived from `seed`.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         // 31 bits: some user agents read the identifier into a signed 32-bit integer.
@@ -65,7 +65,7 @@ impl LocalDescription {
         Ok(body)
     }
 
-    /// Makes `said` the last SDP, when it is the one answered out of several that were sent.
+    /// Sets the last SDP to `said`, when several were sent and that one was answered.
     pub fn recall(&mut self, said: Bytes) {
         self.last = Some(said);
     }

@@ -12,7 +12,7 @@ pub enum Direction {
     SendOnly,
     /// Receives and does not send.
     RecvOnly,
-    /// Neither.
+    /// Neither sends nor receives.
     Inactive,
 }
 
@@ -40,7 +40,7 @@ impl Direction {
         }
     }
 
-    /// From what is sent and what is received.
+    /// The direction for these send and receive flags.
     #[must_use]
     pub const fn of(sends: bool, receives: bool) -> Self {
         match (sends, receives) {

@@ -31,7 +31,7 @@ const DYNAMIC: RangeInclusive<u8> = 96..=127;
 
 type Payloads<'a> = SmallVec<[Payload<'a>; 8]>;
 
-/// The live stream of the new SDP.
+/// The active audio stream of the new SDP.
 struct Audio<'a> {
     source: Media<'a>,
     address: SocketAddr,
@@ -41,7 +41,7 @@ struct Audio<'a> {
 }
 
 impl<'a> DtlsLeg<'a> {
-    /// The SDP for this leg, from the one stream of `session` that `plan` relays and keys.
+    /// Writes the SDP for this leg, from the one stream of `session` that `plan` relays and encrypts.
     pub(super) fn write(&self, session: &'a Session, origin: &Origin, plan: &Rewrite<'a>) -> Result<Bytes, Error> {
         let audio = session.medias().enumerate().find_map(|(index, media)| self.audio_of(media, index, plan));
         if audio.is_none() && session.medias().any(|media| !media.is_rejected()) {
@@ -92,7 +92,8 @@ impl<'a> DtlsLeg<'a> {
         has_codec(&payloads).then_some(Audio { source, address: address.rtp, direction, payloads, keying })
     }
 
-    /// The formats of an offer. One whose payload type the peer cannot use gets another; the relay translates it.
+    /// The formats to offer. A format whose payload type the peer cannot use is renumbered, and the relay translates
+    /// it.
     fn offered(&self, listed: &[Payload<'a>]) -> Payloads<'a> {
         let known: Payloads<'a> = self.audio.iter().flat_map(Media::payloads).collect();
         let is_usable = |payload: &Payload<'_>| {
@@ -101,7 +102,8 @@ impl<'a> DtlsLeg<'a> {
         };
         let mut usable: Payloads<'a> = listed.iter().copied().filter(is_usable).collect();
         if !has_codec(&usable) && self.audio.is_none() {
-            // Not every WebSocket client is a browser. This one decides, while the user's other phones ring.
+            // Not every WebSocket client is a browser, so leave the decision to this one while the user's other phones
+            // ring.
             usable = listed.into();
         }
         let mut payloads = Payloads::new();
@@ -171,7 +173,7 @@ impl Audio<'_> {
     }
 }
 
-/// The value of `a=fmtp`. For the codecs that browsers parse, only what is well formed.
+/// The value of `a=fmtp`. For codecs whose parameters browsers parse, malformed parameters are dropped.
 fn parameters(payload: &Payload<'_>) -> Option<String> {
     let is_number = |text: &str| text.parse::<u32>().is_ok();
     let parts = |separator: char| payload.fmtp.unwrap_or_default().split(separator).map(str::trim);
@@ -192,7 +194,7 @@ fn parameters(payload: &Payload<'_>) -> Option<String> {
     (!parameters.is_empty()).then_some(parameters)
 }
 
-/// A stream that the peer has offered and does not get. It keeps its `a=mid` (RFC 8829 §5.3.1).
+/// Writes a stream that the peer offered and we reject. It keeps its `a=mid` (RFC 8829 §5.3.1).
 fn refused(out: &mut Vec<u8>, media: &Media<'_>) {
     refuse_as(out, media, media.proto());
     if let Some(mid) = media.attribute("mid") {

@@ -76,14 +76,14 @@ pub struct Keying {
 }
 
 impl fmt::Debug for Keying {
-    /// Without the attributes, which may hold keys.
+    /// Omits the attributes, which may hold keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Keying").field("proto", &self.proto).finish_non_exhaustive()
     }
 }
 
 impl Keying {
-    /// Whether an attribute of the other leg stays.
+    /// Whether an attribute from the other leg is kept.
     pub(super) fn keeps(&self, name: &str, value: &str) -> bool {
         let is_own = |own: &String| own.split(':').next() == Some(name);
         !is_keying(name, value) && !is_dtls(name) && !self.strips.contains(&name) && !self.attributes.iter().any(is_own)

@@ -30,12 +30,12 @@ pub(super) struct Head {
     port_count: u16,
     proto: (u16, u16),
     is_rtp: bool,
-    /// Set last, because it depends on the following lines.
+    /// The protocol class. Set last, because it depends on the following lines.
     pub(super) protocol: Protocol,
 }
 
 impl fmt::Debug for Media<'_> {
-    /// Without its lines, which may hold keys.
+    /// Omits the lines, which may hold keys.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Media").field("kind", &self.kind()).field("port", &self.port()).finish_non_exhaustive()
     }

@@ -1,4 +1,4 @@
-//! What an offer and its answer agree on for one stream (RFC 3264 §6–§8). It never changes either.
+//! The result of an offer and its answer for one stream (RFC 3264 §6–§8). Neither SDP is modified.
 
 use super::payload::Payload;
 use super::session::Session;
@@ -7,13 +7,13 @@ use smallvec::SmallVec;
 /// One codec that both sides named.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Common<'a> {
-    /// As the offerer describes it; its number is what the answerer sends with.
+    /// The codec in the offer. The answerer sends with this payload type.
     pub offer: Payload<'a>,
-    /// As the answerer describes it; its number is what the offerer sends with.
+    /// The codec in the answer. The offerer sends with this payload type.
     pub answer: Payload<'a>,
 }
 
-/// What is agreed for one stream; `a` made the offer, `b` the answer.
+/// The negotiated parameters of one stream; `a` made the offer, `b` the answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Negotiated<'a> {
     /// Media may flow from the offerer to the answerer.
@@ -27,14 +27,14 @@ pub struct Negotiated<'a> {
 }
 
 impl<'a> Negotiated<'a> {
-    /// The codec that both sides are expected to use: the first in common that carries media of its own.
+    /// The codec that both sides are expected to use: the first common one that is not auxiliary, such as DTMF.
     #[must_use]
     pub fn codec(&self) -> Option<&Common<'a>> {
         self.payloads.iter().find(|common| !common.answer.is_auxiliary())
     }
 }
 
-/// What `offer` and `answer` agree on for the media at `index`; `None` if either lacks it or has refused it.
+/// The negotiated parameters of the stream at `index`; `None` if either SDP lacks or rejects it.
 #[must_use]
 pub fn negotiated<'a>(offer: &'a Session, answer: &'a Session, index: usize) -> Option<Negotiated<'a>> {
     let (a, b) = (offer.media(index)?, answer.media(index)?);
@@ -43,8 +43,8 @@ pub fn negotiated<'a>(offer: &'a Session, answer: &'a Session, index: usize) -> 
     }
     let (from_a, from_b) = (a.direction(), b.direction());
     let offered: SmallVec<[Payload<'a>; 16]> = a.payloads().collect();
-    // A number that stands for the same codec on both sides wins over one that merely has the same name, since H264 or
-    // opus may be offered several times with other parameters.
+    // Prefer a match with the same payload type over one with only the same name, since H264 or opus may be offered
+    // several times with different parameters.
     let pair = |answer: Payload<'a>| {
         let mut same = offered.iter().filter(|offer| offer.same_codec(&answer));
         let exact = same.clone().find(|offer| offer.number == answer.number);

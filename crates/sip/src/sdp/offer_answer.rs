@@ -22,7 +22,7 @@ pub enum State {
     RemoteOffer,
 }
 
-/// What an answer from the other side changes.
+/// How an answer from the other side relates to earlier answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Answered {
     /// The first answer to this offer.
@@ -55,7 +55,7 @@ pub struct OfferAnswer {
 }
 
 impl OfferAnswer {
-    /// A leg on which nothing was offered.
+    /// Creates the state for a leg without an offer.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -91,7 +91,7 @@ impl OfferAnswer {
         self.early.iter().find(|early| &*early.tag == tag).map(|early| &early.body)
     }
 
-    /// We make an offer.
+    /// Records an offer of ours.
     ///
     /// # Errors
     /// [`Error::Glare`] if the other side's offer is open, [`Error::Unanswered`] if one of ours is.
@@ -104,7 +104,7 @@ impl OfferAnswer {
         Ok(())
     }
 
-    /// The other side makes an offer.
+    /// Records an offer from the other side.
     ///
     /// # Errors
     /// [`Error::Glare`] (491) if ours is open, [`Error::Unanswered`] (500 with Retry-After) if an earlier one of
@@ -118,7 +118,7 @@ impl OfferAnswer {
         Ok(())
     }
 
-    /// We answer the other side's offer, in a 2xx, an ACK or a reliable provisional response.
+    /// Records our answer to the other side's offer, sent in a 2xx, an ACK or a reliable provisional response.
     ///
     /// # Errors
     /// [`Error::NoOffer`], or [`Error::MediaCount`] if the answer and the offer have different numbers of `m=` lines.
@@ -170,7 +170,8 @@ impl OfferAnswer {
     pub fn confirm(&mut self, tag: &str) -> Result<(), Error> {
         match self.early(tag).cloned() {
             Some(body) => self.finish(body),
-            // The offer may be kept though another fork has answered it reliably; that answer is not this fork's.
+            // The offer may still be stored after another fork answered it reliably. That answer does not apply to this
+            // fork.
             None if self.offer.is_some() && self.state != State::RemoteOffer => return Err(Error::NoOffer),
             None => {}
         }
@@ -218,7 +219,7 @@ impl OfferAnswer {
         })
     }
 
-    /// Our offer has its final answer.
+    /// Completes the exchange after the final answer to our offer.
     fn finish(&mut self, answer: Bytes) {
         if let Some(offer) = self.offer.take() {
             self.settle(offer, answer);

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 /// Our own `o=` line (RFC 8866 §5.2). It hides the origin of the other leg.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Origin {
-    /// Fixed for a leg.
+    /// The session ID, which is fixed for a leg.
     pub id: u64,
     /// Incremented for each SDP that differs from the last.
     pub version: u64,

@@ -1,4 +1,4 @@
-//! What the caller decides about the SDP for the other leg: addresses, codecs, direction and keying.
+//! The parameters for rewriting SDP for the other leg: addresses, codecs, direction and SRTP keys.
 
 use super::direction::Direction;
 use super::keying::Keying;
@@ -7,23 +7,23 @@ use super::session::Session;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// Where the relay receives one media stream for the side that reads the new description.
+/// The relay's address for one media stream, as advertised to the recipient of the new SDP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct MediaAddress {
-    /// For RTP, or whatever the stream is.
+    /// The address for RTP, or for the stream's other protocol.
     pub rtp: SocketAddr,
-    /// For RTCP; `None` for the port after RTP's.
+    /// The address for RTCP; `None` for the RTP port plus one.
     pub rtcp: Option<SocketAddr>,
 }
 
-/// What becomes of one media description.
+/// How one media description is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Target {
-    /// The relay stands between.
+    /// The stream goes through the relay.
     Relay(MediaAddress),
-    /// It bypasses the relay, with all its lines unchanged.
+    /// The stream bypasses the relay, with all its lines unchanged.
     Pass,
-    /// It is refused with port 0.
+    /// The stream is rejected with port 0.
     Reject,
 }
 
@@ -40,12 +40,12 @@ pub struct Rewrite<'a> {
     /// The offer that this SDP answers, which limits each stream's direction (RFC 3264 §6.1). Some user agents ignore a
     /// hold in their answer, and others hang up on such an answer.
     pub offer: Option<&'a Session>,
-    /// How each stream is keyed on the leg that the new description is for; what its sender says of that passes where
-    /// nothing stands. Unless it is empty, no key of the sender passes, in the session part or in any stream.
+    /// The SRTP attributes of each stream on the outgoing leg. A stream without an entry keeps its sender's attributes.
+    /// If the list is not empty, the sender's keys are removed from the session part and from all streams.
     pub keying: &'a [Option<Keying>],
     /// Further attributes of the session, without their `a=`.
     pub session: &'a [String],
-    /// The reader uses DTLS-SRTP: its SDP is written from scratch.
+    /// Set if the recipient uses DTLS-SRTP, in which case its SDP is written from scratch.
     pub dtls_leg: Option<DtlsLeg<'a>>,
 }
 
@@ -55,7 +55,7 @@ pub struct DtlsLeg<'a> {
     /// The `m=` lines that the new SDP has to keep (RFC 3264 §6, §8): those of the peer's offer, or of our last SDP.
     /// Without it, the SDP has only the audio.
     pub layout: Option<&'a Session>,
-    /// The audio in the peer's last SDP. An offer gives none of its payload types another meaning (RFC 3264 §8.3.2).
+    /// The audio in the peer's last SDP. An offer must not reassign any of its payload types (RFC 3264 §8.3.2).
     pub audio: Option<Media<'a>>,
     /// The peer is a WebRTC endpoint: it is offered only WebRTC codecs and those that it has listed itself.
     pub is_webrtc: bool,

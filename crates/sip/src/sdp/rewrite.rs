@@ -1,9 +1,9 @@
-//! Makes of one leg's description the one for the other leg, with the media relay in between.
+//! Rewrites one leg's SDP for the other leg, inserting the media relay.
 //!
-//! Changed are `o=`, the addresses and ports in `c=`, `m=` and `a=rtcp`, what the codec policy removes, names of codecs
-//! that are not the registered ones, and what cannot work through a relay: ICE, BUNDLE, and a DTLS handshake beside
-//! plain RTP. Where the legs are encrypted each by itself, keys change as well. A refused stream loses its attributes.
-//! Every other line keeps its bytes and its place. It never reorders lines.
+//! It replaces `o=` and the addresses and ports in `c=`, `m=` and `a=rtcp`, applies the codec policy, and normalises
+//! codec names. It removes what cannot work through a relay: ICE, BUNDLE, and DTLS attributes on plain RTP. If each leg
+//! is encrypted separately, keys are replaced too. A rejected stream loses its attributes. All other lines keep their
+//! bytes and their order.
 
 use super::Error;
 use super::address::{Host, write_ip};
@@ -53,7 +53,7 @@ struct Fate<'a> {
     target: Target,
     /// The remaining formats, if a codec policy applied.
     formats: Option<Formats<'a>>,
-    /// What the offer allows.
+    /// The direction that the offer allows.
     allows: Direction,
     keying: Option<&'a Keying>,
 }
@@ -135,7 +135,8 @@ impl<'a> Writer<'a, '_> {
         }
     }
 
-    /// A refused stream. Its formats and attributes mean nothing (RFC 3264 §8.2), except that `a=mid` identifies it.
+    /// Writes a rejected stream. Its formats and attributes are meaningless (RFC 3264 §8.2), except that `a=mid`
+    /// identifies it.
     fn refused(&mut self, media: &Media<'a>, fate: &Fate<'a>) {
         let proto = fate.keying.map_or(media.proto(), |keying| keying.proto.as_str());
         align::refuse_as(&mut self.out, media, proto);
@@ -236,7 +237,7 @@ impl<'a> Writer<'a, '_> {
             None => media.formats().for_each(&mut push),
         }
         if media.formats().next().is_none() {
-            // One at least (RFC 8866 §5.14).
+            // An `m=` line needs at least one format (RFC 8866 §5.14).
             push("0");
         }
         self.out.extend_from_slice(b"\r\n");
@@ -272,7 +273,7 @@ impl<'a> Writer<'a, '_> {
         }
     }
 
-    /// A line of the session as it came, unless it has a key that must stay on its leg.
+    /// Copies a session-level line, unless it has a key that must not leave its leg.
     fn line(&mut self, line: Line) {
         let line = line.whole(self.session.body());
         if self.plan.keying.is_empty() || !has_key(line) {
@@ -292,7 +293,7 @@ fn rtcp_to_say(media: &Media<'_>, address: MediaAddress) -> Option<SocketAddr> {
     (said || (rtcp != next && rtcp != address.rtp)).then_some(rtcp)
 }
 
-/// True if a media attribute stays.
+/// True if a media attribute is kept.
 fn keeps(name: &str, value: &str, fate: &Fate<'_>) -> bool {
     let of_removed = match &fate.formats {
         Some(kept) => policy::format_of(name, value).is_some_and(|format| !kept.contains(&format)),

@@ -1,6 +1,6 @@
 //! SDP samples from real user agents, with documentation addresses, for tests.
 
-/// A pjsip softphone: RTCP attribute, TIAS bandwidth, G.729 without rtpmap trouble, DTMF on 101.
+/// A pjsip softphone: RTCP attribute, TIAS bandwidth, G.729, DTMF on 101.
 pub(super) const PJSIP: &str = "v=0\r\n\
     o=- 3973500000 3973500000 IN IP4 192.0.2.10\r\n\
     s=pjmedia\r\n\

@@ -7,7 +7,7 @@ use crate::header::{CSeq, RAck};
 use bytes::Bytes;
 use clock::Instant;
 
-/// A 2xx to an INVITE that waits for its ACK.
+/// Retransmits a 2xx to an INVITE until its ACK arrives.
 #[derive(Clone, Debug)]
 pub struct AnswerRetransmit {
     cseq: u32,
@@ -15,7 +15,7 @@ pub struct AnswerRetransmit {
 }
 
 impl AnswerRetransmit {
-    /// Begins with a 2xx to the INVITE of CSeq `cseq` that the caller sends now.
+    /// Starts the retransmission timer for a 2xx, sent now, to the INVITE with CSeq `cseq`.
     #[must_use]
     pub fn new(now: Instant, response: Bytes, cseq: u32, timers: &Timers) -> Self {
         Self { cseq, resend: Some(Resend::new(now, response, false, timers, timers.t2_ms)) }
@@ -60,7 +60,7 @@ pub struct ReliableProvisional {
 }
 
 impl ReliableProvisional {
-    /// Begins with a response, carrying `RSeq: rseq` and answering `cseq`, that the caller sends now.
+    /// Starts the retransmission timer for a response, sent now, with `RSeq: rseq` to the request with `cseq`.
     #[must_use]
     pub fn new(now: Instant, response: Bytes, rseq: u32, cseq: CSeq, timers: &Timers) -> Self {
         // RFC 3262 §3 sets no cap on the interval.

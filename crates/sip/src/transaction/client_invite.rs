@@ -37,7 +37,7 @@ enum State {
 }
 
 impl ClientInvite {
-    /// Begins with an INVITE that the caller sends now.
+    /// Starts the transaction for an INVITE that is sent now.
     #[must_use]
     pub fn new(now: Instant, request: Bytes, reliable: bool, timers: &Timers) -> Self {
         // Timer A doubles without a cap until timer B fires.

@@ -26,7 +26,7 @@ enum State {
 }
 
 impl ClientNonInvite {
-    /// Begins with a request that the caller sends now.
+    /// Starts the transaction for a request that is sent now.
     #[must_use]
     pub fn new(now: Instant, request: Bytes, reliable: bool, timers: &Timers) -> Self {
         let state = State::Waiting(Resend::new(now, request, reliable, timers, timers.t2_ms));

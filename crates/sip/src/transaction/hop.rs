@@ -26,7 +26,7 @@ pub fn cancel_for(request: &Message, reason: Option<&str>) -> Bytes {
     cancel.finish()
 }
 
-/// Same Request-URI, top Via, routes, From, Call-ID and CSeq number; another method.
+/// Builds a request with another method but the same Request-URI, top Via, routes, From, Call-ID and CSeq number.
 fn along(request: &Message, method: Method) -> Builder {
     let mut builder = Builder::request(method, request.uri());
     builder.add_pieces(Name::Via, &[request.values(Name::Via).next().unwrap_or("")]);

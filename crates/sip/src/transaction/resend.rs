@@ -9,10 +9,10 @@ use std::time::Duration;
 #[derive(Clone, Debug)]
 pub(super) struct Resend {
     pub(super) bytes: Bytes,
-    /// When they go out next; `None` over a reliable transport.
+    /// The next retransmission time; `None` over a reliable transport.
     next: Option<Instant>,
     interval_ms: u32,
-    /// The interval stops doubling here.
+    /// The longest retransmission interval, in milliseconds.
     cap_ms: u32,
     give_up: Instant,
 }
@@ -31,7 +31,7 @@ impl Resend {
         Self { bytes, next, interval_ms: timers.t1_ms, cap_ms: doubling_to, give_up: now + timers.give_up() }
     }
 
-    /// From now on at the longest interval (RFC 3261 §17.1.2.2: a non-INVITE request after a provisional response).
+    /// Switches to the longest interval, for a non-INVITE request after a provisional response (RFC 3261 §17.1.2.2).
     pub(super) fn slow_down(&mut self) {
         self.interval_ms = self.cap_ms;
     }
@@ -42,7 +42,7 @@ impl Resend {
         self.give_up = Instant::from_micros(self.give_up.as_micros().saturating_sub(by));
     }
 
-    /// Gives up later.
+    /// Extends the timeout.
     pub(super) fn prolong(&mut self, by: Duration) {
         self.give_up = self.give_up + by;
     }

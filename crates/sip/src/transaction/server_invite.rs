@@ -34,7 +34,7 @@ enum State {
 }
 
 impl ServerInvite {
-    /// Begins with an INVITE that the owner has just seen for the first time.
+    /// Starts the transaction for a newly received INVITE.
     #[must_use]
     pub fn new(reliable: bool, timers: &Timers) -> Self {
         Self { state: State::Proceeding { last: None }, timers: *timers, reliable }

@@ -28,7 +28,7 @@ enum State {
 }
 
 impl ServerNonInvite {
-    /// Begins with a request that the owner has just seen for the first time.
+    /// Starts the transaction for a newly received request.
     #[must_use]
     pub fn new(reliable: bool, timers: &Timers) -> Self {
         let linger_ms = if reliable { 0 } else { timers.t1_ms.saturating_mul(64) };

@@ -270,7 +270,7 @@ mod tests {
     async fn a_name_in_the_table_of_hosts_needs_no_name_server() {
         let folder = tempfile::tempdir().expect("a folder");
         let [resolv_conf, hosts] = ["resolv.conf", "hosts"].map(|name| folder.path().join(name));
-        // Nobody is there.
+        // No server listens at this address.
         std::fs::write(&resolv_conf, "nameserver 127.0.53.250\n").expect("writes");
         std::fs::write(&hosts, "192.0.2.7 gw.carrier.test\n").expect("writes");
         let dns = Dns::of(Servers::of(System { resolv_conf, hosts }), Families { v4: true, v6: false });

@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 type Signature = Result<HandshakeSignatureValid, Error>;
 
-/// Requests a client certificate and accepts any or none: phones present factory certificates that nobody trusts, and
-/// then log in by password. [`Trust::peer_names`] decides after the handshake what the certificate is worth.
+/// Requests a client certificate and accepts any or none: phones present factory certificates that are not trusted, and
+/// then authenticate by digest. [`Trust::peer_names`] decides after the handshake whether the certificate identifies
+/// the peer.
 #[derive(Debug)]
 pub(super) struct ClientVerifier(pub(super) Arc<Trust>);
 
@@ -20,7 +21,8 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        // The list could be the whole system bundle, and it would hide pinned certificates from their owners.
+        // Send no CA hints: the list could be the whole system bundle, and clients with pinned certificates would not
+        // present them.
         &[]
     }
 

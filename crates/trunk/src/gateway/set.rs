@@ -126,7 +126,7 @@ fn is_same(one: &model::Gateway, other: &model::Gateway) -> bool {
     one.address == other.address && one.transport == other.transport
 }
 
-/// Row indexes in the order to try.
+/// The gateways' row indexes in the order to try.
 fn arranged(rows: &[&model::Gateway], usable: impl Fn(usize) -> bool, seed: u64) -> Vec<usize> {
     let fit: Vec<usize> = (0..rows.len()).filter(|index| usable(*index)).collect();
     let mut pool = if fit.is_empty() { (0..rows.len()).collect() } else { fit };

@@ -55,16 +55,17 @@ pub struct Leader {
     members: BTreeMap<Key, Entry>,
     /// Members waiting for a reply, in order.
     queue: VecDeque<Key>,
-    /// The latest query round. Every round after the first census recalls idle quota.
+    /// The latest query round. Every round after the initial count of all members' quota (the census) recalls idle
+    /// quota.
     round: u64,
     /// Nothing is granted until all members have answered the latest round.
     counting: bool,
     /// A node failed with unknown usage, so nothing is granted before this time.
     unsettled_until: Option<Instant>,
     settling: Option<Settling>,
-    /// Whether no call can have started in the second before the census ended.
+    /// Whether no call can have started in the second before the initial count of members' quota ended.
     rested: bool,
-    /// `None` until the first census has ended.
+    /// The CPS bucket; `None` until all members have reported their quota.
     bucket: Option<Bucket>,
     over: bool,
     retry_at: Option<Instant>,
@@ -142,7 +143,7 @@ impl Leader {
     pub fn poll_timeout(&self) -> Option<Instant> {
         let settling = self.members.values().filter_map(Entry::settles_at).min();
         let missed = self.members.values().filter_map(|entry| entry.missed_until).min();
-        // Requests for starts can be answered once other members' starts expire.
+        // Requests for CPS tokens can be answered once other members' tokens expire.
         let expiry = self.members.values().filter(|entry| entry.lent > 0).map(|entry| entry.lent_until).min();
         let expiry = expiry.filter(|_| !self.queue.is_empty());
         self.retry_at.into_iter().chain(settling).chain(missed).chain(expiry).chain(self.unsettled_until).min()
@@ -171,7 +172,7 @@ impl Leader {
         self.members.values().fold(0, |sum, entry| sum.saturating_add(entry.used))
     }
 
-    /// Whether the census is still running, so that nothing is granted yet.
+    /// Whether the leader is still collecting the members' quota, so that nothing is granted yet.
     #[must_use]
     pub const fn is_counting(&self) -> bool {
         self.counting
@@ -184,7 +185,7 @@ impl Leader {
         }
         for peer in members {
             let newer = members.iter().any(|other| other.node == peer.node && other.incarnation > peer.incarnation);
-            // After the census only this leader can have granted quota to a new incarnation, so it holds none.
+            // After the initial count, only this leader can have granted quota to a new incarnation, so it holds none.
             let answered = if self.counting { 0 } else { self.round };
             let entry = self.members.entry((peer.node, peer.incarnation)).or_insert_with(|| Entry::new(answered));
             let alive = peer.alive && !newer;

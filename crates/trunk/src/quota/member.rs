@@ -88,7 +88,7 @@ pub struct Member {
     used: u32,
     granted: u32,
     starts: u32,
-    /// When the held starts expire.
+    /// When the held CPS tokens expire.
     starts_until: Instant,
     started: u64,
     last_start: Option<Instant>,
@@ -386,7 +386,7 @@ impl Member {
         }
     }
 
-    /// When unspent starts are returned, early enough for the leader to grant them to another member.
+    /// When unspent CPS tokens are returned, early enough for the leader to grant them to another member.
     fn starts_back_at(&self) -> Instant {
         let early = u64::try_from((VALID / 2).as_micros()).unwrap_or(u64::MAX);
         Instant::from_micros(self.starts_until.as_micros().saturating_sub(early))

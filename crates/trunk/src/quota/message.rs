@@ -8,12 +8,12 @@ use super::{Refusal, Term};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
-/// A number of channels and call starts.
+/// A number of channels and CPS tokens (call starts).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Amount {
     /// Channels.
     pub channels: u32,
-    /// Call starts.
+    /// CPS tokens, each allowing one call to start.
     pub starts: u32,
 }
 
@@ -48,7 +48,7 @@ pub struct Request {
     pub sequence: u64,
     /// The greatest [`Notice::Ask`] that the member has seen in this term.
     pub round: u64,
-    /// Used and free channels, and unspent starts. Any quota not included is returned.
+    /// Used and free channels, and unspent CPS tokens. Any quota not included is returned.
     pub held: Amount,
     /// Channels in use, for listings.
     pub used: u32,
@@ -88,7 +88,8 @@ pub enum Notice {
         short: Option<Refusal>,
         /// The leader's round at the time of the decision. A later round overrides `over`.
         round: u64,
-        /// More channels are held than the limit allows, so freed ones must not be reused. `None` during the census.
+        /// More channels are held than the limit allows, so freed ones must not be reused. `None` while the leader is
+        /// still counting the members' quota.
         over: Option<bool>,
     },
     /// The request was received but is not decided yet.

@@ -13,7 +13,7 @@ use std::sync::LazyLock;
 /// A parsed dialled number.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Read {
-    /// In the switch's internal format.
+    /// The number in the switch's internal format.
     pub number: String,
     /// The rule that matched; `None` for a number with `+`, a short number or a name.
     pub way: Option<Dials>,
@@ -28,7 +28,7 @@ impl Read {
 /// Why dialled digits are not a valid number for the caller.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Unread {
-    /// They fit no rule of the partner.
+    /// The digits match none of the peer's dialling rules.
     #[error("{0}")]
     Rule(Rules),
     /// No country is configured, and the digits are a number only in North America.
@@ -43,7 +43,7 @@ pub enum Unread {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Rules(Notation);
 
-/// As in `no number in GB, where +, 00 and 0 are understood (dials = national, international)`.
+/// Formats as in `no number in GB, where +, 00 and 0 are understood (dials = national, international)`.
 impl fmt::Display for Rules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ways: Vec<_> = self.0.ways().map(Dials::as_str).collect();
@@ -84,7 +84,8 @@ fn without_trunk_prefix(number: &str) -> Option<String> {
     let (&code, &trunk) = (1..=3_usize).find_map(|length| TRUNK_PREFIXES.get_key_value(digits.get(..length)?))?;
     let shorter = ["+", code, digits.strip_prefix(code)?.strip_prefix(trunk)?].concat();
     let fits = |text: &str| text.parse::<E164>().is_ok_and(has_usual_length);
-    // Real numbers may begin with another trunk prefix (+7 812…), and in rare cases with 0, so the length decides.
+    // Real numbers may begin with the digit of the trunk prefix (+7 812…), and in rare cases with 0, so the length
+    // decides.
     let is_prefix =
         if trunk.starts_with('0') { fits(&shorter) || !fits(number) } else { fits(&shorter) && !fits(number) };
     is_prefix.then_some(shorter)
@@ -113,7 +114,7 @@ fn by_rules(text: &str, notation: &Notation) -> Result<Read, Unread> {
     }
 }
 
-/// The keypad signs that are not digits.
+/// The keypad symbols that are not digits.
 const SIGNS: [char; 2] = ['*', '#'];
 /// Digits of a vertical service code that is directly followed by a number, as in `*67`.
 const CODE_DIGITS: usize = 2;
@@ -132,7 +133,7 @@ pub(super) fn is_service_code(text: &str) -> bool {
         && text.bytes().all(|byte| byte.is_ascii_digit() || b"+*#".contains(&byte))
 }
 
-/// What follows a leading code such as `*67` or `#31#`, without signs around it.
+/// The digits after a leading service code such as `*67` or `#31#`, without surrounding symbols.
 pub(super) fn behind_code(text: &str) -> Option<&str> {
     let code = text.strip_prefix(SIGNS)?.trim_start_matches(SIGNS);
     Some(code.get(CODE_DIGITS..)?.trim_matches(SIGNS))
@@ -220,14 +221,14 @@ fn national(text: &str, country: Country, notation: &Notation) -> Option<String>
     }
     let trunk = country.trunk_prefix();
     let prefixed = || text.strip_prefix(trunk).filter(|_| !trunk.is_empty()).and_then(|nsn| of_country(nsn, country));
-    // Where there is a trunk prefix that may be left out, no number begins with it, nor with 0.
+    // In countries with an optional trunk prefix, no national number begins with that prefix or with 0.
     let is_bare = country.dials_openly() && (trunk.is_empty() || !text.starts_with('0') && !text.starts_with(trunk));
     let bare = || Some(text).filter(|_| is_bare).and_then(|nsn| of_country(nsn, country));
     let coded = || text.strip_prefix(country.code()).and_then(|nsn| of_country(nsn, country));
     prefixed().or_else(bare).or_else(coded)
 }
 
-/// Local numbers begin with neither 0 nor 1, which lead to services and to other places.
+/// Parses a local number. It cannot begin with 0 or 1, which are used for services and long-distance calls.
 fn local(text: &str, country: Country, notation: &Notation) -> Option<String> {
     let area: Prefix = notation.area_code;
     let good = notation.understands(Dials::Local)

@@ -49,7 +49,7 @@ pub(super) fn back(text: &str, format: Format, notation: &Notation) -> Option<St
     };
     let own = |nsn: &str| marked(&[country.code(), nsn].concat());
     match format {
-        // With a tech prefix no + has been written.
+        // A number with a tech prefix was written without its `+`.
         Format::Plus | Format::E164 => marked(text),
         Format::International | Format::National | Format::Nsn => match (text.strip_prefix(exit(country)), format) {
             (Some(digits), _) => marked(digits),

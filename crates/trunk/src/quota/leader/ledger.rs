@@ -25,11 +25,11 @@ impl Settling {
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) alive: bool,
-    /// Set for a while after the member becomes unreachable.
+    /// Until when requests that need this member's quota wait for it, after it has become unreachable.
     pub(super) missed_until: Option<Instant>,
     /// When it was fenced. Its quota is not reallocated until [`SETTLE`] has passed.
     pub(super) fenced_at: Option<Instant>,
-    /// After that, all members must answer two consecutive rounds.
+    /// The query rounds that settle a fenced member's quota. All members must answer two consecutive rounds.
     settling: Option<Settling>,
     /// The sequence number of its latest request.
     pub(super) sequence: u64,
@@ -37,7 +37,7 @@ pub(super) struct Entry {
     pub(super) held: u32,
     /// Channels in use, as last reported.
     pub(super) used: u32,
-    /// Starts that it may not have spent yet.
+    /// CPS tokens that the member may not have spent yet.
     pub(super) lent: u32,
     pub(super) lent_until: Instant,
     started: u64,
@@ -230,13 +230,13 @@ impl Leader {
         self.rested = false;
     }
 
-    /// Removes settled fenced members, expired waits for unreachable ones, and expired starts.
+    /// Removes settled fenced members, expired waits for unreachable ones, and expired CPS tokens.
     pub(super) fn forget(&mut self, now: Instant) {
         self.settle(now);
         for entry in self.members.values_mut() {
             entry.missed_until = entry.missed_until.filter(|until| *until > now);
             if entry.lent > 0 && entry.lent_until <= now {
-                // Perhaps they were spent at the last moment.
+                // Assume that they were spent at the last moment.
                 if let Some(bucket) = &mut self.bucket {
                     bucket.spend(now, entry.lent, entry.lent_until);
                 }

@@ -87,11 +87,11 @@ impl Leader {
         }
         let lack = entry.need.less(*left);
         if !lack.is_none() && !self.is_exhausted(key, lack, entry.round) {
-            // Reserve its need, so that later requests cannot starve it.
+            // Reserve the needed quota, so that later requests cannot starve this one.
             *left = left.less(entry.need);
             return None;
         }
-        // A call needs both a channel and a start, so it gets neither if one is lacking.
+        // A call needs both a channel and a CPS token, so it gets neither if one is lacking.
         let calls = lack.channels.max(lack.starts);
         let granted = entry.need.less(Amount { channels: calls, starts: calls });
         *left = left.less(granted);

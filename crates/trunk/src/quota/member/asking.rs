@@ -12,7 +12,7 @@ const NO_STOCK: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub(super) struct Open {
     request: Request,
-    /// When the request was first sent. Granted starts expire relative to this time.
+    /// When the request was first sent. Granted CPS tokens expire relative to this time.
     sent: Instant,
     /// The time of the leader's last message, or `sent`.
     heard: Instant,
@@ -28,12 +28,12 @@ impl Open {
 }
 
 impl Member {
-    /// Switches to a new leader, invalidating the previous one's replies and starts.
+    /// Switches to a new leader, invalidating the previous one's replies and CPS tokens.
     pub(super) fn follow(&mut self, now: Instant, node: u64, term: Term) {
         self.term = term;
         self.leader = Some(node);
         self.open = None;
-        // The previous leader's over-limit flag stands until this one completes its census.
+        // The previous leader's over-limit flag applies until this one has counted all members' quota.
         self.round = 0;
         self.starts = 0;
         self.heard(now);
@@ -142,7 +142,7 @@ impl Member {
             channels: if self.limits.channels.is_some() { waiting.saturating_sub(self.free()) } else { 0 },
             starts: if self.limits.cps.is_some() { waiting.saturating_sub(self.starts) } else { 0 },
         };
-        // An idle member keeps no spare starts, which would only be sent back and forth.
+        // An idle member keeps no spare CPS tokens, which would only be sent back and forth.
         let active = waiting > 0 || self.last_start.is_some_and(|last| now - last <= TELL);
         let mut stock = self.limits.stock().less(Amount { channels: self.free(), starts: self.starts });
         if self.over || self.used == 0 && waiting == 0 {
