@@ -1,4 +1,4 @@
-//! One handshake, and what remains of it, by the library that suits the party.
+//! One DTLS association, handled by the library that supports the peer's DTLS version.
 //!
 //! DTLS 1.2 is used with every peer that offers it, which includes all browsers (RFC 8827 §6.5). The version has to be
 //! chosen before the peer's certificate is known, and the library for DTLS 1.3 cannot verify RSA certificates.
@@ -13,9 +13,9 @@ use clock::Instant;
 pub(crate) const MAX_DATAGRAM: usize = 2048;
 
 pub(crate) enum Association {
-    /// DTLS 1.3, with certificates of ECDSA.
+    /// DTLS 1.3, with ECDSA certificates only.
     Modern(Box<Modern>),
-    /// DTLS 1.2, with certificates of any kind.
+    /// DTLS 1.2, with any certificate type.
     Classic(Box<Classic>),
 }
 

@@ -1,5 +1,4 @@
-//! A handshake of DTLS 1.2 with certificates of any kind (RFC 6347, RFC 5764). Many phones and gateways have RSA
-//! certificates.
+//! A DTLS 1.2 handshake with any certificate type (RFC 6347, RFC 5764). Many phones and gateways have RSA certificates.
 
 use crate::settings::party;
 use crate::step::Step;

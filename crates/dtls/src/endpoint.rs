@@ -176,7 +176,7 @@ impl Endpoint {
         self.last_media = last;
     }
 
-    /// The same as [`Self::expect`], and it offers only DTLS 1.3.
+    /// Like [`Self::expect`], but offers only DTLS 1.3.
     #[cfg(test)]
     pub(crate) fn expect_as_browser(&mut self, now: Instant) {
         if let (Stage::Early, Some(with)) = (self.stage, self.remote) {
@@ -235,7 +235,8 @@ impl Endpoint {
         }
     }
 
-    /// Handles a datagram that [`crate::takes`]. At worst, its content ends the handshake with its own sender.
+    /// Handles a STUN or DTLS datagram (see [`crate::takes`]). A malformed one can only end the handshake with its own
+    /// sender.
     pub fn handle_datagram(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {
         if self.stage == Stage::Failed || datagram.len() > MAX_DATAGRAM {
             return;
@@ -297,13 +298,13 @@ impl Endpoint {
         self.output.pop_front()
     }
 
-    /// When a peer with ICE, which has had keys `since` then, counts as gone.
+    /// When an ICE peer that has had keys `since` this time counts as gone if it stays silent.
     fn expires(&self, since: Instant) -> Option<Instant> {
         let since = self.last_media.map_or(since, |last| last.max(since));
         self.agent.as_ref().map(|agent| agent.expires(since))
     }
 
-    /// Whether media came while the handshake that is due `now` was awaited.
+    /// Whether media arrived within the last [`SETUP_TIME`].
     fn has_recent_media(&self, now: Instant) -> bool {
         self.last_media.is_some_and(|last| now.since(last) < SETUP_TIME)
     }

@@ -24,7 +24,7 @@ pub enum Failure {
     /// One side rejected the other's handshake message.
     #[error("the DTLS handshake failed: {0}")]
     Refused(String),
-    /// A party that could be heard has sent no ICE check, keepalive or media for 30 s.
+    /// A previously reachable peer has sent no ICE check, keepalive or media for 30 s.
     #[error("the ICE checks have ended")]
     Gone,
     /// The peer closed the DTLS connection without hanging up.

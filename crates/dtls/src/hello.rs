@@ -1,6 +1,6 @@
 //! Inspects a ClientHello (RFC 6347 §4.2) before a DTLS library is chosen for the peer.
 
-/// The content type of a handshake, and the message that begins one.
+/// The record content type for handshakes, and the ClientHello message type.
 const HANDSHAKE: u8 = 22;
 const CLIENT_HELLO: u8 = 1;
 /// The offsets of the handshake message, after the record header, and of its body, after the message header.
@@ -8,7 +8,7 @@ const MESSAGE: usize = 13;
 const BODY: usize = MESSAGE + 12;
 /// First byte of the cipher suites of TLS 1.3 (RFC 8446 §B.4).
 const TLS_1_3_SUITES: u8 = 0x13;
-/// Values in the list of suites that are only signals (RFC 5746 §3.3, RFC 7507 §2).
+/// Signalling values in the cipher suite list, which are not real suites (RFC 5746 §3.3, RFC 7507 §2).
 const SIGNALS: [[u8; 2]; 2] = [[0x00, 0xff], [0x56, 0x00]];
 
 /// Whether a datagram starts a handshake: its first record is complete and holds the initial ClientHello or a fragment

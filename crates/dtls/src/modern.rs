@@ -1,5 +1,5 @@
-//! A handshake with a peer that offers only DTLS 1.3: the library's machine, with the certificate checked and the keys
-//! cut up.
+//! A handshake with a peer that offers only DTLS 1.3. Wraps the library's state machine, verifies the certificate and
+//! splits the exported keys.
 
 use crate::step::Step;
 use crate::{Failure, Identity, Keys, Suite, Terms};

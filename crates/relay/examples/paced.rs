@@ -1,8 +1,8 @@
 //! Measures the relay at a paced load: sessions of one audio stream, 50 packets a second in each direction, all in one
 //! process, and prints the CPU time of the packet threads for each relayed packet.
 //!
-//! `cargo run --release -p relay --example paced -- [SESSIONS] [SECONDS] [WORKERS] [HELD]`; HELD more sessions carry no
-//! audio, to see what they weigh. The load generator is a thread of its own, whose time is not counted.
+//! `cargo run --release -p relay --example paced -- [SESSIONS] [SECONDS] [WORKERS] [HELD]`; HELD adds sessions without
+//! audio, to measure their overhead. The load generator is a thread of its own, whose time is not counted.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
 use relay::{Event, Gauges, Options, Relay, Side, SideStats, Update};
@@ -73,14 +73,15 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// From the sending to when the generator looked, which it does some five times a millisecond.
+/// Prints the delay from sending to reception. The generator polls about five times per millisecond.
 fn print_delay(mut delays_us: Vec<u32>) {
     delays_us.sort_unstable();
     let at = |percent: usize| delays_us.get(delays_us.len() * percent / 100).copied().unwrap_or(0);
     println!("delay through the relay: p50 {} µs, p99 {} µs", at(50), at(99));
 }
 
-/// What the call records would say: all that the generator, the machine and the naps did to the audio.
+/// Prints the quality figures that CDRs would show, including the effects of the generator, the machine and the
+/// workers' sleeps.
 fn print_quality(events: &[Event]) {
     let stats = events.iter().filter_map(|event| if let Event::Released(stats) = event { Some(stats) } else { None });
     let sides: Vec<_> = stats.filter_map(|stats| stats.side(Side::A)).filter(|side| side.packets > 0).collect();
@@ -107,7 +108,7 @@ fn print_span(from: &Gauges, to: &Gauges, arrived: u64, took: Duration) {
     );
 }
 
-/// One socket plays a side of every session: the relay tells them apart by its own ports.
+/// Creates one socket for the same side of all sessions. The relay distinguishes them by its own ports.
 fn party() -> Result<UdpSocket, Box<dyn Error>> {
     let socket = Socket::new(Domain::IPV4, Type::DGRAM.nonblocking(), None)?;
     SockRef::from(&socket).set_recv_buffer_size(8 << 20)?;
@@ -115,7 +116,8 @@ fn party() -> Result<UdpSocket, Box<dyn Error>> {
     Ok(socket.into())
 }
 
-/// Sends what is due, reads what came back, sleeps a little: the frames of the sessions are spread over 20 ms.
+/// Sends due packets, reads the relayed ones and sleeps briefly, in a loop. The sessions' packets are spread over 20
+/// ms.
 fn generate(parties: &[UdpSocket; 2], ports: &[[SocketAddr; 2]], stop: &AtomicBool, received: &AtomicU64) -> Vec<u32> {
     let (began, mut buffer, mut delays_us) = (Instant::now(), [0; 2048], Vec::new());
     let mut packet = [0_u8; PACKET_BYTES];

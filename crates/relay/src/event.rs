@@ -62,7 +62,7 @@ pub enum Event {
         side: Side,
         /// The stream.
         stream: u8,
-        /// Why.
+        /// The failure reason.
         reason: Failure,
     },
     /// The SRTP packet indices of an encrypted side, which another node needs to continue with the same keys. Sent a
@@ -72,7 +72,7 @@ pub enum Event {
         side: Side,
         /// The stream.
         stream: u8,
-        /// For sent and for received packets.
+        /// The indices for sent and for received packets.
         progress: Box<[Progress; 2]>,
     },
     /// The session is gone and its ports are free. The last event.
@@ -102,7 +102,7 @@ pub type Tap = Box<dyn Fn(Rtcp<'_>) + Send + Sync>;
 /// A session's final statistics.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Stats {
-    /// For each stream, side A and side B: what was received *from* that side.
+    /// The statistics of the packets received from side A and from side B, for each stream.
     pub streams: SmallVec<[[SideStats; 2]; 1]>,
     /// The session was lost in a worker crash; the statistics are the last known, or missing.
     pub failed: bool,

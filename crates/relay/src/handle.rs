@@ -217,13 +217,13 @@ impl Handle {
         }
     }
 
-    /// The open sessions of a relay with [`Options::still`]; none of any other.
+    /// The open sessions of a null relay ([`Options::still`]); empty for a real relay.
     #[must_use]
     pub fn still_sessions(&self) -> Vec<StillSession> {
         self.shared.still.as_ref().map(Still::list).unwrap_or_default()
     }
 
-    /// Has a session of a relay with [`Options::still`] report an event, as a worker would.
+    /// Makes a session of a null relay ([`Options::still`]) emit an event, as a worker would.
     pub fn tell_still(&self, id: SessionId, event: Event) {
         if let Some(still) = &self.shared.still {
             still.tell(id, event);

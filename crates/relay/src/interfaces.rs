@@ -140,7 +140,7 @@ mod tests {
         text.split_whitespace().map(ip).collect()
     }
 
-    /// With these addresses, what is told in their place, and these local networks of eight bits.
+    /// Builds interfaces from bound addresses, advertised addresses and local /8 networks.
     fn faces(addresses: &str, advertise: &str, local: &str) -> Faces {
         let mut options = Options::new(ips(addresses), 20000..=20007);
         options.advertise = ips(advertise);
@@ -149,7 +149,7 @@ mod tests {
         Faces::new(&options)
     }
 
-    /// What a party may be told, the nearest first.
+    /// The addresses that may be advertised to a party, nearest first.
     fn told(faces: &Faces, peer: &str) -> Vec<IpAddr> {
         faces.suiting(ip(peer)).into_iter().map(|index| faces.told(index, ip(peer))).collect()
     }

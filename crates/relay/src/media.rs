@@ -190,8 +190,8 @@ pub struct Update {
     pub protection: Protection,
     /// ICE and DTLS parameters, if the side uses either. After a takeover, these accompany the existing keys.
     pub handshake: Option<Arc<Terms>>,
-    /// The call was answered on another node: its party knows what it was told, and is late if it has no keys yet.
-    /// From then on all SRTP of the session is sent under new SSRCs.
+    /// The call was answered on another node. The party already has our SDP, so a missing handshake counts towards the
+    /// timeout. From then on, all SRTP of the session is sent under new SSRCs.
     pub resumes: bool,
     /// The SRTP indices reached with [`Protection::Keys`] on another node, for sent and for received packets.
     pub progress: Option<Arc<[Progress; 2]>>,

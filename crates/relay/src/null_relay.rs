@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 /// A session's ports, unordered: one pair per side and stream.
 pub(crate) type Pairs = SmallVec<[Pair; 2]>;
 
-/// The first stream of a session that passes no packets, for a simulation to work out who would hear whom.
+/// The first stream of a null relay session, from which a simulation derives the media paths.
 #[derive(Clone, Copy, Debug)]
 pub struct StillSession {
     /// The session.
@@ -32,7 +32,7 @@ impl Still {
         self.0.lock().insert(id, (pairs, events, StillSession { id, local, remote_ports: [None; 2] }));
     }
 
-    /// Gives a session more pairs; its first stream is at `local` then.
+    /// Adds port pairs to a session, and sets the addresses of its first stream to `local`.
     pub(crate) fn extend(&self, id: SessionId, more: Pairs, local: [SocketAddr; 2]) {
         if let Some((pairs, _, session)) = self.0.lock().get_mut(&id) {
             pairs.extend(more);

@@ -105,7 +105,7 @@ impl Options {
         sessions * 4 + self.workers as u64 * 2
     }
 
-    /// The even ports of the range whose odd successor is in it too.
+    /// The RTP ports: the even ports of the range whose following odd port is in the range too.
     pub(crate) fn pairs(&self) -> impl Iterator<Item = u16> + use<> {
         let (first, last) = (u32::from(*self.ports.start()), u32::from(*self.ports.end()));
         (first.next_multiple_of(2)..last).step_by(2).filter_map(|port| u16::try_from(port).ok())

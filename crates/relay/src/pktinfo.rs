@@ -23,7 +23,7 @@ pub fn prepare(socket: &impl AsFd, is_ipv4: bool) -> io::Result<()> {
 /// Receives a datagram and returns its length, source and local destination address.
 ///
 /// # Errors
-/// Those of recvmsg(2); `WouldBlock` if there is no datagram.
+/// Returns the errors of recvmsg(2); `WouldBlock` if there is no datagram.
 pub fn receive(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr, Option<IpAddr>)> {
     let (mut control, mut pieces) = (nix::cmsg_space!(libc::in6_pktinfo), [IoSliceMut::new(buffer)]);
     let message = recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut pieces, Some(&mut control), MsgFlags::empty())?;
@@ -35,7 +35,7 @@ pub fn receive(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(usize, S
 /// Sends from the given local address.
 ///
 /// # Errors
-/// Those of sendmsg(2), including when the machine no longer has that address.
+/// Returns the errors of sendmsg(2), including when the machine no longer has that address.
 pub fn send(socket: &impl AsRawFd, packet: &[u8], to: SocketAddr, from: IpAddr) -> io::Result<usize> {
     let send = |control: ControlMessage<'_>| {
         let to = SockaddrStorage::from(to);

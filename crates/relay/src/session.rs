@@ -36,20 +36,20 @@ pub enum Verdict {
     Forward {
         /// The socket of the opposite side to send from.
         component: Component,
-        /// Where to.
+        /// The destination address.
         to: SocketAddr,
         /// A second destination, when it is unknown which of the two the party listens on.
         also: Option<SocketAddr>,
         /// Whether it is readable RTCP, regardless of the port it arrived on.
         is_rtcp: bool,
-        /// The RTP payload type to write into it first; `None` leaves it as it came.
+        /// The RTP payload type to write before sending; `None` leaves it unchanged.
         payload_type: Option<u8>,
     },
     /// Drop the packet; it is already counted.
     Drop(Reason),
 }
 
-/// A datagram that is no media, to be sent to a side.
+/// An outgoing ICE or DTLS datagram for one side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transmit {
     /// The destination side.
@@ -58,7 +58,7 @@ pub struct Transmit {
     pub stream: u8,
     /// The port to send it from.
     pub component: Component,
-    /// Where to.
+    /// The destination address.
     pub to: SocketAddr,
     /// At most 1,200 bytes.
     pub bytes: Vec<u8>,
@@ -101,7 +101,7 @@ pub struct Session {
 }
 
 impl Session {
-    /// A session that knows nothing of its sides yet. It has at least one and at most [`MAX_STREAMS`] streams.
+    /// Creates a session with unconfigured sides, and between one and [`MAX_STREAMS`] streams.
     #[must_use]
     pub fn new(now: Instant, streams: usize, silence: Duration) -> Self {
         let streams = (0..streams.clamp(1, MAX_STREAMS)).map(|_| Stream::default()).collect();
@@ -169,8 +169,8 @@ impl Session {
         }
     }
 
-    /// Takes what came to a port of a side and is no media: ICE, or a handshake of DTLS (RFC 7983). Whether it was
-    /// that; then [`Self::poll_transmit`] may have something, and after it [`Self::poll_event`].
+    /// Handles a non-media datagram (ICE or DTLS, RFC 7983) received from a side, and returns whether it was one. If
+    /// so, call [`Self::poll_transmit`] and then [`Self::poll_event`].
     pub fn handle_handshake(
         &mut self,
         now: Instant,
@@ -210,7 +210,7 @@ impl Session {
     /// precede all other processing.
     ///
     /// # Errors
-    /// The drop reason; the drop is already counted.
+    /// Returns the reason if the packet is dropped. The drop is already counted.
     pub fn open(
         &mut self,
         now: Instant,
@@ -229,7 +229,7 @@ impl Session {
     /// The buffer needs [`srtp::TRAILER`] spare bytes.
     ///
     /// # Errors
-    /// The reason that the packet must not be sent.
+    /// Returns the reason if the packet must not be sent.
     pub fn seal(
         &mut self,
         side: Side,

@@ -153,7 +153,7 @@ mod tests {
     use std::net::{Ipv4Addr, UdpSocket};
     use std::sync::mpsc::channel;
 
-    /// Stands in for the switch's supervisor.
+    /// A stand-in for the switch's supervisor.
     struct Top;
 
     impl Actor for Top {

@@ -44,7 +44,7 @@ mod tests {
             scope.spawn(|| {
                 let party = UdpSocket::bind((address, 0)).expect("a free port");
                 while !ended.load(Ordering::Relaxed) {
-                    // Refused while nobody listens there.
+                    // The send fails while no socket is bound to that port.
                     let _ = party.send_to(&[0x80; 172], (address, 47_342));
                     begun.store(true, Ordering::Relaxed);
                     std::thread::sleep(Duration::from_millis(5));

@@ -27,7 +27,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-/// Maximum sockets reported per wait.
+/// The most sockets reported per epoll wait.
 const BATCH: usize = 512;
 /// Maximum packets read from one socket per round.
 const BURST: usize = 16;

@@ -1,4 +1,5 @@
-//! What it costs to seal and to open a packet of 20 ms of G.711, suite by suite: `cargo run --release -p srtp --example cost`.
+//! Measures the cost of protecting and unprotecting a 20 ms G.711 packet with each suite: `cargo run --release -p srtp
+//! --example cost`.
 #![allow(clippy::print_stdout, reason = "a program that prints what it measured")]
 
 use clock::Wall;

@@ -24,7 +24,7 @@ pub(crate) const GCM_TAG: usize = 16;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     pub(crate) ssrc: u32,
-    /// 48 bits for RTP, 31 for RTCP.
+    /// The packet index: 48 bits for RTP, 31 for RTCP.
     pub(crate) index: u64,
 }
 
@@ -69,7 +69,7 @@ impl Cipher {
 /// A master key, from which the others are derived.
 struct Master<'k> {
     key: &'k [u8],
-    /// 112 bits; a shorter salt is padded at the end (RFC 7714 §11).
+    /// The 112-bit master salt; a shorter one is padded at the end (RFC 7714 §11).
     salt: u128,
     purpose: u8,
 }
@@ -107,7 +107,7 @@ fn number(bytes: &[u8]) -> u128 {
 
 pub(crate) struct Counter {
     key: Aes128Enc,
-    /// 112 bits.
+    /// The 112-bit session salt.
     salt: u128,
     /// A keyed HMAC state, cloned for each packet.
     mac: Hmac<Sha1>,
@@ -144,7 +144,7 @@ impl Counter {
 
 pub(crate) struct Gcm {
     key: LessSafeKey,
-    /// 96 bits.
+    /// The 96-bit session salt.
     salt: u128,
 }
 
@@ -205,7 +205,7 @@ mod tests {
         assert_eq!(master.derive::<14>(SALTING).to_vec(), bytes("30cbbc08863d8c85d49db34a9ae1"));
     }
 
-    /// RFC 7714 §16 and §17: a packet, what stands for it, and what it becomes.
+    /// The test vectors of RFC 7714 §16 and §17.
     #[test]
     fn gcm_seals_as_in_rfc_7714() {
         let key = |algorithm, length: u8| {

@@ -12,7 +12,7 @@ static BASE64: GeneralPurpose = GeneralPurpose::new(
     &STANDARD,
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
-/// Longer MKIs are allowed but not used in practice.
+/// The longest MKI that we accept, in bytes. Longer ones are allowed but not used in practice.
 pub(crate) const MAX_IDENTIFIER: usize = 8;
 
 /// The SRTP keys for one direction.
@@ -138,7 +138,7 @@ impl fmt::Debug for Keys {
     }
 }
 
-/// A number of packets, `2^20` or in full.
+/// Whether text is a key lifetime: a packet count, written as `2^20` or in full.
 fn is_lifetime(text: &str) -> bool {
     let digits = text.strip_prefix("2^").unwrap_or(text);
     !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())

@@ -1,11 +1,11 @@
-//! SRTP and SRTCP (RFC 3711, RFC 7714): packets of media sealed and opened in place, under keys that a description
-//! names (RFC 4568) or a handshake has brought (RFC 5764).
+//! SRTP and SRTCP (RFC 3711, RFC 7714): protects and unprotects media packets in place, with keys from SDP (RFC 4568)
+//! or from a DTLS handshake (RFC 5764).
 //!
 //! Ciphers and hashes come from maintained crates. Key derivation, packet layout and the replay window are implemented
 //! here: a relay must renumber streams and search for the roll-over counter of a call that it takes over, and the
 //! bindings to libsrtp2, which can set that counter, would add a C library to the packet path.
 //!
-//! No packet allocates. What this crate never does: draw a key, read a clock, or know where a packet goes.
+//! Packet processing never allocates. This crate does not generate keys, read a clock or route packets.
 
 mod cipher;
 mod header;

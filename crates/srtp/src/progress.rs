@@ -11,10 +11,11 @@ const LEAST_MS: u64 = 5_000;
 /// Maximum streams reported; a call normally uses one.
 const MOST: usize = 4;
 
-/// How far a [`crate::Sealer`] or an [`crate::Opener`] has come, small enough for the state of a call.
+/// The packet indices of a [`crate::Sealer`] or an [`crate::Opener`], compact enough for a call's checkpoint.
 ///
-/// An opener that goes on with it takes the roll-over counter that puts the first packet nearest to where the stream
-/// should be by then. That is right if no more than ten minutes of audio lie between, sent or not: tell every five.
+/// A receiver that resumes from it picks the roll-over counter that puts the first packet nearest to the extrapolated
+/// index. That is correct if the snapshot is at most ten minutes old, whether or not audio was sent, so take one every
+/// five minutes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     /// When the snapshot was taken.
@@ -74,7 +75,7 @@ impl Progress {
 }
 
 impl Stream {
-    /// Whether it has begun, under its own SSRC.
+    /// Whether the stream has started and is sent under its original SSRC.
     const fn is_resumable(&self) -> bool {
         self.rtp.highest() > 0 && self.sent_as == self.ssrc
     }

@@ -8,7 +8,7 @@ use crate::{Keys, Progress, Refused, rtcp};
 use clock::Wall;
 use ring::digest;
 
-/// Seals the packets of one direction.
+/// Protects (encrypts and authenticates) the packets of one direction.
 ///
 /// Two packets must never share key, SSRC and index (RFC 3711 §9.1, RFC 7714 §6). For a stream that the sealer
 /// remembers, it refuses a repeated index and renumbers a sender that restarts its sequence. Where it cannot know
@@ -19,20 +19,20 @@ pub struct Sealer {
     streams: Streams,
     /// One SRTCP index for all senders under the key, which therefore also increases per sender.
     reports: u32,
-    /// A stream that is not in `streams` may have been sealed under this key before.
+    /// A stream that is not in `streams` may have been encrypted under this key before.
     replaces_ssrcs: bool,
     next_ssrc: u32,
 }
 
 impl Sealer {
-    /// For keys that have never sealed a packet. Streams keep their SSRC and sequence numbers.
+    /// Creates a context for keys that have never been used. Streams keep their SSRC and sequence numbers.
     #[must_use]
     pub fn new(keys: &Keys) -> Self {
         Self { replaces_ssrcs: false, ..Self::with_new_ssrcs(keys, &[]) }
     }
 
-    /// For keys that may have sealed packets before, on this node or another. Every stream gets a new SSRC, derived
-    /// from the key and `nonce`, which must differ for each sealer of the key.
+    /// Creates a context for keys that may have been used before, on this node or another. Every stream gets a new
+    /// SSRC, derived from the key and `nonce`, which must differ for each context with that key.
     #[must_use]
     pub fn with_new_ssrcs(keys: &Keys, nonce: &[u64]) -> Self {
         // Hashed with the key, so that the other leg cannot predict the SSRCs and use them first.
@@ -88,7 +88,7 @@ impl Sealer {
         }
     }
 
-    /// Whether it has sealed any packet.
+    /// Whether it has protected any packet.
     #[must_use]
     pub fn is_used(&self) -> bool {
         self.streams.iter().next().is_some()

@@ -3,8 +3,8 @@
 use crate::window::Window;
 use smallvec::SmallVec;
 
-/// So many are remembered: a party that changes its SSRC with every announcement must not fill the memory. A stream
-/// that comes back after so many others is treated as a new one.
+/// The most streams tracked, so that a party that changes its SSRC with every announcement cannot fill the memory. An
+/// evicted stream that returns is treated as a new one.
 const MOST: usize = 32;
 /// The default packet rate per second: audio in 20 ms packets.
 const USUAL_RATE: u16 = 50;
@@ -13,7 +13,7 @@ const USUAL_RATE: u16 = 50;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stream {
     pub(crate) ssrc: u32,
-    /// The SSRC that a sealer sends it under.
+    /// The SSRC under which the stream is sent.
     pub(crate) sent_as: u32,
     pub(crate) rtp: Window,
     pub(crate) rtcp: Window,

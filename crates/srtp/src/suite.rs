@@ -19,7 +19,7 @@ pub enum Suite {
 }
 
 impl Suite {
-    /// All of them, the best first.
+    /// All suites, best first.
     pub const ALL: [Self; 4] =
         [Self::AeadAes256Gcm, Self::AeadAes128Gcm, Self::AesCm128HmacSha1_80, Self::AesCm128HmacSha1_32];
 

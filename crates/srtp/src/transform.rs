@@ -16,7 +16,7 @@ const ENCRYPTED: u32 = 1 << 31;
 /// The highest index of SRTCP.
 pub(crate) const LAST_REPORT: u32 = ENCRYPTED - 1;
 
-/// One direction under one key.
+/// The SRTP and SRTCP transforms for one direction and one key.
 pub(crate) struct Transform {
     rtp: Cipher,
     rtcp: Cipher,

@@ -4,7 +4,7 @@
 const SIZE: u64 = 128;
 /// The highest index: 32 bits of the roll-over counter, 16 of the sequence number.
 const LAST: u64 = (1 << 48) - 1;
-/// Packets from one roll-over to the next.
+/// The number of packets between two sequence number roll-overs.
 pub(crate) const ROUND: u64 = 1 << 16;
 
 /// The recently seen packet indices.
@@ -26,7 +26,7 @@ impl Window {
         self.highest
     }
 
-    /// Whether no index was taken yet.
+    /// Whether no index has been seen yet.
     pub(crate) const fn is_empty(&self) -> bool {
         self.seen == 0
     }

@@ -18,9 +18,9 @@ const TOLD: Duration = Duration::from_secs(300);
 #[derive(Default)]
 pub(super) struct Guard {
     state: State,
-    /// How many sealers this side has had.
+    /// How many SRTP sending contexts this side has had.
     sealers: u64,
-    /// The keys that come next may have sealed packets already, so their streams need new SSRCs.
+    /// The next keys may already have encrypted packets, so their streams need new SSRCs.
     may_reuse_keys: bool,
 }
 
@@ -41,8 +41,8 @@ struct Keyed {
     theirs: Keys,
     sealer: Sealer,
     opener: Opener,
-    /// The sealer's progress on the previous node. It is passed on unchanged, because a node of protocol 7 or older
-    /// that takes the call over continues the original SSRCs from it.
+    /// The sending context's indices on the previous node. They are passed on unchanged, because a node of protocol 7
+    /// or older that takes the call over continues the original SSRCs from them.
     inherited: Option<Progress>,
     /// The context for packets under the previous keys, and the time of the rekey.
     former: Option<(Opener, Instant)>,
@@ -98,7 +98,8 @@ impl Guard {
         };
     }
 
-    /// A sealer that repeats no SSRC and index of an earlier one. Both clocks tell it apart from those of other nodes.
+    /// Creates an SRTP sending context that never repeats an earlier one's SSRC and index. The wall and monotonic times
+    /// distinguish it from those of other nodes.
     fn sealer(&mut self, now: Instant, wall: Wall, keys: &Keys) -> Sealer {
         self.sealers += 1;
         match self.may_reuse_keys {
@@ -145,8 +146,8 @@ impl Guard {
         }
     }
 
-    /// A peer that has reset the roll-over counter of its own stream has also reset that of ours: restarts ours under
-    /// a new SSRC.
+    /// Restarts our stream under a new SSRC after the peer has reset its own roll-over counter, because it has then
+    /// also reset the one for our stream.
     pub(super) fn follow_reset(&mut self, now: Instant, wall: Wall) {
         let State::Keyed(keyed) = &mut self.state else { return };
         if keyed.opener.take_reset() && keyed.sealer.has_rolled_over() {
@@ -175,7 +176,7 @@ impl Guard {
 }
 
 impl Keyed {
-    /// The peer has named these keys in a new SDP.
+    /// Records that the peer has repeated these keys in a new SDP.
     fn expect(&mut self, now: Instant, theirs: Keys) {
         if theirs == self.theirs {
             self.opener.renew();

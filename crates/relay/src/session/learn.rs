@@ -67,11 +67,11 @@ pub(super) struct Probation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fit {
     Stranger,
-    /// The source host of its SIP, or of its audio before it signalled another port.
+    /// The host that the party's SIP comes from, or that its audio came from before it signalled another port.
     Known,
-    /// Another port of the host in its SDP.
+    /// Another port of the host in the party's SDP.
     Host,
-    /// The address in its SDP.
+    /// The address in the party's SDP.
     Exact,
 }
 
@@ -186,12 +186,12 @@ impl Learn {
         self.is_reached |= lost <= self.lost.min(0) - TWICE && matches!(self.places(), Some((_, Some(_))));
     }
 
-    /// The IP address of the source that is bound now.
+    /// The IP address of the latched source.
     pub(super) fn bound_ip(&self) -> Option<IpAddr> {
         self.source.map(|source| source.ip())
     }
 
-    /// The IP address that SDP gave.
+    /// The IP address in the SDP.
     fn signalled_ip(&self) -> Option<IpAddr> {
         self.signalled.map(|signalled| signalled.ip())
     }
@@ -312,7 +312,7 @@ impl Learn {
             return self.bind(source, None);
         }
         if goes_on && quiet >= PAUSE {
-            // Its SIP will also come from the new host, or not at all.
+            // The party's SIP will also come from the new host, or not at all.
             self.sip = Some(source.ip());
             return self.bind(source, None);
         }

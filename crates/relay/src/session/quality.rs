@@ -7,7 +7,7 @@ use clock::Instant;
 const MAX_DROPOUT: u16 = 3000;
 /// A packet up to this far behind is late, not a restart.
 const MAX_MISORDER: u16 = 100;
-/// A step of more than a second between two packets is a pause in speech or a new clock, and says nothing of jitter.
+/// A gap of more than a second between two packets is a pause in speech or a new clock, and is not counted as jitter.
 const MAX_STEP_S: f32 = 1.0;
 /// The playout delay that most jitter buffers tolerate, in seconds.
 const BUFFER_S: f32 = 0.2;
@@ -196,7 +196,7 @@ mod tests {
         Header { payload_type: 0, sequence, timestamp, ssrc, payload: (12, 172) }
     }
 
-    /// Packets of 20 ms that arrive on time but for `late_us`.
+    /// Feeds 20 ms packets that arrive on time except for the delay `late_us`.
     fn receive(sequences: impl IntoIterator<Item = u16>, late_us: impl Fn(u64) -> u64) -> Reception {
         let mut reception = Reception::default();
         for (n, sequence) in (0_u64..).zip(sequences) {
@@ -239,7 +239,7 @@ mod tests {
 
     #[test]
     fn what_comes_at_once_after_a_pause_is_too_late_and_not_lost() {
-        // Of every 0.9 s nothing comes in the first half.
+        // No packets arrive during the first half of every 0.9 s.
         let paused = receive(0..900, |n| 450_000_u64.saturating_sub(n % 45 * 20_000));
         assert_eq!((paused.lost(), paused.repeated()), (0, 0));
         assert!((20.0..30.0).contains(&paused.missed_percent()), "{}", paused.missed_percent());

@@ -6,7 +6,7 @@ use clock::Instant;
 /// A longer round trip indicates a faulty clock.
 const MAX_ROUND_TRIP_S: f32 = 30.0;
 
-/// The last sender report that passed to the other side, so that its answer can be timed (RFC 3550 §6.4.1).
+/// The last sender report forwarded to the other side, kept to time the matching receiver report (RFC 3550 §6.4.1).
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Sent {
     last: Option<(u32, Instant)>,

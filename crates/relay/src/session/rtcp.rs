@@ -20,13 +20,13 @@ pub(super) struct Reports {
 /// A report block (RFC 3550 §6.4.1).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Heard {
-    /// Lost since the report before, in 256ths.
+    /// The fraction of packets lost since the previous report, in 256ths.
     pub(super) fraction_lost: u8,
     /// Cumulative packets lost; negative if there were duplicates.
     pub(super) lost: i32,
     /// LSR: which of our sender reports it saw last; 0 when none.
     pub(super) last_report: u32,
-    /// DLSR: how long ago, in 65536ths of a second.
+    /// DLSR: the delay since that sender report, in 1/65536 s.
     pub(super) delay: u32,
 }
 
@@ -40,7 +40,8 @@ pub(super) fn is_encrypted(packet: &[u8]) -> bool {
     packet.len() > 8 && packet[0] >> 6 == 2 && is_muxed(packet)
 }
 
-/// `None` unless the lengths of the packets add up to the whole. The first need not be a report (RFC 5506).
+/// Parses a compound packet; `None` unless its packet lengths add up to the whole. The first need not be a report (RFC
+/// 5506).
 pub(super) fn parse(mut packet: &[u8]) -> Option<Reports> {
     let mut reports = Reports::default();
     loop {
@@ -65,7 +66,7 @@ pub(super) fn parse(mut packet: &[u8]) -> Option<Reports> {
     }
 }
 
-/// The last of `count` blocks that begin at `start`. The outer `None`: the packet is too short for them.
+/// The last of `count` report blocks that begin at `start`. The outer `None` means that the packet is too short.
 fn last_block(report: &[u8], start: usize, count: usize) -> Option<Option<Heard>> {
     if report.len() < start + count * BLOCK {
         return None;

@@ -42,7 +42,7 @@ impl RtcpDtls {
         Some(Box::new(Self { endpoint, guard: Guard::default() }))
     }
 
-    /// The call is answered: we may start the handshake.
+    /// Signals that the call is answered, so the handshake may start.
     pub(super) fn expect(&mut self, now: Instant) {
         self.endpoint.expect(now);
     }

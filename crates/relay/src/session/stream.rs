@@ -73,7 +73,7 @@ pub(super) struct Stream {
 impl Stream {
     pub(super) fn update(&mut self, now: Instant, own: &Own, mut update: Update) {
         let (party, other) = self.of(update.side);
-        // DTLS keys that this stream's own handshake has not produced were in use before.
+        // DTLS keys that did not come from this stream's own handshake have been used before.
         let has_dtls_keys = update.handshake.is_some() && matches!(update.protection, Protection::Keys { .. });
         if own.is_resumed || has_dtls_keys {
             party.guard.expect_used_keys();
@@ -132,7 +132,7 @@ impl Stream {
         self.parties.iter().flat_map(timers).flatten().min()
     }
 
-    /// A datagram that a handshake wants sent to a side, and the port to send it from.
+    /// The next handshake datagram for a side, and the port to send it from.
     pub(super) fn poll_transmit(&mut self, now: Instant, own: &Own) -> Option<(Side, Component, SocketAddr, Vec<u8>)> {
         let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
         parties.find_map(|(side, party)| {
@@ -239,7 +239,7 @@ impl Stream {
         })
     }
 
-    /// A side and the one opposite.
+    /// The given side's state and the opposite side's.
     fn of(&mut self, side: Side) -> (&mut Party, &mut Party) {
         let [a, b] = &mut self.parties;
         if side == Side::A { (a, b) } else { (b, a) }
