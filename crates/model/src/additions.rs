@@ -13,7 +13,7 @@ use crate::validate::{Fault, MAX_FAULTS};
 use placement::Cluster;
 use secret::Algorithm;
 
-/// A column, or a value of one.
+/// A column or column value that a later protocol version added.
 #[derive(Clone, Copy, Debug)]
 struct Addition {
     /// The column, as operators write it.
@@ -87,7 +87,7 @@ const ADDITIONS: &[Addition] = &[
     Addition { column: "webhook", since: 9, is_used: |row| matches!(row, Row::Webhook(_)) },
 ];
 
-/// Losing this would route calls to the wrong country.
+/// Whether a row sets `numbering`. Losing it would route calls to the wrong country.
 fn has_numbering(row: &Row) -> bool {
     match row {
         Row::Account(account) => account.numbering.is_some(),
@@ -102,18 +102,18 @@ fn says(row: &Row, reason: fn(&ByReason) -> &Option<Destination>) -> bool {
     matches!(row, Row::Number(number) if number.by_reason.as_deref().is_some_and(|by| reason(by).is_some()))
 }
 
-/// `country` of an emergency number.
+/// Whether an emergency number sets `country`.
 fn has_national_emergency(row: &Row) -> bool {
     matches!(row, Row::Screen(screen) if screen.emergency.iter().any(|emergency| emergency.country.is_some()))
 }
 
-/// Losing this would reject the trunk's calls, or admit anyone with its address.
+/// Whether a trunk sets `certificate`. Losing it would reject the trunk's calls, or admit anyone with its address.
 fn has_certificate(row: &Row) -> bool {
     let ingress = if let Row::Trunk(trunk) = row { trunk.ingress.as_ref() } else { None };
     ingress.is_some_and(|ingress| ingress.certificate.is_some())
 }
 
-/// Older releases know the setting for trunks, but send their media unencrypted.
+/// Whether a row asks for SRTP. Older releases know the setting for trunks, but send their media unencrypted.
 fn wants_encryption(row: &Row) -> bool {
     match row {
         Row::Trunk(trunk) => trunk.srtp == Srtp::Required,
@@ -123,7 +123,7 @@ fn wants_encryption(row: &Row) -> bool {
     }
 }
 
-/// Losing this would allow authentication with a weaker algorithm.
+/// Whether a row sets the digest algorithm. Losing it would allow authentication with a weaker one.
 fn wants_digest(row: &Row) -> bool {
     let digest = match row {
         Row::User(user) => Some(user.digest),
@@ -139,7 +139,7 @@ fn sets_progress(row: &Row) -> bool {
     egress.is_some_and(|egress| egress.progress_seconds != Egress::PROGRESS_SECONDS)
 }
 
-/// A SIP user's `channels`. The trunk column of that name is older.
+/// Whether a SIP user sets `channels`. The trunk column of that name is older.
 fn limits_line(row: &Row) -> bool {
     matches!(row, Row::User(user) if user.channels != User::CHANNELS)
 }
@@ -162,13 +162,13 @@ impl Withheld {
         Self::of(ADDITIONS, &[(name, protocol)])
     }
 
-    /// Whether nothing is withheld.
+    /// Whether all members support all additions.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Whether a column is withheld.
+    /// Whether some member does not support a column.
     #[must_use]
     pub fn has(&self, column: &str) -> bool {
         self.0.iter().any(|(addition, _)| addition.column == column)
@@ -183,7 +183,7 @@ impl Withheld {
         Self(additions.iter().map(older).filter(|(_, nodes)| !nodes.is_empty()).collect())
     }
 
-    /// Rejects rows that use a withheld addition, with their file and line in the document.
+    /// Rejects rows that use an addition that some member does not support, with their file and line in the document.
     ///
     /// # Errors
     /// Returns each use, up to a hundred.

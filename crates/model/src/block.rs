@@ -29,7 +29,7 @@ const NAMED: u8 = 2;
 /// Why bytes cannot be decoded as a block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadBlock {
-    /// Of another kind, or no block at all.
+    /// The bytes are a block of another kind, or not a block.
     #[error("a block of rates or of ported numbers was expected, not one that begins with byte {0:#04x}")]
     Kind(u8),
     /// Written by a later version.

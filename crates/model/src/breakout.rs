@@ -21,7 +21,7 @@ struct Known {
     numbers: FxHashMap<&'static str, u32>,
 }
 
-/// Names in a process beyond which imports add none: about 130 MB.
+/// The most names per process, about 130 MB. Imports add no names beyond it.
 const MAX_NAMES: usize = 1_000_000;
 
 static KNOWN: RwLock<Known> = RwLock::new(Known { texts: Vec::new(), numbers: FxHashMap::with_hasher(FxBuildHasher) });

@@ -26,9 +26,9 @@ struct Plan {
     exits: &'static str,
     /// The national trunk prefix; empty if there is none.
     trunk: &'static str,
-    /// Bit n: national numbers may have n digits.
+    /// A bit set: bit n is set if national numbers may have n digits.
     lengths: u16,
-    /// Bit n: in a ten-digit number that starts with the country code, the next digit may be n.
+    /// A bit set: bit n is set if digit n may follow the country code in a ten-digit number.
     ten: u16,
 }
 
@@ -238,7 +238,8 @@ mod tests {
         for american in ["2025550199", "2125550199", "4155550199", "8085550199"] {
             assert!(is_american_alone(american), "{american}");
         }
-        // Denmark, Norway, Singapore and Belgium have numbers of ten digits with their code; the others are none.
+        // Denmark, Norway, Singapore and Belgium have ten-digit numbers including the country code; the other examples
+        // are not valid there.
         for other in [
             "4533123456",
             "4722345678",

@@ -1,6 +1,6 @@
 //! Documents: the tables as an operator writes them, in TOML.
 //!
-//! Reading checks each row by itself and keeps its line; whether the rows fit each other is for `validate`.
+//! Parsing checks each row on its own and records its line. Consistency between rows is checked in `validate`.
 
 mod accounts;
 mod fields;
@@ -48,7 +48,7 @@ pub enum Scope {
     /// Each table that the document names is replaced by the document's rows; other tables are unchanged. `number = []`
     /// names a table and empties it.
     Declare,
-    /// The rows listed are put, everything else stays.
+    /// The listed rows are added or replaced, and all others are unchanged.
     Merge,
 }
 
@@ -67,7 +67,7 @@ pub struct Document {
 enum Above {
     #[default]
     Nothing,
-    /// One whose name was invalid, which has already been reported.
+    /// The deck or plan had an invalid name, which has already been reported.
     Nameless,
     Named(Name),
 }
@@ -184,7 +184,7 @@ impl Document {
         }
     }
 
-    /// Reads further rates of the last deck, or routes of the last plan.
+    /// Reads more rates of the last deck, or more routes of the last plan.
     fn read_on(&mut self, source: &Source, name: &'static str, tables: &DeTable<'_>) {
         let Some(mut fields) = tables.get(name).and_then(|value| Fields::of_value(source, name, value)) else { return };
         let above = if name == "deck" { &self.last.0 } else { &self.last.1 };

@@ -7,7 +7,7 @@ use crate::row::Row;
 struct Dormant {
     column: &'static str,
     is_used: fn(&Row) -> bool,
-    /// What happens although it is set.
+    /// The behaviour that applies regardless of the column's value.
     meanwhile: &'static str,
 }
 

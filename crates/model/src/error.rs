@@ -9,9 +9,9 @@ use std::sync::Arc;
 /// A line of a file.
 #[derive(Clone, PartialEq, Eq, Debug, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Place {
-    /// The file as it was named.
+    /// The file path as it was given.
     pub file: Arc<Path>,
-    /// Counted from 1.
+    /// The line number, counted from 1.
     pub line: u32,
 }
 
@@ -27,7 +27,7 @@ pub enum Error {
     /// An error in a file.
     #[error("{place}: {what}; {mend}")]
     Written {
-        /// Where.
+        /// The error's location.
         place: Place,
         /// What is wrong.
         what: String,
@@ -37,7 +37,7 @@ pub enum Error {
     /// An error in one cell of a CSV file or sheet.
     #[error("{place}, column {column} `{header}`: {what}; {mend}")]
     Cell {
-        /// Where: the line on which the record begins.
+        /// The line on which the CSV record begins.
         place: Place,
         /// The column number, counted from 1.
         column: u32,

@@ -1,6 +1,6 @@
 //! Opening hours of a route: `Mon-Fri 08:00-18:00 Europe/Berlin`, several separated by `;`.
 //!
-//! Local civil time is compared, so a change to or from summer time moves nothing. No clock is read here.
+//! Opening hours are compared in local time, so they follow daylight saving changes. No clock is read here.
 
 use crate::digits::serde_by_text;
 use clock::Wall;
@@ -29,7 +29,7 @@ pub struct Hours {
 /// Why text is not valid opening hours.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadHours {
-    /// Not days, times and a zone.
+    /// The text does not consist of days, times and a time zone.
     #[error("hours are days, times and a time zone, for example `Mon-Fri 08:00-18:00 Europe/Berlin`")]
     Form,
     /// No such day.
@@ -60,7 +60,7 @@ impl Hours {
         self.open.iter().any(|range| range.contains(&minute))
     }
 
-    /// As the operator wrote it.
+    /// The opening hours as the operator wrote them.
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.text
@@ -227,7 +227,7 @@ mod tests {
         assert!(open(hours, "2026-07-06T06:00:00Z") && !open(hours, "2026-07-06T05:59:00Z"));
     }
 
-    /// Countries change their rules with days of notice, and `apt upgrade tzdata` is to bring them.
+    /// Countries change their time zone rules at short notice, so an upgrade of the system's tzdata must take effect.
     #[test]
     fn the_zones_of_the_system_count_before_those_that_come_along() {
         const HERE: &str = "TANDEM_TEST_OTHER_ZONES";
@@ -242,7 +242,7 @@ mod tests {
         let zones = tempfile::tempdir().expect("a folder");
         std::fs::create_dir(zones.path().join("Europe")).expect("a folder");
         std::fs::copy(tokyo, zones.path().join("Europe/Berlin")).expect("a copy");
-        // This test once more, where the system says something else of Berlin.
+        // Rerun this test with a system database that has different rules for Berlin.
         let mut again = std::process::Command::new(std::env::current_exe().expect("it runs"));
         again.args(["--exact", "hours::tests::the_zones_of_the_system_count_before_those_that_come_along"]);
         let output = again.env(HERE, "1").env("TZDIR", zones.path()).output().expect("it starts");

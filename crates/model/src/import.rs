@@ -1,10 +1,11 @@
 //! Imports rate decks, DIDs, ported numbers and SIP users from CSV files and workbooks. A file is read whole before any
 //! row changes.
 //!
-//! [`Rates`], [`Numbers`], [`Ported`] and [`Users`] take a file in pieces of any size and give a [`List`], or up to a
-//! hundred errors with line and column. Anything ambiguous is an error, and so is anything in a rate sheet that is not
-//! understood and may affect money; a [`Profile`] holds the operator's answers. A list knows what it would change
-//! ([`List::summary`]), becomes a [`crate::Change`], and travels as [`crate::block`]s. No file is opened here.
+//! [`Rates`], [`Numbers`], [`Ported`] and [`Users`] take a file in chunks of any size and produce a [`List`], or up to
+//! a hundred errors with line and column. Anything ambiguous is an error, and so is anything in a rate sheet that is
+//! not understood and may affect money; a [`Profile`] holds the options that resolve such cases. A list can be
+//! previewed ([`List::summary`]), converted to a [`crate::Change`], and sent as [`crate::block`]s. No file is opened
+//! here.
 
 mod cells;
 mod codes;

@@ -96,11 +96,11 @@ impl Row {
 /// The primary key of a row.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Serialize, Deserialize)]
 pub enum RowKey {
-    /// By name.
+    /// An account, by name.
     Account(Name),
-    /// By name.
+    /// A rate deck, by name.
     Deck(Name),
-    /// By deck, prefix and effective date.
+    /// A rate, by deck, prefix and effective date.
     Rate {
         /// The deck.
         deck: Name,
@@ -109,9 +109,9 @@ pub enum RowKey {
         /// The effective date.
         from: Option<Wall>,
     },
-    /// By name.
+    /// A routing plan, by name.
     Plan(Name),
-    /// By plan, destination and opening hours.
+    /// A route, by plan, prefix and opening hours.
     Route {
         /// The plan.
         plan: Name,
@@ -120,17 +120,17 @@ pub enum RowKey {
         /// Opening hours as written.
         hours: Option<Name>,
     },
-    /// By name.
+    /// A trunk, by name.
     Trunk(Name),
-    /// By number.
+    /// A DID, by number.
     Number(E164),
-    /// By name.
+    /// A SIP user, by name.
     User(Name),
-    /// By the number that was dialled.
+    /// A ported number, by the dialled number.
     Ported(E164),
-    /// By name.
+    /// A blocklist, by name.
     Screen(Name),
-    /// By currency pair and effective date.
+    /// An exchange rate, by currency pair and effective date.
     Exchange {
         /// The base currency.
         from: Currency,

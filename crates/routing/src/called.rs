@@ -10,7 +10,7 @@ const SHORTEST_INTERNATIONAL: usize = 7;
 pub(crate) enum Kind {
     /// An E.164 number.
     International,
-    /// Up to six digits that have a meaning in the caller's country only.
+    /// Up to six digits, valid only within the caller's country.
     Short,
     /// Seven or more digits with a leading 0, from a caller without a `country`: the destination is unknown.
     Unqualified,
@@ -21,7 +21,7 @@ pub(crate) enum Kind {
 /// Why a text is not a called number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum NotANumber {
-    /// It is empty, or has characters that no keypad has.
+    /// The text is empty, or has characters other than digits, `*`, `#` and a leading `+`.
     Name,
     /// It has too many digits, or what follows its `+` is not an E.164 number.
     Malformed,
@@ -74,7 +74,7 @@ impl Called {
         self.number.filter(|_| self.kind != Kind::ServiceCode)
     }
 
-    /// Everything that has to pass the block lists: a service code, and the number inside it.
+    /// The strings to check against the blocklists: a service code, and the number inside it.
     pub(crate) fn screened(&self) -> impl Iterator<Item = Prefix> {
         let inner = self.number.filter(|_| self.kind == Kind::ServiceCode);
         std::iter::once(self.digits).chain(inner.map(E164::digits))

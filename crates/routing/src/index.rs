@@ -31,7 +31,7 @@ impl PrefixIndex {
     /// Builds the index from unique prefixes in ascending order.
     ///
     /// # Panics
-    /// If they are not in order, which is a bug in the caller and cannot result from configuration.
+    /// Panics if they are not in order, which is a bug in the caller and cannot result from configuration.
     #[must_use]
     pub fn build(sorted: impl Iterator<Item = (Prefix, u32)>) -> Self {
         let mut index = Self::default();
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(slot("999999*", 6), 999_999);
     }
 
-    /// Every prefix of up to three symbols, in their order.
+    /// Checks every prefix of up to three symbols, in sorted order.
     #[test]
     fn a_slot_never_falls_where_the_word_rises() {
         let mut words: Vec<u64> = (0..12 * 12 * 12)

@@ -92,7 +92,7 @@ pub struct Query<'a> {
 /// The attempts for a call, in order. Never empty.
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
-    /// In the order in which they are tried.
+    /// The attempts, in the order in which they are tried.
     pub attempts: SmallVec<[Attempt; 4]>,
     /// The routing number of a ported number.
     pub lrn: Option<E164>,
@@ -186,18 +186,18 @@ pub struct Attempt {
     pub prefix: Prefix,
     /// How long it may ring, before the next attempt.
     pub ring_seconds: Option<u32>,
-    /// The DID that leads the call here.
+    /// The DID that forwarded the call here.
     pub forwarded_by: Option<Arc<Number>>,
-    /// Who pays, after a forward or a redirect. Absent if the party that placed the call pays for `called`.
+    /// The paying account after a forward or a redirect. Absent if the party that placed the call pays for `called`.
     pub bill_to: Option<Arc<BillTo>>,
 }
 
 /// The account that pays for a leg, and the number that it asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BillTo {
-    /// Empty if no account pays.
+    /// The paying account; empty if there is none.
     pub account: Name,
-    /// Determines the sell price.
+    /// The number that determines the sell price.
     pub number: Arc<str>,
 }
 
@@ -218,13 +218,13 @@ impl Attempt {
 /// A trunk or SIP user considered during routing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
-    /// `trunk alpha`, `user alice`, `plan retail`.
+    /// The candidate's name, such as `trunk alpha`, `user alice` or `plan retail`.
     pub what: String,
     /// The plan and prefix that led here.
     pub by: String,
     /// Whether it is tried.
     pub kept: bool,
-    /// Why.
+    /// Why it is tried or skipped.
     pub why: String,
     /// The cost of a three-minute call, with its currency; only if rates affect routing.
     pub cost: Option<String>,

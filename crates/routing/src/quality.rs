@@ -121,7 +121,7 @@ impl Tally {
         }
     }
 
-    /// In percent.
+    /// The network effectiveness ratio (NER), in percent.
     fn ner(&self) -> u64 {
         self.delivered * 100 / self.attempts.max(1)
     }
@@ -130,7 +130,7 @@ impl Tally {
         self.answered * 100 / self.attempts.max(1)
     }
 
-    /// In seconds.
+    /// The average call duration (ACD), in seconds.
     fn acd(&self) -> u64 {
         self.talked_ms / self.answered.max(1) / 1000
     }
@@ -139,7 +139,7 @@ impl Tally {
         self.waited_ms / self.waits.max(1)
     }
 
-    /// In hundredths; 4.00 if unmeasured.
+    /// The MOS in hundredths; 4.00 if unmeasured.
     fn mos(&self) -> u64 {
         self.mos_hundredths.checked_div(self.heard).unwrap_or(400)
     }
@@ -156,7 +156,7 @@ impl Tally {
     }
 }
 
-/// `NER 95 %, ASR 61 %, ACD 154 s, PDD 2.1 s, MOS 4.20 of 180 attempts`.
+/// Formats as `NER 95 %, ASR 61 %, ACD 154 s, PDD 2.1 s, MOS 4.20 of 180 attempts`.
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (pdd, mos) = (self.pdd_ms() / 100, self.mos());
@@ -277,7 +277,7 @@ impl Standing {
     }
 }
 
-/// The index of the trunk that a call explores, chosen by its seed; usually `None`.
+/// The index of the trunk that a call tries first in order to measure it, chosen by the call's seed; usually `None`.
 #[must_use]
 pub(crate) const fn explores(seed: u64, trunks: usize) -> Option<usize> {
     // Use different seed bits from the weighted shuffle.
@@ -309,7 +309,7 @@ mod tests {
         note(&there, 2, "alpha", &BUSY, 10, HOUR);
         assert_eq!(standing(&here, "alpha", HOUR), Standing::Unknown);
         here.hear(2, there.latest(2, HOUR));
-        // Told once more, it is not counted twice.
+        // A repeated report is not counted twice.
         here.hear(2, there.latest(2, HOUR));
         let Standing::Good(points, tally) = standing(&here, "alpha", HOUR) else { panic!("twenty are enough") };
         assert_eq!(tally.to_string(), "NER 100 %, ASR 50 %, ACD 120 s, PDD 1.5 s, MOS 4.20 of 20 attempts");

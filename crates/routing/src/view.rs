@@ -296,12 +296,12 @@ impl View {
     /// Plans a call's attempts, in order.
     ///
     /// # Errors
-    /// The reason that the call cannot be routed.
+    /// Returns the reason if the call cannot be routed.
     pub fn plan(&self, query: &Query<'_>) -> Result<Plan, Refusal> {
         crate::plan::plan(self, query, None).0
     }
 
-    /// Plans the leg that a customer, `query.origin`, asks for by answering `redirected` with a 3xx. The customer pays
+    /// Routes the leg that a customer, `query.origin`, requests by answering `redirected` with a 3xx. The customer pays
     /// for it unless it stays within its own account. `originator` is the account that placed the call, or empty.
     ///
     /// # Errors

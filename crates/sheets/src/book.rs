@@ -16,16 +16,16 @@ use zip::result::ZipError;
 /// Limit on the text of all sheets of a workbook, in bytes.
 pub const MAX_TEXT: usize = 256 << 20;
 
-/// Surrounds the text of a cell that is struck through. Senders mark withdrawn rows that way.
+/// The marker around the text of a struck-through cell. Carriers mark withdrawn rows that way.
 pub const STRUCK: &str = "~~";
 
-/// Stands for a formula without a stored result, so that it is not mistaken for an empty cell.
+/// The placeholder for a formula without a stored result, so that it is not mistaken for an empty cell.
 pub const NOT_CALCULATED: &str = "#FORMULA";
 
-/// Visible sheets of a workbook.
+/// The most visible sheets per workbook.
 const MAX_SHEETS: usize = 256;
 
-/// Distinct comments and text boxes of a workbook.
+/// The most distinct comments and text boxes per workbook.
 const MAX_COMMENTS: usize = 1_000;
 
 /// Signature of a compound file ([MS-CFB] 2.2), the container of XLS and of encrypted workbooks.
@@ -57,7 +57,7 @@ impl Form {
 /// The visible content of a workbook.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Book {
-    /// In tab order, without hidden and empty sheets.
+    /// The sheets in tab order, without hidden and empty ones.
     pub sheets: Vec<Sheet>,
     /// Text outside the grid: cell comments and text boxes (XLSX, ODS), page headers and footers (XLSX).
     pub comments: Vec<String>,
@@ -68,7 +68,7 @@ pub struct Book {
 pub struct Sheet {
     /// The name on its tab.
     pub name: String,
-    /// Comma-separated. Lines and columns match the spreadsheet; a line break within a cell is `U+2028`.
+    /// The sheet as CSV. Lines and columns match the spreadsheet; a line break within a cell is `U+2028`.
     pub text: String,
 }
 
@@ -79,7 +79,7 @@ impl Book {
     /// can make them allocate gigabytes. Call this in a process with a memory limit unless the file is trusted.
     ///
     /// # Errors
-    /// The workbook is damaged, encrypted, empty or too large.
+    /// Fails if the workbook is damaged, encrypted, empty or too large.
     pub fn read(bytes: &[u8]) -> Result<Self, Unreadable> {
         let mut book = Self::default();
         if bytes.starts_with(COMPOUND) {
@@ -105,7 +105,7 @@ impl Book {
         Ok(book)
     }
 
-    /// Bytes of text that further sheets may have.
+    /// The remaining size budget for further sheets, in bytes.
     fn room(&self) -> usize {
         MAX_TEXT.saturating_sub(self.sheets.iter().map(|sheet| sheet.text.len()).sum())
     }

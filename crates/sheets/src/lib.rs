@@ -1,8 +1,8 @@
 //! Turns uploaded files into UTF-8 text, in bounded memory.
 //!
-//! Bytes go in piece by piece and text comes out as soon as it is decoded: any common encoding and line ending, plain,
-//! gzip or ZIP. A workbook can only be parsed whole, so [`File::finish`] returns its bytes and [`Book::read`] converts
-//! its sheets to CSV (RFC 4180). This crate does not interpret rows and opens no files.
+//! Bytes are fed in chunks, and text is emitted as soon as it is decoded. All common encodings and line endings are
+//! supported, in plain, gzip or ZIP files. A workbook can only be parsed whole, so [`File::finish`] returns its bytes
+//! and [`Book::read`] converts its sheets to CSV (RFC 4180). This crate does not interpret rows and opens no files.
 
 mod book;
 mod text;
@@ -39,7 +39,7 @@ impl From<Unreadable> for String {
     }
 }
 
-/// What a file turned out to be.
+/// The detected kind of file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum End {
     /// Text, all of which went to the sink.
@@ -54,7 +54,7 @@ pub type Sink<'s, E> = dyn FnMut(&str) -> Result<(), E> + 's;
 /// Bytes needed to recognize a file type.
 const SIGNATURE: usize = 512;
 
-/// Levels of nested compression. Some archives contain themselves.
+/// The most levels of nested compression. Some archives contain themselves.
 const MAX_NESTING: u8 = 4;
 
 /// Compressed bytes inflated at a time. Deflate expands by a factor of 1,032 at most.
@@ -95,7 +95,7 @@ impl File {
         Self { left: most, nesting: MAX_NESTING, state: State::Begin(Vec::new()) }
     }
 
-    /// The content of a compressed file.
+    /// Creates a reader for the content of a compressed file.
     fn within(left: u64, nesting: u8) -> Result<Self, Unreadable> {
         let too_deep = || Unreadable::new("the file is compressed too many times", "extract it and import its content");
         Ok(Self { left, nesting: nesting.checked_sub(1).ok_or_else(too_deep)?, state: State::Begin(Vec::new()) })
@@ -104,7 +104,7 @@ impl File {
     /// Takes the next bytes and passes their text to `sink`.
     ///
     /// # Errors
-    /// The file is damaged, too large or of an unsupported type, or the sink failed.
+    /// Fails if the file is damaged, too large or of an unsupported type, or the sink failed.
     pub fn feed<E: From<Unreadable>>(&mut self, bytes: &[u8], sink: &mut Sink<'_, E>) -> Result<(), E> {
         self.left = self.left.checked_sub(bytes.len() as u64).ok_or_else(too_large)?;
         if let State::Begin(head) = &mut self.state {
@@ -136,7 +136,7 @@ impl File {
         }
     }
 
-    /// Chooses the decoder by the bytes collected so far, unless one is chosen already.
+    /// Chooses the decoder from the bytes collected so far, unless one is already chosen.
     fn recognize<E: From<Unreadable>>(&mut self, sink: &mut Sink<'_, E>) -> Result<(), E> {
         let State::Begin(head) = &mut self.state else { return Ok(()) };
         let head = std::mem::take(head);
@@ -169,7 +169,7 @@ impl State {
 }
 
 impl Gzip {
-    /// Passes on what has been inflated.
+    /// Passes the decompressed bytes to the inner reader.
     fn pass<E: From<Unreadable>>(&mut self, sink: &mut Sink<'_, E>) -> Result<(), E> {
         let bytes = std::mem::take(self.outer.get_mut());
         self.inner.feed(&bytes, sink)

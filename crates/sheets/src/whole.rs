@@ -11,7 +11,7 @@ const MAX_BYTES: usize = 64 << 20;
 /// Size limit of the file in an archive, in bytes.
 const MAX_EXTRACTED: u64 = 1 << 30;
 
-/// Entries of an archive. Its directory is held in memory, at several times its size.
+/// The most entries per archive. Its directory is held in memory, at several times its size.
 const MAX_ENTRIES: usize = 10_000;
 
 /// Unsupported archive formats, each with the offset of its signature.
@@ -35,7 +35,7 @@ impl Whole {
     /// Returns a buffer if a file that starts with `head` needs one.
     ///
     /// # Errors
-    /// The file type is not supported.
+    /// Fails if the file type is not supported.
     pub(crate) fn begins(head: &[u8]) -> Result<Option<Self>, Unreadable> {
         let is_archive = head.starts_with(b"PK\x03\x04");
         if is_archive || head.starts_with(COMPOUND) {
@@ -86,7 +86,7 @@ impl Whole {
             drop(archive);
             return Ok(End::Workbook(self.bytes));
         }
-        // macOS adds a folder of metadata.
+        // macOS adds a directory of metadata.
         let files: Vec<&String> =
             names.iter().filter(|name| !name.ends_with('/') && !name.starts_with("__MACOSX/")).collect();
         let [name] = &files[..] else {

@@ -1,4 +1,4 @@
-//! The difference of two states of the tables.
+//! Computes the difference between two revisions of the tables.
 
 use super::Change;
 use crate::digits::Prefix;

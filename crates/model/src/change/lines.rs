@@ -64,7 +64,7 @@ fn put_line(before: &Tables, row: &Row) -> String {
     }
 }
 
-/// `channels 30 -> 40` for every key that differs.
+/// Lists each key that differs, as in `channels 30 -> 40`.
 fn differences(was: &[Section], now: &[Section]) -> Vec<String> {
     let mut names: Vec<&'static str> = now.iter().map(|section| section.name).collect();
     names.extend(was.iter().map(|section| section.name).filter(|name| !now.iter().any(|now| now.name == *name)));

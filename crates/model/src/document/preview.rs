@@ -167,7 +167,7 @@ fn alone(piece: Piece<'_>) -> (String, u32) {
 mod tests {
     use super::*;
 
-    /// How much of a text had come when it was refused, and what was said.
+    /// How many bytes had been fed when the text was rejected, and the errors.
     fn refused(text: &str) -> Option<(usize, Vec<String>)> {
         let (mut preview, mut come) = (Preview::of(Path::new("t.toml")), 0);
         let wrong = text.as_bytes().chunks(60_000).find_map(|piece| {

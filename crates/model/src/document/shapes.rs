@@ -1,9 +1,9 @@
 //! Speeds up validating a large document by skipping rows that differ from a validated row only in parts that no rule
 //! checks.
 //!
-//! A list of a million numbers has only a few shapes. Long digit runs and the letters and digits of names do not affect
-//! the shape; everything else does, such as a key, a symbol, a keyword or a day of the month. Remaining errors, such as
-//! an out-of-range number, are left to the full parse.
+//! A row's shape is its text without long digit runs and without the letters and digits of names, so a list of a
+//! million numbers has only a few shapes. Everything else, such as a key, a symbol, a keyword or a day of the month, is
+//! part of the shape. Remaining errors, such as an out-of-range number, are left to the full parse.
 
 use rustc_hash::FxHashSet;
 
@@ -19,7 +19,7 @@ pub(super) struct Shapes {
     right: FxHashSet<u64>,
 }
 
-/// A row up to the next `[[`.
+/// The text of a row, up to the next `[[`.
 struct Row {
     shape: u64,
     bytes: usize,

@@ -77,7 +77,7 @@ pub fn nearest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
     (near.0 <= 2 && near.0 < word.len()).then_some(near.1)
 }
 
-/// How many letters must be added, removed or replaced (Levenshtein).
+/// The Levenshtein distance between two words.
 fn distance(a: &str, b: &str) -> usize {
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (at, x) in a.bytes().enumerate() {

@@ -12,7 +12,7 @@ const MOST: usize = 100;
 /// The most characters quoted from a file.
 const SHOWN: usize = 40;
 
-/// Units that people write behind numbers of time and size.
+/// Units that users write after durations and sizes.
 const UNITS: [&str; 12] = ["ms", "s", "sec", "seconds", "m", "min", "h", "d", "days", "kb", "mb", "gb"];
 
 /// The typographic quotes that word processors and web pages substitute for plain ones.
@@ -107,12 +107,12 @@ impl<'t> Line<'t> {
         Some((key.trim(), value.trim()))
     }
 
-    /// How many more lists it opens than it closes.
+    /// How many more lists the line opens than it closes.
     fn opens(self) -> usize {
         self.count('[').saturating_sub(self.count(']'))
     }
 
-    /// How many more lists it closes than it opens.
+    /// How many more lists the line closes than it opens.
     fn closes(self) -> usize {
         self.count(']').saturating_sub(self.count('['))
     }
@@ -337,7 +337,7 @@ mod tests {
     use super::*;
     use toml::de::DeTable;
 
-    /// Line, cause and way out of the first slip.
+    /// The line, cause and suggested fix of the first syntax error.
     fn said(text: &str) -> String {
         let (_, errors) = DeTable::parse_recoverable(text);
         let slips = slips(text, &errors);

@@ -9,7 +9,7 @@ use std::fmt::Display;
 /// Placeholders that people and spreadsheets use for an empty value.
 const NOTHING: [&str; 5] = ["-", "–", "n/a", "none", "null"];
 
-/// Whether a cell says that it has no value. A spreadsheet error such as `#N/A` does not.
+/// Whether a cell holds a placeholder for "no value". A spreadsheet error such as `#N/A` is not one.
 pub(super) fn is_nothing(text: &str) -> bool {
     NOTHING.iter().any(|word| word.eq_ignore_ascii_case(text))
 }

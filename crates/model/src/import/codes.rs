@@ -87,7 +87,7 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
     }
     let is_one = match runs {
         [] | [_] => true,
-        // `371 372` are two countries rather than a country and its area.
+        // `371 372` is two country codes, not a country code and an area code.
         [first, second] if first.len() == 3 && second.len() == 3 && second.starts_with(begin) => false,
         [first, _] => country.is_empty() && (first.len() <= 3 || first.starts_with('0')),
         _ => false,
@@ -99,14 +99,14 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
     let text = runs.concat();
     match text.split_once('-') {
         None => codes.push(code(&text, country)?),
-        // `420-601` can be the countries from 420 to 601, or an area of the first.
+        // `420-601` may mean country codes 420 to 601, or area 601 of country 420.
         Some((first, last))
             if first.len() == last.len() && first < last && (is_one_country(first, last) || !country.is_empty()) =>
         {
             let (first, last) = (code(first, country)?, code(last, country)?);
             range(first, last, codes)?;
         }
-        // A country and its area: `1-809`.
+        // A country code and an area code, such as `1-809`.
         Some((first, last))
             if first.len() <= 3 && country.is_empty() && (first.len() != last.len() || first >= last) =>
         {

@@ -6,7 +6,7 @@ use super::profile::{Profile, normalized, quoted};
 use super::record::Record;
 use super::values::{Read, problem};
 
-/// Columns of a header, not counting empty ones at its end.
+/// The most columns in a header, not counting trailing empty ones.
 const MAX_COLUMNS: usize = 1_024;
 
 /// A field that a column can hold.
@@ -14,7 +14,7 @@ const MAX_COLUMNS: usize = 1_024;
 pub(super) struct Column {
     /// Its name in the manual and in `--column`.
     pub(super) name: &'static str,
-    /// Other headers that mean the same, as [`plain`] writes them.
+    /// Alternative headers for the field, normalised by [`plain`].
     pub(super) spellings: &'static [&'static str],
     /// Whether the column is required.
     pub(super) needed: bool,
@@ -33,7 +33,7 @@ impl Column {
         Self { name, spellings, needed: false, repeats: false }
     }
 
-    /// One that a file may have several times.
+    /// A column that may occur several times in a file.
     pub(super) const fn repeated(name: &'static str, spellings: &'static [&'static str]) -> Self {
         Self { name, spellings, needed: false, repeats: true }
     }
@@ -42,7 +42,7 @@ impl Column {
 /// Required fields that an option can supply instead.
 const BY_OPTION: [(&str, &str); 1] = [("to", "--to")];
 
-/// Words of a unit, which do not change which field a header names.
+/// Unit words in a header, which are ignored when matching it to a field.
 const UNITS: [&str; 19] = [
     "per", "min", "mins", "minute", "minuten", "in", "us", "cent", "cents", "ct", "cts", "p", "pence", "s", "sec",
     "secs", "seconds", "net", "the",
@@ -52,7 +52,7 @@ const UNITS: [&str; 19] = [
 #[derive(Debug)]
 pub(super) struct Schema {
     pub(super) columns: &'static [Column],
-    /// A header or column number as the operator wrote it, and what it holds.
+    /// The operator's mapping from a header or column number to a field.
     mapped: Vec<(String, Found)>,
 }
 
@@ -110,8 +110,8 @@ impl Schema {
         self.mapped.iter().find(|(key, _)| key.parse() == Ok(place + 1)).map(|(_, found)| *found)
     }
 
-    /// Case, spaces and punctuation make no difference: `Dial Code` and `dial_code` are the same. Nor do units: `Rate
-    /// (EUR/min)`.
+    /// Matches a header to a field, ignoring case, spaces, punctuation and units: `Dial Code` equals `dial_code`, and
+    /// `Rate (EUR/min)` equals `Rate`.
     fn by_spelling(&self, text: &str) -> Found {
         let is_unit = |word: &&str| UNITS.contains(&&*plain(word)) || currency::of_word(word).is_some();
         let bare: String = text.split(|sign: char| !sign.is_alphanumeric()).filter(|word| !is_unit(word)).collect();
@@ -137,22 +137,22 @@ impl Schema {
     }
 }
 
-/// Where each field is in a record. A place is a column counted from 0.
+/// The position of each field in a record, as a column index ("place") counted from 0.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
-    /// By field.
+    /// The column of each field.
     places: Vec<Option<usize>>,
-    /// Field and place of the second and further columns of a repeated field.
+    /// The field and column index of each additional column of a repeated field.
     further: Vec<(usize, usize)>,
-    /// Fields that [`Layout::rename`] moved: from, to.
+    /// The fields that [`Layout::rename`] moved, as (from, to).
     renamed: Vec<(usize, usize)>,
-    /// Places that the operator mapped.
+    /// The columns that the operator mapped explicitly.
     explicit: Vec<usize>,
     /// The headers as written in the file.
     pub(super) headers: Vec<String>,
-    /// Places without a header, which must be empty.
+    /// The columns without a header, which must be empty.
     pub(super) unnamed: Vec<usize>,
-    /// Places with a header that is neither a field nor ignored.
+    /// The columns whose header is neither a known field nor ignored.
     pub(super) unmapped: Vec<usize>,
     /// The line of the header.
     pub(super) line: u32,
@@ -160,12 +160,12 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// The place of a field.
+    /// The column index of a field.
     pub(super) fn place(&self, column: usize) -> Option<usize> {
         self.places.get(column).copied().flatten()
     }
 
-    /// All places of a repeated field.
+    /// All column indices of a repeated field.
     pub(super) fn places(&self, column: usize) -> impl Iterator<Item = usize> + '_ {
         let further = self.further.iter().filter(move |(field, _)| *field == column).map(|(_, place)| *place);
         self.place(column).into_iter().chain(further)
@@ -181,7 +181,7 @@ impl Layout {
         self.place(column).is_some_and(|place| self.explicit.contains(&place))
     }
 
-    /// Those of these fields that the file does not have.
+    /// The given fields that the file does not have.
     pub(super) fn lacks(&self, columns: &[usize]) -> Vec<usize> {
         columns.iter().copied().filter(|column| self.place(*column).is_none()).collect()
     }
@@ -199,7 +199,7 @@ impl Layout {
         self.renamed.iter().find(|(_, to)| *to == column).map_or(column, |(from, _)| *from)
     }
 
-    /// Takes an unmapped column for a field.
+    /// Assigns an unmapped column to a field.
     pub(super) fn adopt(&mut self, column: usize, place: usize) {
         self.unmapped.retain(|unmapped| *unmapped != place);
         self.places[column] = Some(place);
@@ -235,8 +235,8 @@ impl Layout {
         self.headers.iter().enumerate().filter_map(describe).collect()
     }
 
-    /// Reads a header and reports everything that is wrong with it. `settle` runs before required fields are looked
-    /// for; those in `given` come from options.
+    /// Parses a header and reports all its errors. `settle` runs before required fields are checked; the fields in
+    /// `given` are supplied by options.
     pub(super) fn read(
         schema: &Schema,
         header: &Record,

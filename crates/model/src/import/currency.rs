@@ -1,6 +1,6 @@
 //! Currencies as rate sheets name them: ISO 4217 codes, symbols and names.
 //!
-//! A symbol that several currencies share (`$`, `¥`, `kr`) stands for itself and fits each of them.
+//! A symbol that several currencies share (`$`, `¥`, `kr`) is kept as it is and matches each of them.
 
 /// ISO 4217 codes, without those that are also common words or country codes (ALL, CUP, MKD, SOS, TOP).
 const CODES: &str = "\
@@ -28,7 +28,7 @@ const NAMES: [(&str, &str); 22] = [
     ("zł", "PLN"), ("zloty", "PLN"), ("kč", "CZK"),
 ];
 
-/// Words before `dollar`, `cent` or `$` that say which one is meant.
+/// Words that qualify `dollar`, `cent` or `$` with a country.
 const DOLLARS: [(&str, &str); 6] = [
     ("us", "USD"),
     ("u s", "USD"),
@@ -53,7 +53,8 @@ fn code(word: &str) -> Option<&'static str> {
     (word.len() == 3).then(|| CODES.split(' ').find(|code| *code == word))?
 }
 
-/// The currency that one word of running text names. Most codes count only in capitals: `try` and `pen` are words.
+/// The currency named by one word of running text. Most codes count only in capitals, because `try` and `pen` are also
+/// words.
 pub(super) fn of_word(word: &str) -> Option<&'static str> {
     code(word).or_else(|| {
         let low = word.to_lowercase();
@@ -62,7 +63,7 @@ pub(super) fn of_word(word: &str) -> Option<&'static str> {
     })
 }
 
-/// The currency of a text that is nothing else, such as the unit next to a price.
+/// The currency named by a whole text, such as the unit next to a price.
 pub(super) fn named(text: &str) -> Option<&'static str> {
     let low = text.to_lowercase();
     let symbol = SYMBOLS.iter().find(|(symbol, _)| *symbol == low).map(|(_, currency)| *currency);
@@ -82,7 +83,7 @@ pub(super) fn mentioned(text: &str) -> Vec<&'static str> {
         }
     }
     for (symbol, currency) in SYMBOLS {
-        // `Rates$` does not end in the symbol of Singapore.
+        // `Rates$` must not be read as ending in `S$` (Singapore dollar).
         let starts_word =
             |at: usize| !symbol.starts_with(char::is_alphabetic) || !low[..at].ends_with(char::is_alphabetic);
         if low.match_indices(symbol).any(|(at, _)| starts_word(at)) {

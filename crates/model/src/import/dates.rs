@@ -6,7 +6,7 @@ use clock::Wall;
 use jiff::Timestamp;
 use jiff::tz::{Offset, TimeZone};
 
-/// From this second of a day on, an end time means the end of the day.
+/// An end time at or after this second of the day means the end of that day.
 const LAST_MINUTE: u32 = 86_340;
 
 pub(super) const DAY_MS: u64 = 86_400_000;
@@ -36,9 +36,9 @@ impl DateOrder {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Stamp {
     day: Day,
-    /// Since midnight.
+    /// The time of day in seconds since midnight.
     seconds: u32,
-    /// Whether the cell itself says UTC.
+    /// Whether the cell specifies UTC.
     is_utc: bool,
 }
 
@@ -48,7 +48,7 @@ enum Day {
     /// Midnight UTC of a day.
     Whole(Wall),
     Moment(Wall),
-    /// Two numbers that may each be the month.
+    /// A date whose first two numbers may be day and month in either order.
     Either {
         first: u8,
         second: u8,
@@ -62,7 +62,7 @@ pub(super) struct Dates {
     /// The last value of each column, cached because most rows have the same one.
     last: [Option<(String, Stamp)>; 2],
     order: Option<DateOrder>,
-    /// Without it a date begins at midnight UTC, and a time of day is an error.
+    /// The file's time zone. Without one, a date begins at midnight UTC and a time of day is an error.
     pub(super) zone: Option<TimeZone>,
 }
 
@@ -203,7 +203,7 @@ fn time_of_day(text: &str) -> Option<(u32, bool)> {
     (hour < 24 && minute < 60 && second < 60).then(|| (hour * 3600 + minute * 60 + second, is_utc))
 }
 
-/// The moment at which clocks in `zone` show what clocks in UTC show at `local`.
+/// Converts `local`, a local time in `zone` stored as if it were UTC, to the real time.
 pub(super) fn in_zone(local: Wall, zone: Option<&TimeZone>) -> Option<Wall> {
     let Some(zone) = zone else { return Some(local) };
     let civil = Offset::UTC.to_datetime(Timestamp::from_millisecond(i64::try_from(local.0).ok()?).ok()?);
@@ -216,12 +216,12 @@ impl Stamp {
         matches!(self.day, Day::Either { .. })
     }
 
-    /// The moment that it names; `None` if there is no such day in this order.
+    /// The start time of the date; `None` if the date does not exist in this day/month order.
     pub(super) fn begin(self, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
         self.after_midnight(u64::from(self.seconds) * 1000, order, zone)
     }
 
-    /// The first moment after it, if it is the last day of validity.
+    /// The exclusive end time, for a date that is the last day of validity.
     pub(super) fn end(self, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
         match self.seconds {
             0 | LAST_MINUTE.. => self.after_midnight(DAY_MS, order, zone),
@@ -256,7 +256,7 @@ pub(super) fn midnight(year: u32, month: u32, day: u32) -> Option<Wall> {
     crate::time::read(&format!("{year:04}-{month:02}-{day:02}T00:00:00Z"))
 }
 
-/// `27` is 2027.
+/// Expands a two-digit year: `27` is 2027.
 const fn full(year: u32) -> u32 {
     if year < 100 { 2000 + year } else { year }
 }

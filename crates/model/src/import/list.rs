@@ -16,7 +16,7 @@ pub trait List {
     /// Every row in order.
     fn rows(&self) -> impl Iterator<Item = Row> + '_;
 
-    /// How many rows there are, what they span, and what they would change in these tables.
+    /// The row count, the range covered, and the changes that the list would make to these tables.
     fn summary(&self, tables: &Tables) -> Summary;
 
     /// How the file was read.
@@ -69,14 +69,14 @@ pub trait List {
     }
 }
 
-/// How a file was read.
+/// A report of how a file was interpreted.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Report {
     /// Each header, with its field if the column was imported.
     pub columns: Vec<(String, Option<&'static str>)>,
-    /// What was skipped or counted.
+    /// Notes on what was skipped or counted.
     pub notes: Vec<String>,
-    /// What the operator should check.
+    /// Warnings that the operator should check.
     pub warnings: Vec<String>,
 }
 
@@ -105,11 +105,11 @@ pub(super) fn batches<T>(mut rows: impl Iterator<Item = T>, size: usize) -> impl
 /// What a list holds, and what it would change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Summary {
-    /// Rows of the list.
+    /// The number of rows in the list.
     pub rows: usize,
     /// The first prefix or number, in the order of the digits; absent if there is no row.
     pub first: Option<Prefix>,
-    /// The last one.
+    /// The last prefix or number.
     pub last: Option<Prefix>,
     /// The earliest and latest effective date among the rates that have one.
     pub begins: Option<(Wall, Wall)>,

@@ -10,7 +10,7 @@ const MAX: usize = 100;
 /// The maximum length of a message that quotes a cell.
 const MAX_TEXT: usize = 300;
 
-/// Characters of any other message.
+/// The maximum length of any other message, in characters.
 const MAX_MESSAGE: usize = 2_000;
 
 /// The start of a text from a file, safe to print on one line.
@@ -24,7 +24,7 @@ pub(super) fn excerpt(text: &str, length: usize) -> String {
     text.chars().take(length).map(printable).chain(rest).collect()
 }
 
-/// An [`excerpt`] that is short enough to be listed among others.
+/// An [`excerpt`] that is short enough for a list of several.
 pub(super) fn begin(text: &str) -> String {
     excerpt(text, 40)
 }
@@ -65,7 +65,7 @@ impl Mistakes {
         self.at(self.place(line), what, mend);
     }
 
-    /// In a line of any sheet.
+    /// Reports an error in a line of any sheet.
     pub(super) fn at(&mut self, place: Place, what: String, mend: String) {
         self.push(Error::Written { place, what: excerpt(&what, MAX_MESSAGE), mend: excerpt(&mend, MAX_MESSAGE) });
     }

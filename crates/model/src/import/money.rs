@@ -17,9 +17,9 @@ pub(super) enum Money {
 /// The decimal separator.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DecimalSign {
-    /// `1,250` is one and a quarter.
+    /// Decimal comma: `1,250` is 1.25.
     Comma,
-    /// `1,250` is more than a thousand.
+    /// Decimal point: `1,250` is 1250.
     Point,
 }
 
@@ -47,7 +47,7 @@ pub(super) struct Unit {
 const CENTS: [&str; 7] = ["c", "ct", "cts", "cent", "cents", "eurocent", "eurocents"];
 const PENCE: [&str; 2] = ["p", "pence"];
 
-/// Words that mean "there is not a price".
+/// Words that mean "no price".
 const NONE: [&str; 8] = ["-", "–", "—", "n/a", "na", "n.a.", "x", "none"];
 
 impl Unit {
@@ -60,7 +60,7 @@ impl Unit {
         Self { is_cents: is_cents || is_pence, currency }
     }
 
-    /// Adds what stands before or after an amount, in lower case. `None` if that is not a unit.
+    /// Adds the unit from the lower-case text before or after an amount. `None` if that text is not a unit.
     fn and(self, text: &str) -> Option<Self> {
         match text.trim_matches(|sign: char| sign.is_whitespace() || "'’".contains(sign)) {
             "" => Some(self),
@@ -148,7 +148,7 @@ fn decimal_point(text: &str, sign: Option<DecimalSign>) -> Option<String> {
     let text = if is_parted { text.replace(is_blank, "") } else { text.to_owned() };
     let Some((whole, fraction)) = text.rsplit_once(',') else { return Some(text) };
     if let Some(point) = text.rfind('.') {
-        // Whichever comes last is the decimal one.
+        // The last separator is the decimal separator.
         let (thousands, decimal) = if point > whole.len() { (',', '.') } else { ('.', ',') };
         let is_certain = is_grouped(&text[..point.max(whole.len())], |sign| sign == thousands);
         return is_certain.then(|| text.replace(thousands, "").replace(decimal, "."));

@@ -19,7 +19,7 @@ pub(super) struct Opening {
     /// The offset and line at which the rows begin.
     pub(super) end: usize,
     pub(super) next_line: u32,
-    /// Whether it names every required field, and how many fields it names.
+    /// Whether the header names every required field, and how many fields it names.
     score: (bool, usize),
 }
 
@@ -45,12 +45,12 @@ pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<Opening, Closed> {
     let scans: Vec<Scan> =
         separators.into_iter().map(|separator| Scan::of(schema, head, start, first_line, separator)).collect();
     let broken = scans.iter().find_map(|scan| scan.broken);
-    // A record without a header is split best by the separator that gives it the most fields.
+    // Without a header, choose the separator that yields the most fields.
     let widest = scans.iter().rev().filter_map(|scan| Some((scan.separator, scan.first.clone()?)));
     let first = widest.max_by_key(|(_, record)| record.len());
     let mut openings: Vec<Opening> = scans.into_iter().filter_map(|scan| scan.best).collect();
     openings.sort_by_key(|opening| std::cmp::Reverse(opening.score));
-    // One field name alone may be a value in a row, such as `Closed`.
+    // A single field name may just be a value in a row, such as `Closed`.
     let has_header = openings.first().is_some_and(|best| best.score > (false, 1));
     if let (false, Some(width), Some((separator, first))) = (has_header, schema.numbered_width(), &first) {
         let header = Record::empty(width.max(first.len()), first.line);
@@ -76,7 +76,7 @@ pub(super) fn open(schema: &Schema, head: &[u8]) -> Result<Opening, Closed> {
     }
 }
 
-/// The first lines of a file, read with one separator.
+/// The first lines of a file, parsed with one candidate separator.
 struct Scan {
     separator: u8,
     best: Option<Opening>,

@@ -1,5 +1,5 @@
-//! The operator's answers about one sender's files: what columns, remarks and notes mean where the importer will not
-//! guess.
+//! Import profiles: the operator's options for one sender's files. They define the meaning of columns, remarks and
+//! notes that the importer will not guess.
 //!
 //! A profile refers to headers and texts rather than to lines, so it also fits the sender's next file.
 
@@ -8,13 +8,13 @@ use super::steps::steps;
 use clock::Wall;
 use jiff::tz::{Offset, TimeZone};
 
-/// Entries of each kind in a profile.
+/// The most entries of each kind in a profile.
 const MAX_ENTRIES: usize = 256;
 
-/// What a remark or flag says about the prefixes of its row.
+/// The status that a remark or flag gives to the prefixes in its row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Status {
-    /// Nothing that affects the rate.
+    /// The remark does not affect the rate.
     Open,
     /// Withdrawn from the list. [`Deleted`](super::Deleted) decides whether it can still be called.
     Deleted,
@@ -33,7 +33,7 @@ pub struct Profile {
     ignored_notes: Vec<String>,
     /// Initial and next seconds for rows without an increment.
     pub(super) increment: Option<(u32, u32)>,
-    /// Of dates and times without an offset.
+    /// The time zone of dates and times without an offset.
     pub(super) timezone: Option<TimeZone>,
 }
 
@@ -56,7 +56,7 @@ impl Profile {
     /// Sets one of [`Profile::RATE_OPTIONS`]. All but `increment` and `timezone` can be given several times.
     ///
     /// # Errors
-    /// The option is unknown or its value is malformed. Headers and fields are checked when the file is read.
+    /// Fails if the option is unknown or its value is malformed. Headers and fields are checked when the file is read.
     pub fn set(&mut self, option: &str, value: &str) -> Result<(), BadOption> {
         let bad = |mend: &str| BadOption { what: format!("{value:?} is not valid"), mend: mend.to_owned() };
         if self.columns.len().max(self.remarks.len()).max(self.ignored_notes.len()) >= MAX_ENTRIES {
@@ -113,12 +113,12 @@ impl Profile {
     }
 }
 
-/// Lower case, with single spaces.
+/// Converts to lower case and collapses whitespace.
 pub(super) fn normalized(text: &str) -> String {
     text.split_whitespace().collect::<Vec<_>>().join(" ").to_lowercase()
 }
 
-/// An option's value as it is typed in a shell.
+/// Quotes an option's value for a shell.
 pub(super) fn quoted(value: &str) -> String {
     let value = value.split_whitespace().collect::<Vec<_>>().join(" ");
     // A value that starts with a dash would be taken for an option.
@@ -130,7 +130,7 @@ pub(super) fn quoted(value: &str) -> String {
     }
 }
 
-/// An IANA name or a fixed offset.
+/// Parses an IANA time zone name or a fixed offset.
 fn timezone(text: &str) -> Option<TimeZone> {
     if !text.starts_with(['+', '-']) {
         return crate::hours::zone_of(text);

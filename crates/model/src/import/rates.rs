@@ -94,7 +94,7 @@ pub struct RateList {
     now: Wall,
     /// The effective date of rows that have none.
     begin: Option<Wall>,
-    /// Rates of the deck that go, although the list does not replace it.
+    /// Existing rates that are deleted although the list does not replace the whole deck.
     superseded: Body,
     report: Report,
     /// The rates of the file alone, once rates of the deck have been merged into `rates`.
@@ -108,7 +108,7 @@ pub struct RateList {
 #[derive(Clone, Debug)]
 struct Denomination {
     currency: String,
-    /// Where, for messages.
+    /// Where the file names it, for messages.
     place: String,
     /// The option that ignores it, if it is only in a note.
     ignore: Option<String>,
@@ -188,8 +188,8 @@ impl RateList {
         self
     }
 
-    /// The same change as a list that only puts rates or [replaces](Self::replaces) the deck, which is all that a
-    /// staged import can do.
+    /// Converts the change to a list that only adds rates or [replaces](Self::replaces) the deck, which are the only
+    /// operations that a staged import supports.
     #[must_use]
     pub fn into_staged(mut self, tables: &Tables) -> Self {
         if let Some(deck) = tables.decks().get(&self.deck).filter(|_| self.superseded.len() > 0) {

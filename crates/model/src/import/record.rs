@@ -28,7 +28,7 @@ impl Record {
         Some(std::str::from_utf8(&self.bytes[begin..end]).map_or("\u{fffd}", str::trim))
     }
 
-    /// A record of so many empty fields.
+    /// Creates a record with this many empty fields.
     pub(super) fn empty(fields: usize, line: u32) -> Self {
         Self { bytes: Vec::new(), ends: vec![0; fields], line }
     }
@@ -38,7 +38,7 @@ impl Record {
         (0..self.len()).filter_map(|at| self.field(at)).filter(|text| !text.is_empty())
     }
 
-    /// Those fields as one line of text. A comma stays, because it may be a decimal one.
+    /// The non-empty fields as one line of text. Commas are kept, because they may be decimal separators.
     pub(super) fn text(&self, separator: u8) -> String {
         let mut text = String::new();
         for field in self.written() {
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    /// Every record with its line, the text given in pieces of `size` bytes.
+    /// Parses text in chunks of `size` bytes, and returns each record with its line.
     fn read(text: &[u8], size: usize) -> Result<Vec<(u32, Vec<String>)>, Broken> {
         let mut records = Records::new(b',', 1);
         let mut found = Vec::new();

@@ -13,12 +13,12 @@ use sheets::{Book, End, File, Unreadable};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// One kind of file: turns records into rows.
+/// An import format: turns the records of one kind of file into rows.
 pub(super) trait Form {
     /// Its fields. [`Cells`] refers to them by index.
     const COLUMNS: &'static [Column];
 
-    /// Rows of a file, after ranges are expanded.
+    /// The most rows per file, after ranges are expanded.
     const MAX_ROWS: usize;
 
     /// Peak memory per row from reading to the finished revision, in bytes.
@@ -35,7 +35,7 @@ pub(super) trait Form {
     /// Resolves columns whose meaning depends on the other columns.
     fn settle(_layout: &mut Layout) {}
 
-    /// Takes the operator's answers, before the file is read.
+    /// Applies the operator's import profile, before the file is read.
     fn configure(&mut self, _profile: &Profile) {}
 
     /// Required fields that options supply.
@@ -52,13 +52,13 @@ pub(super) trait Form {
     /// Rows so far, after ranges are expanded.
     fn rows(&self) -> usize;
 
-    /// Takes the name of a workbook with its sheet, for messages.
+    /// Sets the workbook and sheet name, for messages.
     fn stands_in(&mut self, _file: &Arc<Path>) {}
 
-    /// Sees a heading between rows, which may apply to the rows below.
+    /// Handles a heading between rows, which may apply to the rows below.
     fn pass(&mut self, _cells: &Cells<'_>) {}
 
-    /// Sees text that is not a row.
+    /// Handles text that is not a row.
     fn note(&mut self, _note: &Note<'_>, _mistakes: &mut Mistakes) {}
 
     /// Ends the file.
@@ -78,23 +78,23 @@ pub(super) struct Note<'n> {
 /// Converts the bytes of a workbook, as [`Book::read`] does.
 pub type ReadWorkbook = Box<dyn FnOnce(Vec<u8>) -> Result<Book, Unreadable> + Send>;
 
-/// How a file is read, whatever its rows are.
+/// Options for reading a file that apply to every import format.
 #[derive(Default)]
 pub struct Reading {
     /// The sheet of a workbook. Without it, exactly one sheet must have a complete table.
     pub sheet: Option<String>,
-    /// The operator's answers.
+    /// The operator's import profile.
     pub profile: Profile,
     /// Memory that the import may use, in bytes. A file with more rows than fit is rejected.
     pub memory: Option<u64>,
-    /// Without it workbooks are parsed in this process, which is safe only for trusted files.
+    /// The workbook converter. Without one, workbooks are parsed in this process, which is safe only for trusted files.
     pub workbook: Option<ReadWorkbook>,
 }
 
 /// Bytes collected before the header is looked for.
 const HEAD: usize = MAX_BYTES + 4096;
 
-/// Size limit of a file after decompression, in bytes.
+/// The size limit of a file after decompression, in bytes.
 const MAX_FILE: u64 = 8 << 30;
 
 pub(super) struct Sheet<F> {
@@ -120,7 +120,7 @@ struct Body {
 #[derive(Default)]
 struct Skipped {
     count: usize,
-    /// The first few.
+    /// The numbers of the first few skipped lines.
     lines: Vec<u32>,
 }
 
@@ -263,7 +263,7 @@ impl<F: Form> Sheet<F> {
         Ok(())
     }
 
-    /// Shows the form what a workbook has besides the imported sheet.
+    /// Passes the workbook's other sheets and comments to the import format for review.
     fn take_rest_of_book(&mut self, workbook: &Arc<Path>, book: &Book, chosen: &Chosen<'_>) {
         let mut show = |file: &Arc<Path>, line: u32, text: &str, sheet: Option<&str>, is_pair: bool| {
             if !self.mistakes.is_hopeless() {
@@ -469,7 +469,7 @@ fn is_note<F: Form>(cells: &Cells<'_>) -> bool {
 /// Words in a header that switch a row on or off.
 const SWITCHES: [&str; 8] = ["active", "inactive", "enabled", "disabled", "blocked", "barred", "suspended", "deleted"];
 
-/// Rejects unmapped columns that switch rows off, for the forms whose other unmapped columns cannot affect money.
+/// Rejects unmapped columns that enable or disable rows. Used by import formats that otherwise ignore unmapped columns.
 pub(super) fn reject_switches(layout: &Layout, mistakes: &mut Mistakes) {
     for &place in &layout.unmapped {
         let header = &layout.headers[place];
@@ -481,7 +481,7 @@ pub(super) fn reject_switches(layout: &Layout, mistakes: &mut Mistakes) {
     }
 }
 
-/// Declares the public reader of a form: bytes in, a list or errors out.
+/// Declares the public reader of an import format, which takes bytes and returns a list or errors.
 macro_rules! reader {
     ($(#[$meta:meta])* $name:ident of $form:ty => $list:ty) => {
         $(#[$meta])*
@@ -497,7 +497,7 @@ macro_rules! reader {
                 self
             }
 
-            /// Takes the next bytes of the file, in pieces of any size.
+            /// Takes the next bytes of the file, in chunks of any size.
             pub fn feed(&mut self, bytes: &[u8]) {
                 self.sheet.feed(bytes);
             }
@@ -511,7 +511,7 @@ macro_rules! reader {
             /// Ends the file.
             ///
             /// # Errors
-            /// Up to a hundred errors, each with its line.
+            /// Returns up to a hundred errors, each with its line.
             pub fn finish(self) -> Result<$list, Vec<crate::Error>> {
                 self.sheet.finish().map(<$form>::into_list)
             }

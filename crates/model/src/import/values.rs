@@ -38,7 +38,7 @@ pub(super) fn whole(text: &str) -> Cow<'_, str> {
     exact().map_or(Cow::Borrowed(text), Cow::Owned)
 }
 
-/// Whole seconds of a step.
+/// Parses a billing increment in whole seconds.
 pub(super) fn seconds(text: &str, least: u32, most: u32) -> Read<u32> {
     let unit = ["seconds", "secs", "sec", "s"].iter().find_map(|unit| text.strip_suffix(unit));
     let text = whole(unit.map_or(text, str::trim_end));
@@ -52,7 +52,7 @@ pub(super) fn seconds(text: &str, least: u32, most: u32) -> Read<u32> {
     }
 }
 
-/// The longest step.
+/// The longest billing increment.
 pub(super) const DAY: u32 = 86_400;
 
 /// The name of a row.

@@ -10,7 +10,7 @@ use std::borrow::Cow;
 use std::collections::HashMap;
 use std::path::Path;
 
-/// Shared columns that a join compares.
+/// The most shared columns that a join compares.
 const MAX_KEYS: usize = 8;
 
 /// The table to import.
@@ -109,9 +109,9 @@ fn find<'b>(schema: &Schema, settle: fn(&mut Layout), given: &[usize], sheet: &'
 struct Join<'j, 'b> {
     left: &'j Found<'b>,
     right: &'j Found<'b>,
-    /// The places of the shared columns, left and right.
+    /// The indices of the shared columns, left and right.
     keys: Vec<(usize, usize)>,
-    /// The places of the other columns of `right`.
+    /// The indices of the other columns of `right`.
     taken: Vec<usize>,
 }
 

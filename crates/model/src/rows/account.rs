@@ -70,7 +70,7 @@ serde_by_text!(Currency, "a currency of three letters");
 /// A customer, a vendor or both.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Account {
-    /// Unique among accounts.
+    /// The name, unique among accounts.
     pub name: Name,
     /// The currency of the balance and limits.
     pub currency: Currency,

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// A rate deck's header.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Deck {
-    /// Unique among decks.
+    /// The name, unique among decks.
     pub name: Name,
     /// The currency of all its rates.
     pub currency: Currency,

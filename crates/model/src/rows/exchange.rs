@@ -12,7 +12,7 @@ pub struct Exchange {
     pub from: Currency,
     /// The quote currency: one unit of `from` is worth `rate` units of it.
     pub to: Currency,
-    /// Above zero.
+    /// The exchange rate; greater than zero.
     pub rate: Decimal,
     /// The effective date; `None` is unbounded. The rate applies until the next one for the same pair.
     pub since: Option<Wall>,

@@ -24,7 +24,7 @@ words! {
 /// A routing plan's header; its routes are separate rows.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct PlanHead {
-    /// Unique among plans.
+    /// The name, unique among plans.
     pub name: Name,
     /// How the trunks of a route are ordered.
     pub order: Order,
@@ -53,7 +53,7 @@ pub struct Route {
 pub struct RouteTrunk {
     /// The trunk's name.
     pub trunk: Name,
-    /// Lower is tried first. Defaults to the 1-based position in the list.
+    /// The priority; lower is tried first. Defaults to the 1-based position in the list.
     pub priority: Option<u16>,
     /// The share of calls among trunks of equal priority.
     pub weight: u16,

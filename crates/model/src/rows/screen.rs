@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 /// A set of call screening rules.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Screen {
-    /// Unique among screens.
+    /// The name, unique among screens.
     pub name: Name,
     /// Blocked prefixes of called numbers.
     pub block_called: Vec<Prefix>,
@@ -22,9 +22,9 @@ pub struct Screen {
 /// An emergency number and the trunks that serve it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Emergency {
-    /// As dialled: `112`.
+    /// The number as dialled, such as `112`.
     pub number: Prefix,
-    /// In the order in which they are tried.
+    /// The trunks, in the order in which they are tried.
     pub trunks: Vec<Name>,
     /// The country of the callers served; `None` is all countries.
     #[serde(default)]

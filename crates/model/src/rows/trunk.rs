@@ -53,7 +53,7 @@ words! {
 }
 
 words! {
-    /// How a node treats new calls while the leader for the trunk's limits is unreachable.
+    /// How a node treats new calls while the node that coordinates the trunk's cluster-wide limits is unreachable.
     WithoutLeader {
         /// Use the quota already granted, then reject calls.
         Spend = "spend",
@@ -89,7 +89,7 @@ words! {
 /// A SIP trunk. [`Ingress`] configures calls from it, and [`Egress`] calls to it.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Trunk {
-    /// Unique among trunks.
+    /// The name, unique among trunks.
     pub name: Name,
     /// The account that its calls are charged to.
     pub account: Option<Name>,
@@ -97,7 +97,7 @@ pub struct Trunk {
     pub channels: u32,
     /// Cluster-wide CPS limit; 0 is unlimited.
     pub cps: u32,
-    /// A node's behaviour while the leader for these limits is unreachable.
+    /// What a node does while the node that coordinates these limits is unreachable.
     #[serde(default)]
     pub without_leader: WithoutLeader,
     /// Maximum call duration in seconds; 0 is unlimited.
@@ -200,7 +200,7 @@ pub struct Ingress {
 /// Settings for calls to a trunk.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Egress {
-    /// May be empty only if the peer registers with us.
+    /// The trunk's gateways. May be empty only if the peer registers with us.
     pub gateways: Vec<Gateway>,
     /// Prepended to called numbers.
     pub tech_prefix: String,
@@ -252,7 +252,7 @@ pub struct Gateway {
     pub address: Name,
     /// The SIP transport.
     pub transport: Transport,
-    /// Lower is tried first.
+    /// The priority; lower is tried first.
     pub priority: u16,
     /// The share of calls among gateways of equal priority.
     pub weight: u16,

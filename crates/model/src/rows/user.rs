@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// A SIP user.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct User {
-    /// Unique among users; also the digest username and the user part of the AoR.
+    /// The name, unique among users. It is also the digest username and the user part of the AoR.
     pub name: Name,
     /// The owning account.
     pub account: Option<Name>,

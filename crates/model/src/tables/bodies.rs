@@ -11,9 +11,9 @@ use std::sync::Arc;
 /// The trunks for a prefix during given opening hours.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opening {
-    /// `None` covers all times not covered by another opening of the prefix.
+    /// The opening hours; `None` covers all times that the prefix's other entries do not.
     pub hours: Option<Hours>,
-    /// In configured order.
+    /// The trunks, in configured order.
     pub trunks: Arc<[RouteTrunk]>,
 }
 
@@ -43,7 +43,7 @@ impl PlanRows {
         &self.head
     }
 
-    /// The prefixes in order, each with its openings: those with hours first, the default last.
+    /// The prefixes in order, each with its trunk lists: those with opening hours first, the default last.
     #[must_use]
     pub const fn routes(&self) -> &BTreeMap<Prefix, Arc<[Opening]>> {
         &self.routes

@@ -61,7 +61,8 @@ impl<'t> Rules<'t> {
         Owner { key, own, account }
     }
 
-    /// `is_known` means that From must carry the caller, because we have no account at the peer to put there.
+    /// Validates a row's numbering. `is_known` means that From must carry the caller ID, because we have no account at
+    /// the peer to put there.
     fn numbering(&mut self, owner: &Owner<'_>, is_known: bool) {
         let notation = owner.notation();
         match notation.country {

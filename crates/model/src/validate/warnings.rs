@@ -306,7 +306,7 @@ mod tests {
     use super::*;
     use crate::Scope;
 
-    /// What is doubted of a document in empty tables.
+    /// The warnings for a document applied to empty tables.
     fn said(text: &str) -> Vec<String> {
         let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
         let mut tables = Tables::default();

@@ -74,7 +74,7 @@ fn customers(view: &View) -> BTreeSet<(Name, Name)> {
 /// Customers with the same sell deck and routing plan, who all lose money on the same destinations.
 pub(super) struct Buyers {
     pub(super) plan: Name,
-    /// Their sell deck.
+    /// The customers' sell deck.
     pub(super) deck: Name,
     pub(super) accounts: Vec<Name>,
 }
@@ -104,7 +104,7 @@ fn paid_in(view: &View, plan: &str) -> BTreeSet<Currency> {
 }
 
 impl Buyers {
-    /// `account acme`, `accounts acme, beta and 3 more`.
+    /// Formats account names: `account acme`, or `accounts acme, beta and 3 more`.
     fn who(&self) -> String {
         match &self.accounts[..] {
             [one] => format!("account {one}"),
@@ -117,7 +117,7 @@ impl Buyers {
         }
     }
 
-    /// Warns if there is no exchange rate from a buy currency to their sell currency.
+    /// Warns if there is no exchange rate from a buy currency to these customers' sell currency.
     fn incomparable(&self, view: &View, paid: &BTreeSet<Currency>, now: Wall) -> Option<String> {
         let sold = view.deck(&self.deck)?.head.currency;
         let mut bought = paid.iter().filter(|bought| **bought != sold);
@@ -129,8 +129,8 @@ impl Buyers {
         ))
     }
 
-    /// Warns if their plan routes numbers without a sell rate and does not reject them. Such calls earn nothing, but
-    /// the carrier still charges.
+    /// Warns if these customers' plan routes numbers without a sell rate and does not reject them. Such calls earn
+    /// nothing, but the carrier still charges.
     fn unsold(&self, view: &View, now: Wall) -> Option<String> {
         let (deck, plan) = (view.deck(&self.deck)?, view.plan_index(&self.plan)?);
         if plan.margin.is_some() || deck.is_empty() {
@@ -154,7 +154,7 @@ impl Buyers {
         ))
     }
 
-    /// Warns about the first prefix of their deck that always loses money.
+    /// Warns about the first prefix of these customers' sell deck that loses money on every trunk.
     fn losing(&self, view: &View, now: Wall, share: usize) -> Option<String> {
         let deck = view.deck(&self.deck)?;
         let every = deck.len() / share + 1;

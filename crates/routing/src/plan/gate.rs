@@ -39,8 +39,8 @@ pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &Called) -> Res
     Ok(())
 }
 
-/// Refuses a destination that the payer's sell deck closes, and one without a price if the payer has a spending limit:
-/// a limit cannot stop calls that cost nothing.
+/// Rejects a destination that the paying account's sell deck blocks. Also rejects one without a rate if the account has
+/// a spending limit, because unrated calls would bypass the limit.
 pub(super) fn authorize(view: &View, payer: &str, called: &Called, at: Wall) -> Result<(), Refusal> {
     let Some(account) = view.account(payer) else { return Ok(()) };
     let Some(deck) = account.sell_deck.as_deref().and_then(|deck| view.deck(deck)) else { return Ok(()) };
@@ -93,8 +93,8 @@ impl View {
     /// of `redirected`, and the new number is checked as if it had been dialled. `origin` placed the call.
     ///
     /// # Errors
-    /// The number is screened, closed or unpriced; [`Refusal::NoRoute`] if the carrier's buy deck closes it or its cost
-    /// breaks the plan's margin.
+    /// Fails if the number is on a blocklist, blocked or unrated. Returns [`Refusal::NoRoute`] if the carrier's buy
+    /// deck blocks it or its cost violates the plan's margin.
     pub fn carrier_redirect(
         &self,
         origin: Origin<'_>,

@@ -23,8 +23,8 @@ const RING_SECONDS: u32 = 30;
 /// Minimum prefix length of a non-default route for a short number. Shorter prefixes are country codes.
 const SHORTEST: usize = 3;
 
-/// Plans a call; beside it the candidates, for when there is no plan to hold them. `redirected` is the attempt that
-/// `query.origin` answered with a 3xx, with the account that placed that call.
+/// Routes a call. Also returns the candidates, so that they are available when routing fails. `redirected` is the
+/// attempt that `query.origin` answered with a 3xx, with the account that placed that call.
 pub(crate) fn plan(
     view: &View,
     query: &Query<'_>,
@@ -73,7 +73,8 @@ struct Planner<'a> {
     numbers: u32,
     /// The memory address of each attempt's target row.
     rows: SmallVec<[usize; MAX_ATTEMPTS]>,
-    /// Who asked for which number on the way here: the caller, then each account that forwarded. Never empty.
+    /// The chain of accounts and the numbers they requested: the caller, then each account that forwarded the call.
+    /// Never empty.
     requests: SmallVec<[BillTo; 2]>,
     /// The origin is redirecting another party's call.
     is_redirect: bool,
@@ -150,8 +151,8 @@ impl<'a> Planner<'a> {
         &self.requests[self.requests.len() - 1]
     }
 
-    /// The last account that sent the call outside itself pays, for the number that it asked for. So an account that
-    /// forwards or redirects a call never changes the price of the caller.
+    /// The paying account and billed number: the last account that sent the call outside itself pays for the number
+    /// that it requested. Forwarding or redirecting therefore never changes the caller's price.
     fn bill_to(&self, target: &Target, called: &str) -> Option<Arc<BillTo>> {
         let pays = |request: &BillTo| !gate::is_internal(&request.account, target.as_origin());
         let index = self.requests.iter().rposition(pays).unwrap_or(0);
@@ -260,7 +261,8 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Plans `onward` as a request of the DID's owner for `number`. Without an owner the previous payer stays.
+    /// Routes `onward` as a call by the DID's owner to `number`. If the DID has no owner, the paying account is
+    /// unchanged.
     fn forward(
         &mut self,
         row: &Number,
@@ -276,7 +278,7 @@ impl<'a> Planner<'a> {
         planned
     }
 
-    /// The longest prefix that is open wins, even if none of its trunks can be tried.
+    /// Routes by the longest prefix that is within its opening hours, even if none of its trunks can be tried.
     fn by_plan(&mut self, plan: &str, text: &Arc<str>, called: &Called, led: Led<'_>) -> Result<(), Refusal> {
         let lrn = called.routed_number().and_then(|number| self.view.lrn(number));
         if self.plan.lrn.is_none() {
@@ -303,10 +305,11 @@ impl<'a> Planner<'a> {
         Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
     }
 
-    /// Whether a route is for this number: one for an emergency number is for no longer one, and a country's for no
-    /// short one. Who does not say where it stands may have any digits in its plan.
+    /// Whether a route applies: an emergency number's route does not match longer numbers, and a country's route
+    /// does not match short numbers. A caller without a configured country is exempt.
     ///
-    /// Block lists cannot tell where a service code or an unqualified number leads, so these need an explicit route.
+    /// Blocklists cannot determine the destination of a service code or an unqualified number, so these need an
+    /// explicit route.
     fn is_meant(&self, prefix: Prefix, called: &Called) -> bool {
         match called.kind {
             Kind::International => !self.view.screening().is_emergency(prefix),
@@ -326,10 +329,11 @@ impl<'a> Planner<'a> {
         led: Led<'_>,
     ) -> Result<(), Refusal> {
         let before = self.plan.attempts.len();
-        // The requester asked for another number if a DID without an owner forwards the call: that leg is at our cost.
+        // If a DID without an owner forwards the call, the caller requested a different number, so that leg is at our
+        // cost.
         let BillTo { account, number } = self.requester();
         let payer = (!account.is_empty() && Called::parse(number).as_ref() == Ok(called)).then(|| account.clone());
-        // Closed prefixes are left to `by_money`, which names them.
+        // Blocked prefixes are left to `by_money`, which reports them.
         let unpriced = payer.as_deref().filter(|payer| {
             self.view.account(payer).is_some_and(|account| account.is_limited())
                 && gate::authorize(self.view, payer, called, self.query.at) == Err(Refusal::Unpriced)

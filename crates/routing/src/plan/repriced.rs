@@ -1,9 +1,10 @@
 //! The impact of a new rate deck: which prefixes rise, fall, open or close, and which customers would be sold below
 //! cost.
 //!
-//! The customer check covers only prefixes whose margin got worse, plus the other side's longer prefixes that depend on
-//! them: a carrier that raises `44` makes a customer's cheap `447` unprofitable. A deck with a million prefixes may
-//! exceed the time budget. It is then sampled evenly, and the result states the coverage.
+//! The check for customers sold below cost covers only prefixes whose margin got worse, plus the longer prefixes in the
+//! opposite (sell or buy) decks that depend on them. For example, a carrier that raises `44` makes a customer's cheap
+//! `447` unprofitable. A deck with a million prefixes may exceed the time budget. It is then sampled evenly, and the
+//! result states the coverage.
 
 use super::advice::{Buyers, Loss, all_buyers};
 use crate::view::View;
@@ -31,7 +32,7 @@ enum Way {
     Falls,
     Opens,
     Closes,
-    /// It no longer has a rate, not even through a shorter prefix.
+    /// The prefix no longer has a rate, not even through a shorter prefix.
     Ends,
 }
 
@@ -46,7 +47,7 @@ pub fn repriced(before: &View, after: &View, deck: &str, then: Wall) -> Vec<Stri
     lines
 }
 
-/// `codes that rise: 3 (44, 447, 49), that open: 1 (233)`.
+/// Formats the changes, as in `codes that rise: 3 (44, 447, 49), that open: 1 (233)`.
 fn told(ways: &[(Prefix, Way)]) -> Option<String> {
     let kinds = [(Way::Rises, "rise"), (Way::Falls, "fall"), (Way::Opens, "open"), (Way::Closes, "close")];
     let kinds = kinds.into_iter().filter_map(|(wanted, word)| {
@@ -147,7 +148,7 @@ fn way(was: Quote, is: Quote) -> Option<Way> {
 struct Survey<'s> {
     list: &'s Repriced<'s>,
     who: &'s Buyers,
-    /// Their remaining lookup budget.
+    /// The group's remaining lookup budget.
     looks: usize,
     /// The first loss-making prefix, and the number of such prefixes.
     first: Option<Loss>,
@@ -178,8 +179,8 @@ impl Survey<'_> {
         }
     }
 
-    /// The other side's longer prefixes and the longer routes that use this prefix's rate, because the deck has nothing
-    /// more specific.
+    /// The longer prefixes, in the opposite (sell or buy) decks and in routes, to which this prefix's rate applies
+    /// because the deck has nothing more specific.
     fn below(&mut self, code: Prefix) -> Vec<Prefix> {
         let Repriced { view, was, is, then, .. } = *self.list;
         let mut others: Vec<&Arc<DeckRows>> = match self.who.deck == is.head.name {
@@ -250,7 +251,8 @@ prefix = ""
 trunks = ["carrier"]
 "#;
 
-    /// `44 0.01, 447 0.02 60, 4470 closed`: codes with the price of a minute, and its steps in seconds.
+    /// Builds a deck from text such as `44 0.01, 447 0.02 60, 4470 closed`: prefix, rate per minute and increment in
+    /// seconds.
     fn deck(name: &str, prices: &str) -> String {
         let rate = |price: &str| match price.split(' ').collect::<Vec<_>>()[..] {
             [code, "closed"] => format!("{{ prefix = \"{code}\", closed = true }}"),
@@ -264,7 +266,7 @@ trunks = ["carrier"]
         format!("[[deck]]\nname = \"{name}\"\ncurrency = \"EUR\"\nrate = [{}]\n", rates.join(", "))
     }
 
-    /// With what customers pay and what the carrier is paid.
+    /// Builds a view from a sell deck and a buy deck.
     fn view(sell: &str, buy: &str) -> View {
         let text = [HEAD, &deck("sell", sell), &deck("buy", buy)].concat();
         let document = Document::parse(&[("t.toml".into(), text)]).expect("it reads");

@@ -74,7 +74,7 @@ fn fits(view: &View, number: E164, from: Branch, to: Branch, why: Option<Missed>
         |missed| view.number(number).is_some_and(|row| branches(row).any(|(branch, _)| branch == Branch::When(missed)));
     match (from, to) {
         (Branch::To, Branch::When(missed)) => why == Some(missed),
-        // `on_failure` has never applied to busy.
+        // `on_failure` does not apply to busy.
         (Branch::To, Branch::Failure) => why.is_some_and(|why| why != Missed::Busy && !says(why)),
         (Branch::When(_), Branch::Failure) => why.is_some(),
         (_, Branch::To) | (Branch::When(_) | Branch::Failure, _) => false,

@@ -10,7 +10,7 @@ use rust_decimal::Decimal;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Trunks with their offers.
+/// A route's trunks, each with the cost and profit of a call on it.
 pub(super) type Offers<'t> = SmallVec<[(&'t Arc<Trunk>, Offer); 8]>;
 
 /// The paying account and the number being rated.
@@ -35,7 +35,7 @@ pub(super) struct Trade<'v> {
     margin: Option<Margin>,
     /// Whether this is an analysis of scattered prefixes, for which filling the cost cache is not worthwhile.
     is_study: bool,
-    /// The sell price of the standard call.
+    /// The sell price of a standard (three-minute) call.
     sold: Sold,
     /// The currency in which costs are compared: the sell currency, or else the first trunk's.
     currency: Option<Currency>,
@@ -62,7 +62,7 @@ pub(super) struct Offer {
     pub(super) cost: Option<(Decimal, Currency)>,
     /// The cost in the comparison currency.
     comparable: Option<Decimal>,
-    /// In the sell currency.
+    /// The profit, in the sell currency.
     pub(super) profit: Option<(Decimal, Currency)>,
     pub(super) why_not: Option<WhyNot>,
     /// Why the cost is unknown or the call earns nothing. This alone does not exclude the trunk.
@@ -85,7 +85,7 @@ pub(super) enum WhyNot {
 }
 
 impl<'v> Trade<'v> {
-    /// Uses a plan's order and margin.
+    /// Creates the context from a plan's order and margin.
     pub(super) fn of(view: &'v View, plan: &PlanIndex, buyer: Buyer<'v>) -> Result<Self, NotSold> {
         Self::by(view, plan.order == Order::Cost, plan.margin, buyer)
     }
@@ -121,7 +121,7 @@ impl<'v> Trade<'v> {
         Ok(trade)
     }
 
-    /// The sell price of the standard call.
+    /// The sell price of a standard (three-minute) call.
     pub(super) const fn sold(&self) -> Option<(Decimal, Currency)> {
         match self.sold {
             Sold::At(charge, currency) => Some((charge.amount, currency)),
@@ -139,7 +139,7 @@ impl<'v> Trade<'v> {
         !deck.is_empty() && (self.is_asked() || deck.has_closed())
     }
 
-    /// Computes each trunk's offer.
+    /// Computes the cost and profit on each trunk.
     pub(super) fn offers<'t>(&mut self, trunks: &[&'t Arc<Trunk>]) -> Offers<'t> {
         let (view, Buyer { number, is_short, at, .. }) = (self.view, self.buyer);
         let market = view.market();
@@ -166,7 +166,8 @@ impl<'v> Trade<'v> {
         }
     }
 
-    /// The offer of a trunk with unknown cost. With a margin, it is excluded if a deck exists but has no rate.
+    /// The result for a trunk with unknown cost. If the plan has a margin, the trunk is excluded when it has a buy deck
+    /// without a rate for the number.
     fn unknown(&self, doubt: WhyNot) -> Offer {
         if !self.is_asked() {
             return Offer::default();

@@ -16,7 +16,7 @@ pub struct Sale<'a> {
     pub taker: &'a str,
     /// The egress trunk; `None` for a SIP user.
     pub trunk: Option<&'a Trunk>,
-    /// The number that is called there, without a tech prefix.
+    /// The called number on the egress side, without a tech prefix.
     pub called: &'a str,
     /// The number that the payer asked for, which determines the sell price. It differs from `called` if another party
     /// forwarded or redirected the call.

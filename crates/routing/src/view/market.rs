@@ -19,11 +19,12 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-/// The number of leading digits per shelf. Fewer make the first call slower; more mean more first calls.
+/// The number of leading digits that select a cache bucket (shelf). With fewer, filling a bucket takes longer; with
+/// more, there are more buckets to fill.
 const DIGITS: usize = 4;
 
-/// Maximum costs per shelf; filling this many delays the first call by a few milliseconds. Above it, each deck is
-/// queried directly.
+/// The most costs per cache bucket; filling this many delays the first call by a few milliseconds. Above it, each deck
+/// is queried directly.
 const ROOM: usize = 1 << 17;
 
 /// The result of looking up a number in a buy deck.
@@ -52,7 +53,7 @@ impl From<Quote> for Cost {
 pub(crate) struct Market {
     lists: Vec<Arc<DeckRows>>,
     places: FxHashMap<Name, usize>,
-    /// Indexed by leading digits. `None` if there are too many costs.
+    /// The cache buckets, indexed by leading digits. `None` if a bucket would have too many costs.
     shelves: Vec<OnceLock<Option<Arc<Shelf>>>>,
 }
 
@@ -119,7 +120,7 @@ fn buy_decks(tables: &Tables) -> Vec<Arc<DeckRows>> {
     names.into_iter().filter_map(|name| tables.decks().get(name)).cloned().collect()
 }
 
-/// The shelves that a prefix covers; none if it contains non-digits.
+/// The cache buckets that a prefix covers; none if it contains non-digits.
 fn shelves_of(code: Prefix) -> Range<usize> {
     let mut first = 0;
     for symbol in code.symbols().take(DIGITS) {
@@ -135,9 +136,9 @@ fn shelves_of(code: Prefix) -> Range<usize> {
 /// The costs for all numbers with the same leading digits.
 #[derive(Debug)]
 struct Shelf {
-    /// Sorted, including the shorter prefixes that cover the whole shelf.
+    /// The prefixes in sorted order, including the shorter ones that cover the whole bucket.
     codes: Box<[Code]>,
-    /// Ordered by prefix, deck and effective date.
+    /// The costs, ordered by prefix, deck and effective date.
     rows: Box<[Row]>,
     /// The validity periods; the first is unbounded.
     spans: SmallVec<[Span; 4]>,
@@ -154,7 +155,7 @@ struct Code {
 
 #[derive(Clone, Copy, Debug)]
 struct Row {
-    /// In units of an amount's last decimal place, or `CLOSED` or `ASK`.
+    /// The cost in units of an amount's last decimal place, or `CLOSED` or `ASK`.
     cost: u32,
     list: u16,
     span: u16,

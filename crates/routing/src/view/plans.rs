@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// The minimum profit on a call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Margin {
-    /// Per minute, in the sell currency.
+    /// An amount per minute, in the sell currency.
     Amount(Decimal),
     /// As a percentage of the sell price.
     Percent(Decimal),
@@ -64,7 +64,7 @@ impl PlanIndex {
         openings.flat_map(|opening| opening.trunks.iter()).map(|item| &item.trunk)
     }
 
-    /// The prefixes of `number`, longest first, each with its openings.
+    /// The matching prefixes of `number`, longest first, each with its trunk lists by opening hours.
     pub(crate) fn matches(&self, number: Prefix) -> impl Iterator<Item = (Prefix, &[Opening])> {
         self.index.matches(number).map(|(prefix, place)| (prefix, &*self.lists[place as usize]))
     }

@@ -57,7 +57,7 @@ fn records(mut stream: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
 /// The cell styles of an XLS file.
 pub(super) struct XlsStyles {
     stream: Vec<u8>,
-    /// By XF index.
+    /// The styles by XF index.
     styles: Vec<Style>,
     /// The offset of each sheet in the stream.
     sheets: Vec<usize>,

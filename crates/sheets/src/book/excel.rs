@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::io::Cursor;
 
-/// Cells that the sheets of an XLS file may span, including empty ones: all of them are held in memory.
+/// The most cells that the sheets of an XLS file may span, including empty ones, because all are held in memory.
 const MAX_XLS_CELLS: usize = 4 << 20;
 
 /// The index and name of each visible worksheet.

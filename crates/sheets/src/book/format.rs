@@ -31,7 +31,7 @@ pub(super) struct NumberFormat {
 }
 
 impl NumberFormat {
-    /// Of a format ID without an explicit code (ECMA-376 part 1, §18.8.30).
+    /// The format for a built-in format ID, which has no explicit code (ECMA-376 part 1, §18.8.30).
     pub(super) fn builtin(id: u32) -> Self {
         match id {
             5..=8 | 42 | 44 => Self::of_code("$0"),
@@ -40,7 +40,7 @@ impl NumberFormat {
         }
     }
 
-    /// Of an Excel format code (ECMA-376 part 1, §18.8.31), such as `[$€-407] #,##0.0000` or `0.00 "ct"`.
+    /// Parses an Excel format code (ECMA-376 part 1, §18.8.31), such as `[$€-407] #,##0.0000` or `0.00 "ct"`.
     pub(super) fn of_code(code: &str) -> Self {
         let code = code.replace("General", "#").replace("GENERAL", "#");
         let mut signs = code.chars();
@@ -59,7 +59,7 @@ impl NumberFormat {
         }
     }
 
-    /// Of the text that a spreadsheet displays for a number, such as `0,01 €` or `006`.
+    /// Infers the format from the text that a spreadsheet displays for a number, such as `0,01 €` or `006`.
     pub(super) fn of_display(text: &str) -> Self {
         let is_digit = |sign: char| sign.is_ascii_digit();
         let (Some(first), Some(last)) = (text.find(is_digit), text.rfind(is_digit)) else {
@@ -75,7 +75,7 @@ impl NumberFormat {
         }
     }
 
-    /// Of an amount in a currency given by its code.
+    /// The format of an amount in the currency with this code.
     pub(super) fn of_currency(code: &str) -> Self {
         Self { after: code.to_owned(), ..Self::default() }
     }
@@ -94,7 +94,7 @@ impl NumberFormat {
     }
 }
 
-/// Literal text without the signs that only lay a number out.
+/// A format's literal text, without characters that only affect layout.
 fn affix(text: &str) -> String {
     text.trim_matches(|sign: char| sign.is_whitespace() || "()-".contains(sign)).chars().take(40).collect()
 }

@@ -80,7 +80,7 @@ impl Lines {
         self.end_row()?;
         self.row = row;
         self.carried.retain(|(_, last_row, _)| *last_row >= row);
-        // These go first, so that they win over values hidden under the merged range.
+        // Put merged cells first, so that they take precedence over values hidden under the merged range.
         self.carried.clone().into_iter().try_for_each(|(column, _, text)| self.buffer(column, text))
     }
 

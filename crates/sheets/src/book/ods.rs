@@ -56,7 +56,7 @@ struct Table {
 
 struct Cell {
     value: Value,
-    /// As displayed.
+    /// The cell's text as displayed.
     text: String,
     repeats: u32,
     rows: u32,

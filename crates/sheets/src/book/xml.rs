@@ -6,7 +6,7 @@ use quick_xml::events::{BytesStart, Event};
 use quick_xml::{Reader, XmlVersion};
 use std::io::BufReader;
 
-/// A step through a document. Names have no namespace prefix.
+/// An event in an XML document. Names have no namespace prefix.
 pub(super) enum Node<'n> {
     Start(&'n str, &'n BytesStart<'n>),
     End(&'n str),

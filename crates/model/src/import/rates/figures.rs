@@ -5,17 +5,17 @@ use crate::import::columns::words;
 use crate::import::dates::{DateOrder, Dates, midnight, month};
 use clock::Wall;
 
-/// Seconds that occur in billing increments.
+/// The numbers of seconds that commonly occur in billing increments.
 const USUAL_SECONDS: [u32; 15] = [0, 1, 5, 6, 10, 12, 15, 18, 20, 30, 45, 60, 90, 120, 180];
 
-/// Month names. `dates::month` alone goes by three letters, and would take `market` and `decrease`.
+/// Month names. `dates::month` matches only three letters, so it would accept `market` and `decrease`.
 const MONTHS: &str = "\
      jan january feb february mar march apr april may jun june jul july aug august sep sept september oct october \
      nov november dec december januar februar marz mai juni juli oktober dezember janvier fevrier mars avril juin \
      juillet aout septembre octobre novembre decembre enero febrero marzo abril mayo junio julio agosto septiembre \
      octubre noviembre diciembre";
 
-/// The figures in a text.
+/// The amounts, billing increments and dates found in a text.
 #[derive(Debug, Default)]
 pub(super) struct Figures {
     has_amount: bool,
@@ -49,7 +49,7 @@ impl Figures {
         figures
     }
 
-    /// Also finds dates with a month name, and years alone.
+    /// Like the numeric search, but also finds dates with a month name, and bare years.
     pub(super) fn of_note(text: &str, words: &[String]) -> Self {
         let mut figures = Self::numeric(text);
         let words: Vec<&str> = words.iter().map(|word| &**word).filter(|word| !["of", "de"].contains(word)).collect();
@@ -99,7 +99,7 @@ impl Figures {
         }
     }
 
-    /// The concerns that the amounts and increments raise.
+    /// The pricing terms that the amounts and increments found may affect.
     pub(super) fn concerns(&self) -> impl Iterator<Item = Concern> {
         [self.has_increment.then_some(Concern::Increment), self.has_amount.then_some(Concern::Price)]
             .into_iter()

@@ -42,9 +42,9 @@ pub(super) struct RateForm {
     /// Prefixes so far, including duplicates.
     count: usize,
     dates: Dates,
-    /// Prices that wait for a date that shows whether days or months come first.
+    /// Rates held back until another date in the file shows whether day or month comes first.
     held: Vec<Draft>,
-    /// Of the rate and of the connect fee.
+    /// The units of the rate and of the connect fee.
     units: [Unit; 2],
     has_reported_fee_unit: bool,
     decimal: Option<DecimalSign>,
@@ -87,7 +87,7 @@ struct Blanks {
     has_reported_increment: bool,
     has_undated_row: bool,
     has_future_date: bool,
-    /// The first open row without a date under a carrier's header.
+    /// The first row that is not blocked and has an empty date in a column with a carrier's header.
     doubtful_date: Option<u32>,
 }
 
@@ -103,8 +103,7 @@ struct Sums {
 
 impl Sums {
     fn add(&mut self, cells: &Cells<'_>, rate: Decimal) {
-        // Two short prefixes can add up to a third by chance, but hardly with their rates in a list of real
-        // destinations.
+        // Two short prefixes may add up to a third by chance, but their rates are very unlikely to as well.
         let enough = if cells.layout.place(DESTINATION).is_some() { 2 } else { 3 };
         let prefix = cells.text(PREFIX).parse::<u64>().map_or(0, u128::from);
         self.line = (self.rows >= enough && prefix > 0 && (prefix, rate) == (self.prefixes, self.rates))
@@ -177,7 +176,7 @@ impl Form for RateForm {
         };
     }
 
-    /// `Cuba,53,,,Blocked` is about a whole country, and has no price.
+    /// Whether a line is a row. `Cuba,53,,,Blocked` is one: it blocks a whole country and needs no price.
     fn is_row(cells: &Cells<'_>) -> bool {
         let is_filled = |column: usize| !cells.text(column).is_empty();
         let has_status = || is_filled(STATUS) && known(cells.text(STATUS)) != Some(Status::Open);

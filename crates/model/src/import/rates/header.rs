@@ -1,5 +1,4 @@
-//! What the header of a rate sheet says besides the names of its fields: units, time zones, and which column names
-//! destinations.
+//! Interprets a rate sheet's header beyond its field names: units, time zones, and the column with destination names.
 
 use super::spellings::{CONNECT_FEE, RATE};
 use super::vocabulary::{Concern, OTHER_UNITS, PRICE_UNITS, ZONES};

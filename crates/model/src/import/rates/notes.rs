@@ -1,7 +1,7 @@
 //! Reviews the text around the rows of a rate sheet: titles, headings, footnotes, other sheets and cell comments.
 //!
-//! A name or title passes. A figure or term of trade, and any sentence or `label: value` line that is not plain
-//! boilerplate, stops the import until an option answers it or the operator ignores it.
+//! Names and titles are accepted. A number, a pricing term, or any sentence or `label: value` line that is not plain
+//! boilerplate stops the import until the operator supplies the matching option or ignores the note.
 
 use super::figures::{Figures, is_month};
 use super::vocabulary::{BOILERPLATE, Concern, SENTENCE, START};
@@ -14,16 +14,16 @@ use crate::import::profile::{Profile, quoted};
 use crate::import::sheet::Note;
 use clock::Wall;
 
-/// Notes reported at a time. The others show once these are answered.
+/// The most notes reported at a time. The others appear once these are resolved.
 const MAX_REPORTED: usize = 10;
 
-/// Notes that wait for the end of the file.
+/// The most notes kept for checking at the end of the file.
 const MAX_WAITING: usize = 1_000;
 
 /// A line with more words than this is a sentence.
 const MAX_TITLE_WORDS: usize = 8;
 
-/// A note that may matter.
+/// A note that may affect pricing.
 #[derive(Debug)]
 pub(super) struct Doubt {
     pub(super) place: Place,
@@ -32,11 +32,11 @@ pub(super) struct Doubt {
     pub(super) ignore: String,
 }
 
-/// What the options and the rows say about dates.
+/// The effective dates given by the options and by the rows.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dating {
     pub(super) now: Wall,
-    /// `--from`.
+    /// The value of `--from`.
     pub(super) from: Option<Wall>,
     pub(super) are_all_rows_dated: bool,
 }
@@ -45,8 +45,8 @@ pub(super) struct Dating {
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     reported: usize,
-    /// Notes whose only concern is the effective date, which the rows may turn out to have: whether they speak of a
-    /// start, and their dates.
+    /// Notes that concern only the effective date, which the rows may also specify. Each has its dates, and whether it
+    /// mentions a start.
     dated: Vec<(Doubt, bool, Figures)>,
     /// The first note for each currency that is named.
     pub(super) currencies: Vec<(&'static str, Doubt)>,
@@ -67,7 +67,7 @@ impl Notes {
         let is_answered = |concern: &Concern| match concern {
             Concern::StartDate => true,
             Concern::TimeZone => profile.timezone.is_some(),
-            // The label of a currency that was recognized.
+            // The word is only the label of a recognised currency.
             Concern::Currency => {
                 !currencies.is_empty() && !["cent", "cents", "ct", "pence", "exchange"].into_iter().any(has)
             }
@@ -185,7 +185,7 @@ fn is_company(text: &str) -> bool {
     tokens.len() <= 4 && tokens.iter().all(is_name) && tokens.last().is_some_and(is_legal_form)
 }
 
-/// Concerns that only neighbouring words raise: `per call`, `x 100`, `5 EUR`, `GMT+1`.
+/// Detects pricing terms that consist of neighbouring words: `per call`, `x 100`, `5 EUR`, `GMT+1`.
 fn phrases(text: &str, words: &[String]) -> Option<Concern> {
     let is_number = |word: &str| word.len() < 4 && word.parse::<u32>().is_ok();
     let is_price = |pair: &[String]| {
@@ -195,7 +195,7 @@ fn phrases(text: &str, words: &[String]) -> Option<Concern> {
     };
     let has_symbol =
         text.as_bytes().windows(2).any(|pair| pair[0] == b'$' && pair[1].is_ascii_digit()) || text.contains('¢');
-    // The country of codes that the rows give without it.
+    // A note may give the country code that the rows omit.
     if matches!(words, [country, code, number] if country == "country" && code == "code" && is_number(number)) {
         return Some(Concern::Unknown);
     }
@@ -237,7 +237,7 @@ fn is_unknown_sentence(text: &str, words: &[String]) -> bool {
         let is_name =
             at > 0 && lower > 0 && token.starts_with(char::is_uppercase) && token.contains(char::is_lowercase);
         is_name || is_figure(&word) || BOILERPLATE.has(&word) || is_month(&word) || currency::of_word(token).is_some()
-            // Any concern that is left at this point has been answered.
+            // Any remaining pricing term is already covered by an option.
             || Concern::of(std::slice::from_ref(&word)).next().is_some()
     };
     is_sentence && !tokens().enumerate().all(is_known)

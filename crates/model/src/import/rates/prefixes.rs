@@ -9,15 +9,15 @@ use crate::import::codes::{Codes, codes};
 use crate::import::columns::{Layout, words};
 use crate::import::mistakes::Mistakes;
 
-/// What the prefix column holds.
+/// The format of the prefix column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 enum Holds {
-    /// The header does not say.
+    /// The header does not specify the format.
     #[default]
     Either,
     /// Codes with their country code.
     Whole,
-    /// What follows the country code.
+    /// Area codes without the country code.
     Area,
     /// North American NPA-NXX, without the country code 1.
     Exchange,
@@ -27,13 +27,14 @@ enum Holds {
 #[derive(Debug, Default)]
 pub(super) struct Prefixes {
     holds: Holds,
-    /// From the rows above, where it is written once for several.
+    /// The country code from the rows above, for sheets that write it once for several rows.
     country: String,
     /// Present while all codes so far could be NPA-NXX without the 1.
     nanp: Option<NanpSuspicion>,
 }
 
-/// `201200` is in New Jersey or in Egypt. One row cannot tell, but a whole file of such codes is a US deck.
+/// Detects a US deck written without the country code. One code such as `201200` may be in New Jersey or Egypt, but a
+/// whole file of such codes is NPA-NXX.
 #[derive(Debug, Default)]
 struct NanpSuspicion {
     rows: usize,
@@ -75,7 +76,7 @@ impl Prefixes {
         Self { holds, country: if holds == Holds::Exchange { "1".into() } else { String::new() }, nanp }
     }
 
-    /// `France,33,,` gives the country of the rows below.
+    /// Takes the country code for the following rows from a heading such as `France,33,,`.
     pub(super) fn heading(&mut self, cells: &Cells<'_>) {
         let text = cells.text(COUNTRY_CODE);
         if !text.is_empty()
@@ -92,7 +93,7 @@ impl Prefixes {
             return Ok(Codes::new());
         }
         let found = cells.need(COUNTRY_CODE, mistakes, |text| codes(text, ""))?;
-        // With several, the comma makes any area code after them an error.
+        // With several country codes, the comma makes any appended area code an error.
         self.country = found.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         Ok(found)
     }

@@ -9,7 +9,7 @@ use crate::import::mistakes::{Mistakes, excerpt};
 use crate::import::money::{Money, money};
 use crate::import::profile::{Profile, Status, quoted};
 
-/// Unknown remarks reported per column. The others show once these are answered.
+/// The most unknown remarks reported per column. The others appear once these are resolved.
 const MAX_REPORTED: usize = 10;
 
 /// The columns that give the status of a row.
@@ -22,7 +22,7 @@ pub(super) struct Remarks {
 struct Source {
     place: usize,
     holds: Holds,
-    /// The last text whose meaning did not depend on its row.
+    /// A cache of the last remark whose meaning did not depend on its row.
     last: Option<(String, Status)>,
     reported: Vec<String>,
 }
@@ -30,11 +30,11 @@ struct Source {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Holds {
     Remarks,
-    /// Remarks, or the difference to the previous price.
+    /// The column holds remarks, or the difference from the previous price.
     Changes,
-    /// Remarks, or states of a country.
+    /// The column holds remarks, or the names of a country's states.
     States,
-    /// Flags, with the meaning of yes and of no.
+    /// The column holds yes/no flags, with the status for each value.
     Flags(Status, Status),
 }
 
@@ -57,8 +57,8 @@ impl Remarks {
         Self { columns: remarks.chain(flags).map(source).collect() }
     }
 
-    /// The gravest status that any cell of a row gives. `name` is its destination; `is_nanp` whether it is in North
-    /// America.
+    /// The most restrictive status that any cell of a row gives. `name` is its destination; `is_nanp` is whether it is
+    /// in North America.
     pub(super) fn status(
         &mut self,
         cells: &Cells<'_>,
@@ -83,7 +83,7 @@ impl Remarks {
         if status == Status::Open && !is_priced && matches!(money(price, None), Ok(Money::None)) {
             return Ok(Status::Closed);
         }
-        // Whatever else is said about a blocked prefix cannot make a call cost more.
+        // No other remark can make a call to a blocked prefix cost more.
         if status == Status::Closed || unknown.is_empty() {
             return Ok(status);
         }
@@ -100,7 +100,7 @@ impl Source {
         let is_blank = text.is_empty() || is_nothing(text);
         let status = profile.remark(text).or_else(|| match (self.holds, flag(text)) {
             (Holds::Flags(yes, no), Some(is_set)) => Some(if is_set { yes } else { no }),
-            // A blank in a column of open prefixes can mean either.
+            // An empty cell in a column that flags open prefixes is ambiguous.
             (Holds::Flags(Status::Open, _), None) if is_blank => None,
             _ if is_blank => Some(Status::Open),
             (Holds::Changes, _) if is_difference(text) => Some(Status::Open),
@@ -143,7 +143,7 @@ impl Source {
     }
 }
 
-/// `-0.0020`, `+5 %`.
+/// Whether text is a price difference, such as `-0.0020` or `+5 %`.
 fn is_difference(text: &str) -> bool {
     let number = text.trim_matches(|sign: char| "+-−%$€£() ".contains(sign));
     !number.is_empty() && number.replacen(',', ".", 1).parse::<f64>().is_ok()

@@ -1,5 +1,5 @@
-//! Reviews the columns of a rate sheet that hold no field. Each stops the import unless its header and all its cells
-//! are plainly descriptive.
+//! Reviews the unmapped columns of a rate sheet. Each stops the import unless its header and all its cells are plainly
+//! descriptive.
 
 use super::figures::{Figures, is_month};
 use super::vocabulary::{
@@ -12,7 +12,7 @@ use crate::import::currency;
 use crate::import::mistakes::{Mistakes, begin};
 use crate::import::values::whole;
 
-/// What a header says that its column holds.
+/// The kind of content that a column's header indicates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
     /// Labels that may be numbers: `ID`, `LATA`, `MCC`.
@@ -23,9 +23,9 @@ pub(super) enum Kind {
     Category,
     /// Route quality figures: `ASR`, `ACD`.
     Statistic,
-    /// Nothing that is recognized: the cells decide.
+    /// An unrecognised header, so the cells decide.
     Unknown,
-    /// A term that may affect money.
+    /// A term that may affect pricing.
     Other(Concern),
 }
 
@@ -41,7 +41,7 @@ struct Watched {
     kind: Kind,
     /// The field that the column is read as, if any.
     field: Option<&'static str>,
-    /// The last value that passed. Most rows repeat it.
+    /// The last accepted value, cached because most rows repeat it.
     last: String,
 }
 
@@ -102,7 +102,7 @@ impl Watched {
 }
 
 impl Kind {
-    /// `None` for the previous price next to the new one, which needs no review.
+    /// Classifies a header. `None` for a column of previous prices, which needs no review.
     fn of(header: &str) -> Option<Self> {
         let words = header_words(header);
         let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(&&**word));
@@ -113,7 +113,7 @@ impl Kind {
         if let Some(concern) = Concern::of(&words).next() {
             return Some(Self::Other(concern));
         }
-        // Numbers pass only if nothing in the header leaves a doubt: `Zone` is a label, `Zone Factor` is not.
+        // Accept numbers only under an unambiguous header: `Zone` is a label, but `Zone Factor` is not.
         let is_label = |word: &String| {
             [&IDENTIFIERS, &NAMES, &CATEGORIES, &FILLER].iter().any(|list| list.has(word))
                 || word == "number"
@@ -135,7 +135,7 @@ impl Kind {
         })
     }
 
-    /// What a cell of such a column may affect.
+    /// The pricing term that a cell of such a column may affect.
     fn concern(self, text: &str, name: &str) -> Option<Concern> {
         let text = &*whole(text);
         if is_nothing(text) || self == Self::Identifier && text.bytes().all(|byte| byte.is_ascii_digit()) {
@@ -154,12 +154,12 @@ impl Kind {
             // `NO` is Norway.
             _ if flag(text).is_some() && text != "NO" => Some(Concern::Blocking),
             _ if ALARMS.has_any(&words) => by_words().or(Some(Concern::Blocking)),
-            // Short codes can spell anything.
+            // A short code may match a keyword by chance.
             Self::Identifier => by_figures(text).or_else(|| by_words().filter(|_| text.len() > 3)),
             // An operator may be called `3`; other numbers are codes, amounts or seconds.
             _ if text != "3" && !text.contains(char::is_alphabetic) => by_figures(text).or(Some(Concern::Unknown)),
             _ if words.iter().any(|word| word == "per") => Some(Concern::Price),
-            // Places may be named like terms of the trade, but not next to a figure.
+            // A place name may match a pricing term, which is harmless unless it is next to a number.
             Self::Name if !text.contains(|sign: char| sign.is_ascii_digit()) => by_figures(text),
             Self::Name | Self::Category => by_figures(text).or_else(by_words),
         }

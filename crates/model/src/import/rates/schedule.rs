@@ -1,4 +1,4 @@
-//! Merges a rate sheet with the rates that its deck has: which of those stay, end or are superseded.
+//! Merges a rate sheet with the deck's existing rates: decides which of them stay, end or are superseded.
 
 use super::RateList;
 use crate::breakout::Breakout;
@@ -8,10 +8,10 @@ use crate::tables::Rates as Body;
 use crate::time::show_short;
 use clock::Wall;
 
-/// Rates that a warning names.
+/// The most rates listed in one warning.
 const NAMED: usize = 3;
 
-/// After every date.
+/// A time later than any date.
 pub(super) const END_OF_TIME: Wall = Wall(u64::MAX >> 1);
 
 /// The rate of exactly this prefix at a time.
@@ -19,13 +19,13 @@ pub(super) fn rate_at(rates: &Body, prefix: Prefix, at: Wall) -> Option<Price> {
     rates.price(prefix, at).filter(|price| price.prefix == prefix)
 }
 
-/// Whether two rates charge the same until the same time.
+/// Whether two rates have the same prices and end time.
 fn has_same_terms(one: &Price, other: &Price) -> bool {
     let terms = |price: &Price| Price { from: None, destination: Breakout::NONE, ..*price };
     terms(one) == terms(other)
 }
 
-/// `WHAT: 4 (44 at 0.09 from 2027-02-10, …)`, unless there are none.
+/// Formats a list of rates as `WHAT: 4 (44 at 0.09 from 2027-02-10, …)`, unless it is empty.
 fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String> {
     let describe = |price: Price| {
         let rate = if price.closed { "blocked".to_owned() } else { format!("at {}", price.rate) };
@@ -38,7 +38,7 @@ fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String
 }
 
 impl RateList {
-    /// Takes the values that the file has no column for from the deck.
+    /// Copies the fields that the file has no column for from the deck's existing rates.
     pub(super) fn fill_silent(&mut self, there: &Body) {
         let super::Silent { connect_fee, steps, destination } = self.silent;
         if !connect_fee && !steps && !destination {
@@ -71,7 +71,8 @@ impl RateList {
         }
     }
 
-    /// Adds the deck's rates that end and marks those that go, so that the file's rates apply from their dates.
+    /// Sets end dates on the deck's existing rates or marks them for deletion, so that the file's rates apply from
+    /// their effective dates.
     pub(super) fn merge(&mut self, there: &Body) {
         let listed = self.rates.clone();
         self.end_removed(&listed, there);
@@ -93,7 +94,7 @@ impl RateList {
         self.listed = Some(listed);
     }
 
-    /// Ends every rate of the prefixes that the file deletes, so that no older one comes back into force.
+    /// Ends every rate of the prefixes that the file deletes, so that no older one becomes active again.
     fn end_removed(&mut self, listed: &Body, there: &Body) {
         for (prefix, since) in std::mem::take(&mut self.removed) {
             let end = since.unwrap_or(self.now);
@@ -111,7 +112,8 @@ impl RateList {
         }
     }
 
-    /// The latest notice wins: a rate in the deck would override one of the file from its later date on, so it goes.
+    /// Deletes existing future rates that would later override one of the file's, because the most recent rate notice
+    /// takes precedence.
     ///
     /// Rows that only repeat the deck supersede nothing. Full lists repeat unchanged rates, and often omit announced
     /// changes.
@@ -129,7 +131,7 @@ impl RateList {
             }
             self.rates.delete(was.prefix, was.from);
             self.superseded.put(&was);
-            // A temporary rate only postpones it.
+            // A temporary rate only postpones the existing one.
             let is_free = |end: &Wall| [listed, there].iter().all(|rates| rates.get(was.prefix, Some(*end)).is_none());
             if let Some(end) = newer.to.filter(|end| was.to.is_none_or(|to| to > *end)).filter(is_free) {
                 self.rates.put(&Price { from: Some(end), ..was });

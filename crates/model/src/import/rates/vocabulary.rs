@@ -1,8 +1,8 @@
 //! Word lists for the review of columns, remarks and notes.
 //!
-//! The importer denies by default, so the lists of harmless words decide what passes. A word that is missing there
-//! costs the operator one option; a wrong one can cost money. The lists of concerns only veto such a pass and give the
-//! reason.
+//! The importer rejects unknown text by default, so the lists of harmless words decide what is accepted. A missing word
+//! costs the operator one option, whereas a wrong one can cost money. The lists of pricing terms only override an
+//! acceptance and supply the reason.
 
 use rustc_hash::FxHashSet;
 use std::sync::OnceLock;
@@ -31,7 +31,7 @@ impl Words {
     }
 }
 
-/// What a text may affect.
+/// The aspect of pricing that a text may affect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Concern {
     Blocking,
@@ -47,7 +47,7 @@ pub(super) enum Concern {
 }
 
 impl Concern {
-    /// Completes "may affect …".
+    /// The phrase that completes the message "may affect …".
     pub(super) const fn subject(self) -> &'static str {
         match self {
             Self::Blocking => "which prefixes are blocked",
@@ -60,7 +60,7 @@ impl Concern {
         }
     }
 
-    /// The concerns that these words raise, the gravest first.
+    /// The aspects of pricing that these words may affect, most serious first.
     pub(super) fn of(words: &[String]) -> impl Iterator<Item = Self> + '_ {
         let lists = [
             (Self::Blocking, &BLOCKING),
@@ -114,24 +114,24 @@ pub(super) static ZONES: Words = Words::new(
     "cet cest eet eest bst mez mesz msk edt cst cdt mst mdt pst pdt ist sgt hkt jst aest aedt sast gst timezone",
 );
 
-/// Raise a concern in a header, but not in running text.
+/// Words that indicate a price in a header, but not in running text.
 pub(super) static PRICE_HEADERS: Words = Words::new(
     "rate rates price* pricing cost* tarif* amount value tax vat ppm ppc preis* prix precio* prezzo min call band",
 );
 pub(super) static DATE_HEADERS: Words = Words::new("date* time day since from to datum fecha data");
 
-/// Words that may stand in the unit of a price header, besides currencies and `min` or `call`.
+/// Words that may occur in the unit of a price header, besides currencies and `min` or `call`.
 pub(super) static PRICE_UNITS: Words = Words::new(
     "per pro par por je in en the us c ct cts cent cents p pence kr net netto ht excl vat new peak off offpeak \
      standard premium rate price cost fee charge",
 );
-/// Units that a deck does not have or that are ambiguous, wherever they stand in a price header.
+/// Unsupported or ambiguous units, which are rejected anywhere in a price header.
 pub(super) static OTHER_UNITS: Words = Words::new(
     "ppm ppc pps cpm cpc cps mil mill mills millicent* tenths hundredths thousandths centime* centavo* centimo* \
      centesimi ore øre rappen rp grosz* paise sekunde* seconde* segundo*",
 );
 
-/// Together with a price word: the price before this notice.
+/// Words that, next to a price word, denote the previous price.
 pub(super) static SUPERSEDED: Words =
     Words::new("old previous prev prior former current existing alter bisheriger ancien anterior");
 
@@ -161,7 +161,7 @@ pub(super) static ALARMS: Words = Words::new(
      surcharge* offpeak weekend eea noneea origin originating interstate intrastate",
 );
 
-/// Kinds of network.
+/// Words for types of network.
 pub(super) static NETWORKS: Words = Words::new(
     "mobil* movil* cell cellular fixed fix landline* festnetz fixe fijo fisso geographic* nongeographic proper \
      premium special satellite tollfree freephone",
@@ -178,7 +178,7 @@ pub(super) static CHANGES: Words = Words::new(
     "increase increased decrease decreased reduced reduction unchanged nochange same new added addition change \
      changed updated modified neu erhohung senkung unverandert hausse baisse inchange nouveau nuevo aumento",
 );
-/// Other remarks that leave a prefix open.
+/// Other remarks that do not block a prefix.
 pub(super) static OPEN: Words = Words::new(
     "open active current enabled available ok live existing add up checked verified confirmed aktiv offen actif \
      activo attivo",
@@ -196,7 +196,7 @@ pub(super) static SENTENCE: Words = Words::new(
      cost costs ist sind wird werden nicht kein* nur ausser sont sera seront pas sauf son es sera salvo solo non \
      niet worden",
 );
-/// Words of titles, addresses and courtesies. A sentence passes if it has no others.
+/// Words used in titles, addresses and greetings. A sentence is accepted if it has no others.
 pub(super) static BOILERPLATE: Words = Words::new(
     "a an the this these that all our your you we us of for to in on at by from with and or as is are be will have \
      has any per min minute rate rates price prices pricing tariff* list sheet deck card notice notification \
