@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The runs whose CDRs are all posted: for each node, those before a run number.
+/// The node processes (runs) whose CDRs are all posted. Stores, per node, the first run number that is not.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Settled(BTreeMap<u64, u64>);
 
@@ -39,35 +39,35 @@ impl Settled {
 pub struct Book {
     /// The opening balance, once the account's row has had one.
     opening: Option<Money>,
-    /// Payments and corrections.
+    /// The sum of payments and corrections.
     paid: Money,
     /// Whether there has been any payment or correction.
     is_paid: bool,
     /// The total of all posted CDRs.
     charged: Money,
-    /// The last days with charges, newest first.
+    /// The charges of the most recent days that had any, newest first.
     days: [(Day, Money); 2],
     /// The day that daily allowances apply to.
     day: Day,
-    /// The recall counter. It increases when a run lacks credit, which makes the other runs return their unused credit.
+    /// A counter that increases when a node lacks credit, which makes the other nodes return their unused credit.
     recall: u64,
     purses: Vec<Purse>,
 }
 
-/// The credit allocated to one run.
+/// The credit allocated to one node process (run).
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Purse {
     run: Run,
     sequence: u64,
-    /// The total that its calls may cost.
+    /// The total that the run's calls may cost.
     allowance: Money,
     /// The part of the allowance that has been posted.
     charged: Money,
     day: Day,
-    /// The total that its calls may cost on `day`.
+    /// The total that the run's calls may cost on `day`.
     today: Money,
-    /// The last recall that it has responded to.
+    /// The last request to return unused credit (recall) that the run has responded to.
     recall: u64,
 }
 
@@ -91,7 +91,7 @@ impl Book {
         self.opening.is_some()
     }
 
-    /// Payments and corrections.
+    /// The sum of payments and corrections.
     #[must_use]
     pub const fn paid(&self) -> Money {
         self.paid
@@ -127,12 +127,12 @@ impl Book {
         self.purses.iter().filter(|purse| !settled.has(purse.run)).map(Purse::rest).sum()
     }
 
-    /// Whether any of these runs of a node has an allocation.
+    /// Whether any of the given processes (runs) of a node has credit allocated.
     pub(crate) fn has_lent(&self, node: u64, runs: &Range<u64>) -> bool {
         self.purses.iter().any(|purse| purse.run.node == node && runs.contains(&purse.run.number))
     }
 
-    /// The last run of a node that has an allocation.
+    /// The number of a node's last process (run) that has credit allocated.
     pub(crate) fn last_run(&self, node: u64) -> u64 {
         let runs = self.purses.iter().map(|purse| purse.run).filter(|run| run.node == node);
         runs.map(|run| run.number).max().unwrap_or(0)
@@ -172,8 +172,8 @@ impl Book {
         }
     }
 
-    /// Frees the unspent allowances of settled runs. Their spending today still counts against the daily limit. It is
-    /// all posted, so its sum cannot exceed the day's charges.
+    /// Frees the unspent credit of node processes whose CDRs are all posted. Their spending today still counts against
+    /// the daily limit, capped at the day's posted charges.
     fn forget_settled(&mut self, settled: &Settled) {
         let day = self.day;
         let mut charged = self.charged_on(day);
@@ -192,7 +192,7 @@ impl Book {
         [balance, terms.daily.map(|daily| daily - spent())]
     }
 
-    /// Applies a credit request: takes back what the run returns, and grants what it lacks as far as available. If it
+    /// Applies a node's credit request: takes back what it returns, and grants what it lacks as far as available. If it
     /// wants spare credit, grants a fair share of the rest, leaving some for the other `nodes`. Returns whether the
     /// request was new.
     pub(crate) fn lend(&mut self, wish: &Wish, terms: &Terms, nodes: u32, settled: &Settled) -> bool {
@@ -233,12 +233,12 @@ impl Book {
         true
     }
 
-    /// The account's state as seen by one run.
+    /// The account's ledger state as seen by one node process.
     pub(crate) fn standing(&self, run: Run, terms: &Terms, settled: &Settled) -> Standing {
         let own = self.purses.iter().find(|purse| purse.run == run);
         let may_give = |purse: &&Purse| purse.run != run && !settled.has(purse.run) && purse.rest() > Money::ZERO;
         let [balance, today] = self.free(terms, settled);
-        // Calls made before the account had a limit are charged, but are in no purse.
+        // Calls made before the account had a limit were charged without any allocation.
         let is_day_spent = terms.daily.is_some_and(|daily| self.charged_on(self.day) >= daily);
         let is_over = |free: Option<Money>| free.is_some_and(|free| free < Money::ZERO);
         let free = if is_day_spent { Some(Money::ZERO) } else { balance.into_iter().chain(today).min() };

@@ -35,23 +35,23 @@ pub enum Entry {
     Charge {
         /// The paying account.
         account: Name,
-        /// The run that carried the calls, if it is still active. If in doubt, `None`: the cost then counts twice until
-        /// that run is settled.
+        /// The node process that carried the calls, if it is still active. `None` if that is uncertain; the cost then
+        /// counts twice until that process's allocation is freed.
         run: Option<Run>,
         /// The day in the account's time zone.
         day: Day,
         /// The total of the charges.
         amount: Money,
     },
-    /// Frees the unspent allowances of a node's runs before this number. All their CDRs are posted, and the nodes that
-    /// took over their calls have reported those calls' usage.
+    /// Frees the unspent credit of a node's processes (runs) before this number. All their CDRs are posted, and the
+    /// nodes that took over their calls have reported those calls' usage.
     Settle {
         /// The node.
         node: u64,
-        /// The first run that is not settled.
+        /// The first run whose credit stays allocated.
         before: u64,
     },
-    /// A run reports its credit for an account and requests more.
+    /// A node reports its credit usage for an account and requests more.
     Lend {
         /// The account.
         account: Name,
@@ -63,7 +63,7 @@ pub enum Entry {
 /// What an entry has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Changed {
-    /// The account whose book changed.
+    /// The account whose balance or allocations changed.
     pub account: Option<Name>,
     /// Whether [`Books::settled`] changed.
     pub settled: bool,
@@ -81,31 +81,31 @@ pub struct Books {
 }
 
 impl Books {
-    /// Restores a stored book.
+    /// Restores an account's stored balance and allocations.
     pub fn insert(&mut self, account: Name, book: Book) {
         self.books.insert(account, book);
         self.forget_last();
     }
 
-    /// Which runs are settled: one value, to be stored like a book.
+    /// The node processes whose CDRs are all posted. Stored as one value.
     #[must_use]
     pub const fn settled(&self) -> &Settled {
         &self.settled
     }
 
-    /// Restores the stored settled runs.
+    /// Restores the stored value of [`Books::settled`].
     pub fn set_settled(&mut self, settled: Settled) {
         self.settled = settled;
         self.forget_last();
     }
 
-    /// The book of an account, if it has one.
+    /// An account's balance and allocations, if it has any.
     #[must_use]
     pub fn book(&self, account: &str) -> Option<&Book> {
         self.books.get(account)
     }
 
-    /// All books.
+    /// The balances and allocations of all accounts.
     pub fn all(&self) -> impl Iterator<Item = (&Name, &Book)> {
         self.books.iter()
     }
@@ -116,7 +116,7 @@ impl Books {
         self.book(account).map_or(Money::ZERO, |book| book.lent(&self.settled))
     }
 
-    /// Whether a node has an allocation in an unsettled run before this number.
+    /// Whether any of a node's processes before this run number still has credit allocated.
     #[must_use]
     pub fn has_lent(&self, node: u64, before: u64) -> bool {
         let runs = self.settled.of(node)..before;
@@ -129,7 +129,7 @@ impl Books {
         Terms::of(account, account.balance.is_some() || self.book(&account.name).is_some_and(Book::is_open))
     }
 
-    /// An account's state as seen by one run.
+    /// An account's ledger state as seen by one node process.
     #[must_use]
     pub fn standing(&self, account: &Account, run: Run) -> Standing {
         let terms = self.terms(account);
@@ -139,8 +139,8 @@ impl Books {
         }
     }
 
-    /// Creates a new run for a node. Its number exceeds all that the books know for that node. It is also at least the
-    /// current time, in case the books come from an older disk.
+    /// Creates the identity (run) of a node's new process. Its number exceeds all known for that node. It is also at
+    /// least the current time, in case the ledger was restored from an older disk.
     #[must_use]
     pub fn next_run(&self, node: u64, at: Wall) -> Run {
         let known = self.books.values().map(|book| book.last_run(node)).max().unwrap_or(0).max(self.settled.of(node));
@@ -181,7 +181,7 @@ impl Books {
                 true
             }
             Entry::Charge { run, day, amount, .. } => {
-                // Runs do not track usage for an account without limits.
+                // Nodes do not track usage for an account without limits.
                 let run = run.filter(|_| row.is_some_and(|row| Terms::may_hold(row)));
                 book.charge(run, *day, *amount, &self.settled);
                 true
@@ -214,7 +214,7 @@ impl Books {
     }
 }
 
-/// The initial book of an account.
+/// The initial balance of an account.
 fn opened(account: &Account) -> Book {
     let mut book = Book::default();
     book.open(account);

@@ -60,7 +60,7 @@ fn number(date: Date) -> i32 {
 mod tests {
     use super::*;
 
-    /// Milliseconds of a time by UTC.
+    /// Converts a UTC time to milliseconds.
     fn wall(text: &str) -> Wall {
         let time: Timestamp = text.parse().expect("a time");
         Wall(u64::try_from(time.as_millisecond()).expect("after 1970"))

@@ -36,7 +36,7 @@ pub const MAX_WAIT: Duration = Duration::from_secs(4);
 pub const MAX_WAITING: usize = 4096;
 /// The timeout after which the ledger counts as unreachable.
 pub const PATIENCE: Duration = Duration::from_secs(2);
-/// How long other nodes have to return unused credit after a recall.
+/// How long other nodes have to return unused credit after being asked to.
 pub const RECALL: Duration = Duration::from_millis(500);
 /// How long an exhausted account is not queried again, unless credit becomes available.
 pub const EMPTY: Duration = Duration::from_secs(1);

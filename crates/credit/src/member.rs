@@ -14,7 +14,7 @@ use asking::Open;
 use clock::Instant;
 use std::collections::VecDeque;
 
-/// A call gets at most the spare credit divided by this, unless its minimum is higher.
+/// A call may reserve at most this fraction (1/n) of the node's spare credit, unless its minimum is higher.
 const PARTS: i64 = 8;
 
 /// Identifies a waiting call. Unique within its member.
@@ -49,7 +49,7 @@ impl Stake {
     /// The sum of two reservations.
     #[must_use]
     pub fn with(self, more: Self) -> Self {
-        // The older day is over.
+        // Drop the older day's part, which no longer counts against any limit.
         let day = self.day.max(more.day);
         Self { amount: self.amount + more.amount, day, today: self.on(day) + more.on(day) }
     }
@@ -104,7 +104,7 @@ pub struct Member {
     terms: Terms,
     /// Calls may proceed without credit while the ledger is unreachable.
     trusts: bool,
-    /// The cost of all calls since the run began, plus current reservations.
+    /// The cost of all calls since this process started, plus current reservations.
     uses: Funds,
     /// The total that calls may cost.
     allowance: Funds,
@@ -120,9 +120,9 @@ pub struct Member {
     is_lost: bool,
     /// After a failure, no request is sent before this time.
     retry_at: Instant,
-    /// The last recall responded to, and the last one seen.
+    /// The last request to return unused credit that this node has responded to, and the last one seen.
     recall: [u64; 2],
-    /// Since when calls have been waiting although a request for them was answered.
+    /// Since when calls have been waiting although the ledger has responded to their credit request.
     short: Option<Instant>,
     /// Until when the account is treated as exhausted.
     empty_until: Instant,
@@ -130,14 +130,14 @@ pub struct Member {
     has_hope: bool,
     /// The level below which spare credit is replenished.
     low: Money,
-    /// When a recall was last requested. `stocked_at` is when spare credit was last requested.
+    /// When other nodes were last asked to return unused credit. `stocked_at` is when spare credit was last requested.
     recalled_at: Option<Instant>,
     stocked_at: Option<Instant>,
     effects: VecDeque<Effect>,
 }
 
 impl Member {
-    /// Creates the member for a new run, with no credit.
+    /// Creates the state for a newly started process, with no credit.
     #[must_use]
     pub fn new(run: Run, terms: Terms, trusts: bool) -> Self {
         Self {
@@ -250,7 +250,7 @@ impl Member {
         self.effects.pop_front()
     }
 
-    /// The cost of all calls since the run began, plus current reservations.
+    /// The cost of all calls since this process started, plus current reservations.
     #[must_use]
     pub const fn uses(&self) -> Funds {
         self.uses
@@ -299,8 +299,8 @@ impl Member {
         }
     }
 
-    /// While this holds the node spends none of its spare credit and returns it. Once every node has done so, whatever
-    /// the account still has is allocated again.
+    /// Whether the account is over its balance or daily limit. The node then returns its spare credit instead of
+    /// spending it. Once every node has done so, the remaining credit is allocated again.
     const fn is_over_limit(&self) -> bool {
         self.is_over_balance || self.is_over_daily
     }

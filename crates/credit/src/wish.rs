@@ -34,32 +34,32 @@ impl Funds {
     }
 }
 
-/// A credit request: a run's used, spare and requested credit for an account. It holds totals rather than deltas, so a
-/// duplicate or late one has no effect.
+/// A credit request: one node process's used, spare and requested credit for an account. It holds totals rather than
+/// deltas, so a duplicate or late one has no effect.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Wish {
-    /// The requesting run.
+    /// The requesting node process.
     pub run: Run,
-    /// Increases with each request of this run for this account.
+    /// Increases with each request of this process for this account.
     pub sequence: u64,
     /// The day that the daily amounts refer to.
     pub day: Day,
-    /// The cost of all its calls since it began, plus current reservations.
+    /// The cost of all the process's calls since it started, plus current reservations.
     pub uses: Funds,
-    /// The spare credit that it keeps. Anything beyond that is returned.
+    /// The spare credit that the node keeps. Anything beyond that is returned.
     pub keeps: Funds,
     /// The additional credit that waiting calls need.
     pub lacks: Funds,
-    /// Whether it wants a fair share as spare credit.
+    /// Whether the node wants a fair share of the free credit as spare credit.
     pub stocks: bool,
-    /// Whether other runs should return unused credit if there is too little.
+    /// Whether other nodes should return unused credit (a recall) if there is too little.
     pub recalls: bool,
-    /// The last recall that it has responded to.
+    /// The last recall that the node has responded to.
     pub recall: u64,
 }
 
-/// An account's ledger state as seen by one run.
+/// An account's ledger state as seen by one node process (run).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
     /// The run's last applied request; 0 if there is none.
@@ -74,10 +74,10 @@ pub struct Standing {
     pub is_over_balance: bool,
     /// Whether more is allocated or charged on `day` than the daily limit allows.
     pub is_over_daily: bool,
-    /// The last recall.
+    /// The number of the last request to return unused credit (recall).
     pub recall: u64,
-    /// The last recall that this run has responded to.
+    /// The last recall that this process has responded to.
     pub followed: u64,
-    /// All other runs that may have unused credit have responded to the last recall.
+    /// All other nodes that may have unused credit have responded to the last recall.
     pub is_followed: bool,
 }

@@ -41,7 +41,7 @@ pub struct Booking {
     pub until: u64,
     /// The charges.
     pub charges: Vec<Charge>,
-    /// For each node, the run number before which all CDRs are now posted.
+    /// For each node, the process (run) number before which all CDRs are now posted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settled: Vec<(NodeId, u64)>,
 }
@@ -51,12 +51,12 @@ pub struct Booking {
 pub struct Charge {
     /// The paying account.
     pub account: Name,
-    /// The run that carried the calls; absent if that is uncertain.
+    /// The node process that carried the calls; absent if that is uncertain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<Run>,
     /// The day on which they ended, in the account's time zone.
     pub day: Day,
-    /// In the account's currency.
+    /// The cost, in the account's currency.
     pub amount: Money,
 }
 
@@ -69,7 +69,7 @@ pub enum Outcome {
     Known(Payment),
     /// There is no such account.
     NoAccount,
-    /// The outbox is posted up to a different offset. Nothing changed.
+    /// The posting does not start at the outbox's current offset. Nothing changed.
     Elsewhere(Option<u64>),
     /// The posting node is no longer a member. Nothing changed.
     Stranger,

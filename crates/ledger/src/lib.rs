@@ -57,9 +57,9 @@ pub enum Key {
 /// The value of a [`Key`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Kept {
-    /// The book of an account.
+    /// An account's balance and credit allocations.
     Book(Name, Box<Book>),
-    /// The runs whose CDRs are all posted.
+    /// The node processes whose CDRs are all posted.
     Settled(Settled),
     /// An outbox and its posting offset.
     Place(u64, u64),
@@ -68,7 +68,7 @@ pub enum Kept {
 }
 
 impl Ledger {
-    /// The books of the accounts.
+    /// The balances and credit allocations of all accounts.
     #[must_use]
     pub const fn books(&self) -> &Books {
         &self.books
@@ -210,7 +210,7 @@ fn carriers(cluster: &Cluster) -> u32 {
     u32::try_from(cluster.members().values().filter(carries).count()).unwrap_or(u32::MAX)
 }
 
-/// A run number after all others, used to settle all runs of a removed node.
+/// A run number higher than any real one, used to free all credit of a removed node.
 pub const ALL_RUNS: u64 = u64::MAX;
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ pub enum BadPayment {
         "{amount} has {places} decimals, but {currency} has {allowed}; remove the point if it separates thousands, otherwise round the amount"
     )]
     Places {
-        /// As it was written.
+        /// The amount as it was written.
         amount: Decimal,
         /// Its decimal places.
         places: u32,
@@ -116,7 +116,7 @@ pub fn shown(money: Money, currency: Option<Currency>) -> String {
 /// have the precision of call charges, and needs no currency.
 ///
 /// # Errors
-/// Describes the problem and the expected format.
+/// The error describes the problem and the expected format.
 pub fn amount(text: &str, currency: Option<Currency>, is_correction: bool) -> Result<Money, BadPayment> {
     let is_plain = |text: &str| text.bytes().all(|sign| sign.is_ascii_digit() || matches!(sign, b'.' | b'-' | b'+'));
     let read = Some(text).filter(|text| is_plain(text)).and_then(|text| Decimal::from_str_exact(text).ok());
@@ -139,7 +139,7 @@ impl Payment {
     /// Checks that the reference and reason are printable and not too long.
     ///
     /// # Errors
-    /// Names the invalid field.
+    /// The error names the invalid field.
     pub fn check(&self) -> Result<(), BadPayment> {
         let is_readable = |text: &str, most: usize| text.chars().count() <= most && !text.chars().any(char::is_control);
         if self.reference.trim().is_empty() || !is_readable(&self.reference, REFERENCE) {

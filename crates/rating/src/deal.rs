@@ -26,13 +26,13 @@ pub struct Deal {
 pub struct Bill {
     /// Billed seconds on the sell side; without a sell tariff, the duration rounded up to whole seconds.
     pub billed_seconds: u64,
-    /// Per minute.
+    /// The sell rate per minute.
     pub sell_rate: Option<Decimal>,
-    /// In `currency`.
+    /// The sell amount, in `currency`.
     pub sell_amount: Option<Decimal>,
-    /// Per minute.
+    /// The buy rate per minute.
     pub buy_rate: Option<Decimal>,
-    /// In `buy_currency`.
+    /// The buy amount, in `buy_currency`.
     pub buy_amount: Option<Decimal>,
     /// The sell currency.
     pub currency: Option<Currency>,
@@ -119,7 +119,7 @@ mod tests {
         let bill = Bill::of(Some(&deal()), 61_000);
         assert_eq!((bill.billed_seconds, bill.buy_billed_seconds), (120, Some(61)));
         let shown = |money: Option<Decimal>| money.map_or_else(String::new, |money| money.to_string());
-        // 0.12 less 0.0305 dollars, which are 0.02745 euros.
+        // €0.12 minus $0.0305, which is €0.02745.
         assert_eq!((shown(bill.sell_amount), shown(bill.buy_amount)), ("0.120000".into(), "0.030500".into()));
         assert_eq!(shown(bill.profit), "0.092550");
         assert_eq!(bill.destination.as_str(), "UK mobile", "where the payer's list has no name for it");
@@ -144,7 +144,7 @@ mod tests {
         assert_eq!((bill.sell_amount.is_some(), bill.buy_amount, bill.exchange_rate), (true, None, None));
     }
 
-    /// Prices are in units of 10^-4, and everything is counted in whole numbers of 10^-10.
+    /// The reference calculation uses integers: prices in units of 10^-4, and sums in units of 10^-10.
     #[test]
     fn a_month_of_calls_comes_to_what_integer_arithmetic_says() {
         let mut chance: u64 = 7;

@@ -41,7 +41,7 @@ pub struct Tariff {
 pub struct Charge {
     /// Billed seconds, in whole increments.
     pub seconds: u64,
-    /// With [`PLACES`] decimal places.
+    /// The amount, with [`PLACES`] decimal places.
     pub amount: Decimal,
 }
 

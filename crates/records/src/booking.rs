@@ -16,8 +16,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The posting interval when few accounts are active. It grows by this much for every `SUMS` sums, because all nodes
-/// write each sum.
+/// The interval for posting charges when few accounts are active. It grows by this much for every `SUMS` account
+/// totals, because every node writes each total.
 pub(crate) const EVERY: Duration = Duration::from_secs(1);
 const SUMS: u32 = 200;
 /// The maximum posting interval.
@@ -28,7 +28,7 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 /// The ledger's response to a posting.
 pub type Booked<'a> = Pin<Box<dyn Future<Output = Result<Outcome, String>> + Send + 'a>>;
 
-/// Resolves to whether the ledger has received the information.
+/// A future that resolves to whether the ledger has received the information.
 pub type Heard<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
 
 /// The ledger interface that this crate needs.
@@ -46,7 +46,7 @@ pub trait Ledger: Cluster {
     fn scale(&self) -> Scale;
 
     /// Whether the ledger knows about all calls that other nodes have taken over. Until then, the credit allocated to
-    /// these runs (per node, those before the given number) must not be released.
+    /// each node's processes before the given run number must not be released.
     fn has_heard_of_heirs<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a>;
 
     /// Posts a batch. After an error, the next cursor shows whether it took effect.
@@ -64,11 +64,11 @@ pub(crate) struct Progress {
     reader: Reader,
     /// An outbox and the cursor that the ledger last returned for it. The locally published state may be older.
     told: (u64, Option<u64>),
-    /// Some members had no ledger support; rows written during that time are not posted.
+    /// Some members ran a release without the ledger. Rows written during that time are not posted.
     was_closed: bool,
-    /// Nodes that the ledger knows to be fully posted.
+    /// The nodes whose CDRs the ledger knows to be fully posted.
     settled: BTreeSet<NodeId>,
-    /// The number of sums in the last posting round.
+    /// The number of account totals in the last posting round.
     sums: u32,
 }
 
@@ -184,11 +184,11 @@ impl Progress {
         }
     }
 
-    /// The fully posted nodes not yet reported to the ledger: this node's earlier runs, and removed nodes whose rows it
-    /// has taken over.
+    /// The fully posted nodes not yet reported to the ledger: this node's earlier processes, and removed nodes whose
+    /// rows it has taken over.
     fn to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: Run) -> Vec<(NodeId, u64)> {
         let (cluster, taken) = (ledger.replicated(), outbox.state().kept.taken_over());
-        // A node of a previous cluster had its ID in this ledger only if the ledger knows its outbox.
+        // A previous cluster's node ID is valid in this ledger only if the ledger knows that node's outbox.
         let had = |node: &NodeId| !is_former(*node) || ledger.place(*node).is_some();
         let removed = taken.into_iter().filter(had).map(number_there).filter(|node| cluster.was_removed(*node));
         let all = std::iter::once((run.node, run.number)).chain(removed.map(|node| (node, ALL_RUNS)));

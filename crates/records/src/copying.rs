@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 const AGAIN: Duration = Duration::from_millis(500);
 /// Heartbeat interval to the holder. Open CDRs are charged up to the last heartbeat.
 const ALIVE: Duration = Duration::from_secs(1);
-/// Once all nodes have been up this long, each replica moves to its preferred holder.
+/// Once all nodes have been up this long, each CDR replica moves to the preferred node.
 const REST: Duration = Duration::from_secs(5);
 /// Time allowed for sending the last changes at shutdown.
 const LAST: Duration = Duration::from_secs(1);
@@ -72,7 +72,7 @@ struct State {
 /// The replication stream to the holder.
 struct Way {
     node: NodeId,
-    /// The holder's last confirmed position.
+    /// The last position that the replica holder confirmed.
     mark: Mark,
     /// The initial rows still to send; `None` once all are sent.
     rest: Option<Rest>,

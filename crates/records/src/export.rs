@@ -1,4 +1,5 @@
-//! What an export shows of each CDR, so that its amounts add up to one party's charges.
+//! Selects the CDR columns of an export for one customer or carrier, so that its amounts add up to that party's
+//! charges.
 //!
 //! The node that answers the request applies this to the rows of all nodes. Nodes of an older release ignore the
 //! `payer` and `carrier` filters, so those are checked here again.
@@ -37,7 +38,8 @@ const CARRIER: [&str; 9] = [
     "buy_currency",
     "buy_prefix",
 ];
-/// The caller's side of a call that the customer forwarded: a carrier or another customer, and maybe a withheld number.
+/// The ingress columns, which are hidden for a call that the customer forwarded. They describe a carrier or another
+/// customer, and may include a withheld number.
 const INGRESS: [&str; 4] = ["ingress_trunk", "ingress_account", "caller_in", "ingress_call_id"];
 const SOLD: [&str; 6] = ["sell_rate", "sell_amount", "currency", "sell_prefix", "exchange_rate", "profit"];
 const BOUGHT: [&str; 7] =
@@ -68,7 +70,7 @@ pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
     if differs(&filter.account, "payer") {
         hidden.extend(SOLD);
     }
-    // The cost of a call that came in by the trunk is of interest only beside what the trunk's account paid for it.
+    // Include the buy cost only if the trunk's account is also the one that paid for the call.
     if differs(&filter.trunk, "egress_trunk") && (!caller_pays || value("sell_amount").is_empty()) {
         hidden.extend(BOUGHT);
     }
@@ -76,7 +78,7 @@ pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
         if !caller_pays {
             hidden.extend(INGRESS);
         }
-        // Without its + the number may begin with the carrier's tech prefix.
+        // Without its `+`, the number may begin with the carrier's tech prefix.
         if !value("called_out").starts_with('+') {
             hidden.push("called_out");
         }

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// After this timeout a row is exported without a replica, because an isolated site must keep writing CDRs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
-/// The same timeout when no other node is reachable. A node needs three seconds to detect that it is isolated, and
-/// until then the others may close again the CDRs it has just closed.
+/// The export timeout when no other node is reachable. A node needs three seconds to detect that it is isolated, and
+/// until then the others may write duplicates of the CDRs that it has just closed.
 const ALONE: Duration = Duration::from_secs(4);
 /// Backlog limits, in changes and bytes. Beyond them the replica is rebuilt.
 const CHANGES: usize = 200_000;
@@ -185,7 +185,7 @@ mod tests {
     use super::super::op::{Batch, row_key};
     use super::*;
 
-    /// A log in memory whose changes are noted.
+    /// An in-memory log whose changes are added to a backlog.
     struct Noted(Log);
 
     impl Noted {

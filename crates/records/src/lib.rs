@@ -136,8 +136,8 @@ impl Handle {
         }
     }
 
-    /// Keeps a finished row that another node may write as well. It stays open until it is closed by [`Handle::put`] or
-    /// its call is abandoned.
+    /// Stores a finished row provisionally, because another node may write the same row. It stays open until
+    /// [`Handle::put`] closes it or its call is abandoned.
     ///
     /// # Errors
     /// As [`Handle::put`].
@@ -172,8 +172,8 @@ impl Handle {
         apart(Arc::clone(&self.outbox), move |outbox| outbox.reopen(first)).await.map_err(error::failed)?
     }
 
-    /// Whether these nodes have been queried for replicas of this node's earlier incarnations. No row of those
-    /// incarnations may be closed before that.
+    /// Whether these nodes have been queried for replicas of the CDRs from this node's earlier incarnations. None of
+    /// those rows may be closed before that.
     #[must_use]
     pub fn knows_its_past(&self, nodes: impl IntoIterator<Item = placement::NodeId>) -> bool {
         nodes.into_iter().all(|node| self.outbox.has_asked(node))
@@ -191,7 +191,7 @@ impl Handle {
         self.outbox.state().orphans.len()
     }
 
-    /// If rows of this call wait: how often it had been taken over when this node had it last.
+    /// The call's takeover count when this node last carried it; `None` if none of its rows are waiting.
     #[must_use]
     pub fn waiting_takeovers(&self, call: call::CallId) -> Option<u32> {
         self.outbox.state().waiting_takeovers(call)
@@ -217,23 +217,23 @@ impl Handle {
         self.outbox.state().has_passed_on(call)
     }
 
-    /// Whether another node has only just taken the call from this one, so that a node querying all members may have
-    /// asked it too early.
+    /// Whether another node has only just taken the call over from this one. A node that queries all members may then
+    /// have reached the new owner too early.
     #[must_use]
     pub fn has_just_passed_on(&self, call: call::CallId) -> bool {
         self.outbox.state().has_just_passed_on(call, supervise::now().wall)
     }
 
-    /// Whether this process took the call over and still has it. Only then are this node's rows from an earlier
-    /// incarnation redundant. Other nodes rely on [`Self::has_taken`], so a node that took a call over and crashed must
-    /// close those rows itself.
+    /// Whether this process took the call over and still carries it. Only then are the call's rows from an earlier
+    /// incarnation of this node redundant. A node that took a call over and crashed must close those rows itself,
+    /// because other nodes rely on [`Self::has_taken`].
     #[must_use]
     pub fn has_retaken(&self, call: call::CallId) -> bool {
         self.outbox.state().retaken.has(call)
     }
 
-    /// Whether it is still undecided which node closes this call's CDRs: this one, from the replica of a removed node
-    /// that had taken the call over, or another that has only just taken it from this one.
+    /// Whether it is still undecided which node closes this call's CDRs. That is so if the call may be in a removed
+    /// node's replica held here, or another node has only just taken it over from this one.
     #[must_use]
     pub fn is_in_limbo(&self, replicated: &placement::Cluster, call: call::CallId) -> bool {
         let state = self.outbox.state();
@@ -406,7 +406,7 @@ impl Actor for Cdrs {
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
                 tokio::spawn(async move {
                     let next = handle.book(ledger.as_deref()).await;
-                    // If the actor has stopped, it posts at shutdown.
+                    // If the actor has stopped, the charges are posted at shutdown.
                     myself.send_after(next, || Tick::Book);
                 });
             }
@@ -427,7 +427,7 @@ impl Actor for Cdrs {
                         written
                     });
                     let exported = exported.await;
-                    // If the actor has stopped, it exports at shutdown.
+                    // If the actor has stopped, the rows are exported at shutdown.
                     let _ = myself.send_message(Tick::Exported(exported));
                 });
             }

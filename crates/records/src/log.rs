@@ -56,7 +56,7 @@ const LONGEST: u64 = 1 << 20;
 /// The CDR log and its in-memory table.
 #[derive(Default)]
 pub(crate) struct Log {
-    /// Everything but finished rows.
+    /// The current value of every key, except finished rows.
     table: BTreeMap<Vec<u8>, Box<[u8]>>,
     table_bytes: u64,
     /// Segments by number. The last is the active one.

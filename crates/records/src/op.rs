@@ -126,7 +126,7 @@ fn number(kind: u8, key: &[u8]) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// Nodes of all versions send each other these.
+    /// Nodes of all releases exchange changes in this encoding.
     #[test]
     fn a_change_is_written_as_it_always_was() {
         let ops = [Op::Put(vec![7, 200], vec![3]), Op::Delete(vec![8]), Op::DeleteRange(vec![], vec![9, 255])];

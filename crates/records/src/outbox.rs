@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds.
+/// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds.
 const DRIFT: u64 = 1_000;
 const HEARTBEAT_KEY: &[u8] = b"h";
 /// Disk space reserved for one call's final CDR, and for all other writes while established calls end.
@@ -79,7 +79,7 @@ pub(crate) struct State {
     pub(crate) kept: Kept,
     /// The node and cluster that own the outbox.
     pub(crate) homes: Homes,
-    /// Knowledge of this node's earlier incarnations.
+    /// The progress of recovering CDRs from this node's earlier incarnations.
     pub(crate) past: Past,
     /// Which finished rows are posted to the ledger.
     pub(crate) booked: Booked,
@@ -97,7 +97,7 @@ struct Open {
 /// Identifies an open row: the call, and [`FINAL`] for its last row or the attempt number for any other.
 pub(crate) type RowName = (CallId, u32);
 
-/// Attempts are counted from 1.
+/// The row name of a call's final row. It cannot clash with attempt numbers, which start at 1.
 const FINAL: u32 = 0;
 /// Maximum open legs of a call besides its last one; a call is not transferred more often than this.
 const MAX_OPEN: u32 = 64;
@@ -204,8 +204,8 @@ impl Outbox {
         state.write(batch)
     }
 
-    /// Stores the end of a call that this node may not be entitled to close yet, so that the end time holds even if it
-    /// never closes the call.
+    /// Stores a call's end time without closing its row, because this node may not be entitled to close it yet. The
+    /// time then applies whichever node closes it.
     pub(crate) fn put_ended(&self, row: &Row) -> Result<(), Error> {
         let mut state = self.state();
         let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
@@ -320,8 +320,8 @@ impl State {
         }
     }
 
-    /// Notes with a row that this process has taken its call over, if it has. Rows that wait from an earlier time with
-    /// the call are dropped now: after a restart nothing would say that this row replaces them.
+    /// Records, together with a row, that this process has taken the call over, if it has. Older waiting rows of the
+    /// call are dropped now, because after a restart nothing would show that this row replaces them.
     fn note_if_taken(&mut self, batch: &mut Batch, row: &Row) -> Result<(), Error> {
         if row.takeovers > 0 {
             let now = supervise::now().wall;
@@ -390,8 +390,8 @@ impl State {
         self.write(batch)
     }
 
-    /// Writes the heartbeat and the time up to which this disk is complete. The latter is later if the clock was set
-    /// back and other nodes still go by the previous incarnation.
+    /// Writes the heartbeat, and the time up to which this disk has all CDRs. The latter is later if the clock was set
+    /// back since the previous incarnation, whose times other nodes still hold.
     pub(crate) fn beat(&mut self, wall: Wall) -> Result<(), Error> {
         let known = if self.homes.is_settled() { wall } else { wall.max(self.past.until) };
         let mut batch = Batch::default();
@@ -426,8 +426,8 @@ pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
     match row.answered {
         _ if &*row.reason == DIED => return false,
         Some(_) if !row.reason.is_empty() => return false,
-        // A row that was held or reopened has its end; one that [`Open::after_attempt`] wrote has neither a leg nor a
-        // length.
+        // A held or reopened row already has its end time. One written by [`Open::after_attempt`] has neither an egress
+        // leg nor a duration.
         None if !row.egress_call_id.is_empty() || row.ended != row.started => return false,
         Some(answered) => {
             row.duration_ms += last_alive.0.saturating_sub(row.ended.0);

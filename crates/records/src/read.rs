@@ -128,7 +128,7 @@ pub fn newest(folder: &Path, filter: &Filter) -> io::Result<Place> {
     let (mut left, mut scanned, mut first) = (filter.limit, 0, Place::default());
     let since = filter.since.as_deref().map(csv_file::stamp);
     for (place, path) in files(folder)?.into_iter().rev() {
-        // A file holds only rows that ended before it was named.
+        // A file holds only rows that ended before the time in its name.
         if since.as_ref().is_some_and(|since| place < *since) || scanned >= SCANNED {
             break;
         }

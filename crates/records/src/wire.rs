@@ -203,7 +203,7 @@ impl Handle {
 mod tests {
     use super::*;
 
-    /// Nodes of other releases read these, and send them.
+    /// Nodes of other releases exchange these messages, so their encoding must not change.
     #[test]
     fn messages_are_written_as_they_always_were() {
         let mark = Mark { incarnation: 1, term: 2, number: 3, is_whole: true };

@@ -1,4 +1,4 @@
-//! A member's exchange with the ledger: one credit request at a time, and the handling of ledger updates.
+//! The exchange with the ledger: sends one credit request at a time, and handles ledger updates.
 
 use super::{Effect, Member, Refusal, Ticket};
 use crate::money::Money;
@@ -69,7 +69,7 @@ impl Member {
         self.owes() || self.is_lost || self.must_return_spare() || self.has_hope && !self.waiting.is_empty()
     }
 
-    /// Whether spare credit has to go back: another node recalled it, or the account's limits no longer cover it.
+    /// Whether spare credit must be returned: another node needs it, or the account's limits no longer cover it.
     fn must_return_spare(&self) -> bool {
         let has_spare = self.terms.credit.is_some() && self.allowance.balance > self.uses.balance
             || self.terms.daily.is_some() && self.allowance.today > self.uses.today;

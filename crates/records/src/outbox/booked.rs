@@ -26,10 +26,10 @@ use std::time::Duration;
 pub(crate) const LEDGER: &str = "ledger";
 /// Export waits for the ledger if it was up to date this recently, because an exported row is no longer replicated.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Delay before an earlier process's credit is released. Members on a release that does not report whether it has
-/// notified the ledger of taken-over calls do so within this time.
+/// The delay before an earlier process's credit is released. Older releases do not confirm that they have reported
+/// taken-over calls to the ledger, but do report them within this time.
 const SETTLING: Duration = Duration::from_secs(5);
-/// Maximum sums per posting, and maximum rows read for it.
+/// The most account totals per posting, and the most rows read for it.
 const CHARGES: usize = 2_000;
 const ROWS: usize = 10_000;
 
@@ -45,7 +45,7 @@ pub(crate) struct Booked {
     first: u64,
     /// Ordered ranges of rows that this process wrote for calls other than its own.
     others: Vec<Range<u64>>,
-    /// One past the last priced row.
+    /// The number after that of the last priced row.
     priced: u64,
     /// When the ledger was last fully up to date.
     heard: Option<Instant>,
@@ -57,11 +57,11 @@ pub(crate) struct Booked {
 #[derive(Debug, Default)]
 pub(crate) struct Sums {
     pub(crate) charges: Vec<Charge>,
-    /// One past the last row.
+    /// The number after that of the last row.
     pub(crate) until: u64,
     /// More rows remain.
     pub(crate) is_cut: bool,
-    /// The range covers all remaining rows of this node's earlier runs and of removed nodes.
+    /// The range covers all remaining rows of this node's earlier processes and of removed nodes.
     pub(crate) settles: bool,
 }
 
@@ -138,12 +138,12 @@ impl State {
         self.booked.heard = Some(now);
     }
 
-    /// Whether all rows left by earlier runs and removed nodes were posted at the last check.
+    /// Whether all rows left by earlier processes and removed nodes were posted at the last check.
     pub(crate) const fn has_booked_its_past(&self) -> bool {
         self.booked.clean.is_some()
     }
 
-    /// Whether all rows left by earlier runs and removed nodes are below `until`, and have been for a while.
+    /// Whether all rows left by earlier processes and removed nodes are below `until`, and have been for a while.
     pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
         let waits = |why: Why| matches!(why, Why::Left | Why::Closed);
         let is_clean = until >= self.booked.first
@@ -203,7 +203,7 @@ impl Outbox {
         let charge = |((account, run, day), amount)| Charge { account, run, day, amount };
         let (charges, until) = (sums.into_iter().map(charge).collect(), reader.next());
         let mut state = self.state();
-        // From now on these rows may be posted, whatever response arrives.
+        // From now on these rows count as possibly posted, whatever the ledger responds.
         state.booked.place = state.booked.place.max(until);
         let settles = state.settles(until, others, supervise::now().mono);
         Ok(Sums { charges, until, is_cut: until < bound && rows > 0, settles })

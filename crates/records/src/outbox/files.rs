@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 /// Maximum rows per file.
 pub(crate) const FILE_ROWS: usize = 50_000;
 const FILE_KEY: &[u8] = b"f";
-/// See [`Pace`].
+/// The number of rows exported between pauses; see [`Pace`].
 const WORK: u32 = 128;
 const REST: u32 = 9;
 const LONGEST_REST: Duration = Duration::from_millis(10);

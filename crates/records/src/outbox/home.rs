@@ -171,7 +171,7 @@ impl State {
 mod tests {
     use super::*;
 
-    /// As the first release noted it: the former place was one, or none.
+    /// The first release stored at most one former identity.
     #[test]
     fn a_home_of_the_first_release_is_read() {
         let written =

@@ -31,7 +31,8 @@ const PAGE: usize = 64;
 #[derive(Default)]
 pub(crate) struct Kept {
     copies: BTreeMap<NodeId, Copy>,
-    /// Per removed node, the calls in its replica that it had itself taken over. Filled when the replica is scanned.
+    /// For each removed node, the calls in its replica that it had taken over from other nodes. Filled when the replica
+    /// is scanned.
     limbo: BTreeMap<NodeId, FxHashSet<CallId>>,
 }
 
@@ -44,7 +45,8 @@ pub(crate) struct Copy {
     /// The source node's row count at that time.
     pub(crate) rows: u64,
     pub(crate) origin: Origin,
-    /// The source node was removed and this node adopted its rows. Only the mark remains, to answer later queries.
+    /// The source node was removed and this node adopted its rows. Only the replica's position is kept, to answer later
+    /// queries.
     pub(crate) is_taken: bool,
 }
 
@@ -109,7 +111,7 @@ impl Kept {
         self.copies.values().filter(|copy| !copy.is_taken).map(|copy| copy.rows).sum()
     }
 
-    /// Whether rows of this call may still come out of the copy of a removed node that had taken it over.
+    /// Whether a removed node's replica may still hold rows of this call, because that node had taken it over.
     pub(crate) fn is_in_limbo(&self, replicated: &Replicated, call: CallId) -> bool {
         // A replica that has not been scanned may contain any call.
         self.gone(replicated).any(|(node, _)| self.limbo.get(node).is_none_or(|calls| calls.contains(&call)))
@@ -199,7 +201,7 @@ impl Outbox {
         Ok(state.kept.copy(node).map(|copy| copy.mark))
     }
 
-    /// Records that a removed node's rows were adopted. Only the mark remains.
+    /// Records that a removed node's rows were adopted. Only the replica's position is kept.
     pub(crate) fn note_taken_over(&self, node: NodeId, copy: Copy) -> Result<(), Error> {
         self.state().note_taken_over(node, copy)?;
         self.force()

@@ -13,7 +13,7 @@ use clock::Wall;
 use rustc_hash::FxHashMap;
 use std::time::Duration;
 
-/// How long `t` + call, the record of a takeover by this node, is kept. The previous owner asks within this time.
+/// How long this node remembers that it took a call over (key `t` + call). The previous owner asks within this time.
 const REMEMBERED: Duration = Duration::from_hours(7 * 24);
 
 /// A call closed this shortly before a crash may still look open to its standby.
@@ -166,8 +166,8 @@ impl State {
         open.map(|row| row.takeovers).max()
     }
 
-    /// Records that this process may no longer be the one to close a call. Rows left from before it took the call over
-    /// are dropped, because newer rows supersede them.
+    /// Records that another node may now be responsible for closing a call. Rows from before this process took the call
+    /// over are dropped, because newer rows supersede them.
     pub(crate) fn doubt(&mut self, call: CallId) -> Result<(), Error> {
         let left = if self.retaken.has(call) { self.resolve(call, false) } else { Ok(0) };
         self.retaken.0.remove(&call);

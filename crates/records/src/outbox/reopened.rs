@@ -18,7 +18,7 @@ impl Outbox {
         self.state().log.next_row()
     }
 
-    /// Opens the final rows from this number on, but for those that a file or the ledger has. Answers how many.
+    /// Reopens the final rows from this number on, except those already exported or posted. Returns their count.
     pub(crate) fn reopen(&self, first: u64) -> Result<usize, Error> {
         // Block the export, so that each row is either exported or can be withdrawn.
         let _files = self.files.lock();
