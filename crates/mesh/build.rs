@@ -1,8 +1,8 @@
 //! Compiles `proto/tandem/v1/mesh.proto`, without protoc.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    // From the folder of the crate, where cargo runs this: a path that is compiled in would be that of another clone, where a
-    // target folder is shared.
+    // Use a path relative to the crate's directory, where cargo runs this script. An absolute path could point into
+    // another clone that shares the target directory.
     let root = "../../proto";
     println!("cargo:rerun-if-changed={root}/tandem/v1/mesh.proto");
     let files = protox::compile(["tandem/v1/mesh.proto"], [root])?;

@@ -26,7 +26,8 @@ pub(crate) fn wall_ms() -> u64 {
 pub(crate) struct Reading {
     /// Its wall clock, in milliseconds since 1970.
     pub(crate) wall_ms: u64,
-    /// Its monotonic clock, in microseconds since an arbitrary origin; 0 from releases that do not send it.
+    /// The other node's monotonic clock, in microseconds since an arbitrary origin; 0 from releases that do not send
+    /// it.
     pub(crate) steady_us: u64,
     /// The round-trip time.
     pub(crate) rtt: Duration,
@@ -103,7 +104,7 @@ mod tests {
 
     const TRIP: Duration = Duration::from_millis(40);
 
-    /// A node whose clock on the wall shows this, and that does not tell its steady one.
+    /// A reading from an older release, which reports only its wall clock.
     fn older(wall_ms: u64) -> Reading {
         Reading { wall_ms, steady_us: 0, rtt: TRIP }
     }
@@ -124,7 +125,7 @@ mod tests {
         }
         assert!(!tell(100, 2, 70_100), "its clock was set");
         assert!(!tell(2000, 2, 72_000));
-        // Three seconds that are missing here.
+        // This machine's clocks missed three seconds.
         assert!(!tell(3000, 3, 16_000), "one");
         assert!(tell(3010, 4, 16_010), "two of three");
         assert!(!tell(3200, 2, 76_200), "it was told");
@@ -134,7 +135,7 @@ mod tests {
     #[test]
     fn of_two_nodes_only_the_one_that_stood_still_gives_up_its_lease() {
         let mut clocks = Clocks::default();
-        // Both have run for ten minutes, and the other began five minutes earlier.
+        // Both nodes have run for ten minutes, and the other started five minutes earlier.
         let mut tell = |ms: u64, wall_ms, missing_ms: u64| {
             let steady_us = (900_000 + ms + missing_ms) * 1000;
             clocks.compare(at(ms), 600_000 + ms, 2, Reading { wall_ms, steady_us, rtt: TRIP })
@@ -144,7 +145,7 @@ mod tests {
         assert!(!tell(400, 600_400, 0), "and back");
         assert!(tell(600, 600_600 + 3000, 3000), "three seconds are missing here");
         assert!(!tell(800, 600_800 + 3000, 3000));
-        // Its process has begun anew.
+        // The other node's process has restarted.
         assert!(!clocks.compare(at(1000), 601_000, 2, Reading { wall_ms: 604_000, steady_us: 5000, rtt: TRIP }));
     }
 

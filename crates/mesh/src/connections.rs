@@ -45,10 +45,10 @@ const CONNECTIONS: usize = 1024;
 /// This node's identity in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Me {
-    /// Empty until the node has a cluster.
+    /// The cluster ID; empty until the node has joined one.
     pub(crate) cluster: String,
     pub(crate) node: NodeId,
-    /// 0 until the node has joined.
+    /// This node's incarnation; 0 until it has joined.
     pub(crate) incarnation: u64,
 }
 

@@ -93,7 +93,7 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
         Err(error) => {
             tracing::error!(%error, "cluster: this node cannot become an active member");
             core.phase.send_replace(Phase::Out(error));
-            // A restart would not help. The node's owner shuts it down.
+            // Restarting the control loop would not help. The code that started the node shuts it down.
             return std::future::pending().await;
         }
     };

@@ -26,9 +26,10 @@ pub(crate) struct Core {
     pub(crate) connections: Arc<Connections>,
     pub(crate) tables: tables::Handle,
     pub(crate) receiver: Arc<dyn Receiver>,
-    /// One link per member, except this node.
+    /// One link to each other member.
     pub(crate) links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
-    /// Written by the control loop. Kept here so that generations keep rising when that loop restarts.
+    /// The route to each peer, written by the control loop. Kept here so that route generations keep increasing when
+    /// that loop restarts.
     pub(crate) routes: ArcSwap<BTreeMap<NodeId, Route>>,
     pub(crate) inbound: Inbound,
     /// Recent join responses by request ID, so that a retry after a lost response is not rejected as a duplicate name.

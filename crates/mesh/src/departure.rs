@@ -7,7 +7,7 @@ use placement::{Cluster, NodeId, voters};
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// The most voter changes that a departure may need. Each changes one or two seats.
+/// The most voter changes that a departure may need. Each adds or removes one or two voters.
 const STEPS: usize = 4;
 /// How long a stopping node waits for another to take over its vote.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -121,7 +121,7 @@ mod tests {
     use crate::testing::{founded, make};
     use placement::ClusterChange;
 
-    /// Who votes in the end; nobody if it cannot be.
+    /// The final voters after a node leaves; empty if it cannot leave.
     fn without(cluster: &Cluster, current: &[NodeId], live: &[NodeId], leaving: NodeId) -> Vec<NodeId> {
         let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<BTreeSet<NodeId>>();
         let (mut current, live) = (set(current), set(live));

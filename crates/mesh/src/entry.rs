@@ -23,7 +23,7 @@ const GREETING: Duration = Duration::from_millis(500);
 /// a connection attempt after two seconds and back off for at most two more (`links/session.rs`), and a network link
 /// that has just come up needs extra time.
 const LISTENING: Duration = Duration::from_secs(6);
-/// Like [`LISTENING`], if only local nodes can connect, as in a first trial.
+/// Like [`LISTENING`], but used if only nodes on this machine can connect, as in a first trial.
 const LISTENING_AT_HOME: Duration = Duration::from_secs(1);
 /// How often a joining node logs again what it is waiting for.
 const REMIND: Duration = Duration::from_secs(30);

@@ -54,7 +54,7 @@ pub enum Error {
     Certificate {
         /// The file or directory.
         path: PathBuf,
-        /// Why.
+        /// The reason.
         what: String,
     },
     /// The cluster permanently rejects this node.

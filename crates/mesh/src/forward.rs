@@ -1,4 +1,5 @@
-//! Handles an incoming parcel: delivers it to this node, or forwards it for a peer whose direct link is down.
+//! Handles an incoming inter-node message (parcel): delivers it to this node, or forwards it for a peer whose direct
+//! link is down.
 
 use crate::admit::{Purpose, admit};
 use crate::core::{Core, count_refused};
@@ -9,11 +10,11 @@ use crate::{Kind, Parcel, Reply};
 use bytes::Bytes;
 use std::time::Duration;
 
-/// The longest that a forwarded question occupies a slot on this node.
+/// The longest that a forwarded request occupies a slot on this node.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Takes a parcel from the stream that `peer` has opened. A parcel that is dropped is counted, and dropping its `reply`
-/// refuses the question.
+/// Handles a message from the stream that `peer` has opened. A dropped message is counted, and dropping its `reply`
+/// rejects the request.
 pub(crate) fn receive(
     core: &Core,
     peer: &Identity,
@@ -46,7 +47,8 @@ pub(crate) fn receive(
     }
 }
 
-/// Applies the rules of a direct stream to the original sender, so a fenced node gains nothing from a detour.
+/// Checks the original sender by the same rules as on a direct stream, so that a fenced node cannot bypass them through
+/// a third node.
 fn is_admitted(core: &Core, forwarder: &Identity, ends: Forwarding) -> bool {
     let cluster = core.tables.cluster();
     let Some(member) = cluster.member(ends.from) else { return false };
@@ -55,14 +57,14 @@ fn is_admitted(core: &Core, forwarder: &Identity, ends: Forwarding) -> bool {
     admit(&core.connections.borrow_me(), &cluster, &sender, None, Purpose::Parcels).is_ok()
 }
 
-/// Queues the parcel on the direct link before it returns, which keeps the sender's order.
+/// Queues the message on the direct link before returning, which preserves the sender's order.
 fn forward(core: &Core, envelope: Envelope, ends: Forwarding, (kind, body): (u32, Bytes), reply: Option<Reply>) {
     let Some(link) = core.link(ends.to) else { return count_refused("no_route") };
     let sent = match reply {
         None => link.tell(envelope, kind, body),
         Some(reply) => link.ask(envelope, kind, body).map(|question| {
             let timeout = Duration::from_millis(ends.timeout_ms.into()).min(MAX_TIMEOUT);
-            // The link limits its open questions, and with them these tasks.
+            // The link limits its pending requests, which also bounds these tasks.
             tokio::spawn(async move {
                 if let Ok(answer) = question.answer(timeout).await {
                     reply.send(answer);

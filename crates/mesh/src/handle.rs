@@ -80,7 +80,8 @@ impl Handle {
         self.core.tables.cluster()
     }
 
-    /// Whether this node may act as an owner at all. `now` is of the clock of [`crate::Options::clock`].
+    /// Whether this node holds its lease and may therefore act as a shard owner. `now` must come from
+    /// [`crate::Options::clock`].
     #[must_use]
     pub fn holds_lease(&self, now: Instant) -> bool {
         !self.lease_remaining(now).is_zero()
@@ -105,7 +106,8 @@ impl Handle {
         self.core.tables.cluster().shard(shard).owner
     }
 
-    /// Whether this node acts for a shard: it is the owner, holds its lease, and no previous owner can still be acting.
+    /// Whether this node may serve a shard: it is the owner, holds its lease, and no previous owner can still be
+    /// serving it.
     #[must_use]
     pub fn acts_for(&self, shard: u16, now: Instant) -> bool {
         self.core.status.acts_for(shard, now, self.holds_lease(now))
@@ -117,7 +119,7 @@ impl Handle {
         if self.holds_lease(now) { self.core.status.acting(now) } else { Vec::new() }
     }
 
-    /// Whether a node is heard, directly or through a third node. This node is.
+    /// Whether a node is reachable, directly or through a third node. Always true for this node.
     #[must_use]
     pub fn is_up(&self, node: NodeId) -> bool {
         node == self.me() || self.core.status.peers().iter().any(|peer| peer.id == node && peer.is_up())
@@ -164,7 +166,7 @@ impl Handle {
         self.core.status.watch()
     }
 
-    /// The link that a parcel leaves by: the direct one, or that to the node that forwards it.
+    /// The link to send a message on: the direct one, or the one to the forwarding node.
     fn route(&self, to: NodeId, patience: Duration) -> Result<(Arc<Link>, Envelope), Error> {
         let Route { via, generation } = self.core.routes.load().get(&to).copied().unwrap_or_default();
         let forwarding = via.map(|_| {

@@ -1,4 +1,5 @@
-//! Decides which shards this node acts for: those that it owns and that no other node can still be acting for.
+//! Decides which shards this node may serve ("acts for"): those that it owns and that no previous owner can still be
+//! serving.
 //!
 //! A fenced previous owner has no lease, so its shards are taken at once. A live one may not know of the move yet, so
 //! the new owner waits until it sends a release or its lease must have expired. A node sends a release only after its
@@ -18,7 +19,7 @@ use std::time::Duration;
 pub enum Input<'a> {
     /// This node's current view of the cluster. Versions may be skipped.
     Cluster(&'a Cluster),
-    /// A previous owner has stopped acting.
+    /// A previous owner has stopped serving these shards.
     Released {
         /// The previous owner.
         from: NodeId,
@@ -30,14 +31,15 @@ pub enum Input<'a> {
 /// An effect of the handover state machine.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Notify the new owner that we have stopped acting. If the message is lost, the new owner waits out the lease.
+    /// Notify the new owner that we have stopped serving these shards. If the message is lost, the new owner waits for
+    /// our lease to expire.
     Release {
         /// The new owner.
         to: NodeId,
         /// Each shard with its new epoch.
         shards: Vec<(u16, u32)>,
     },
-    /// The set of shards that this node acts for, given a lease, has changed.
+    /// The set of shards that this node may serve while it holds its lease has changed.
     Changed,
 }
 
@@ -48,11 +50,11 @@ struct Ownership {
     epoch: u32,
     /// The owner in the previous epoch.
     former: Option<NodeId>,
-    /// The time from which no previous owner can be acting.
+    /// The time from which no previous owner can still be serving the shard.
     clear_at: Instant,
 }
 
-/// A release to send to a new owner once our own wait has ended.
+/// A shard release to send to the new owner once our own wait for the previous owner has ended.
 #[derive(Clone, Copy, Debug)]
 struct Owed {
     due: Instant,
@@ -60,7 +62,7 @@ struct Owed {
     epoch: u32,
 }
 
-/// The state machine that tracks which shards this node may act for.
+/// The state machine that tracks which shards this node may serve.
 #[derive(Debug)]
 pub struct Handover {
     me: NodeId,
@@ -71,7 +73,7 @@ pub struct Handover {
     owed: BTreeMap<u16, Owed>,
     /// Releases that arrived before the corresponding ownership change, one per shard.
     early: BTreeMap<u16, (u32, NodeId)>,
-    /// When the next wait for one of our shards ends.
+    /// When the next wait for a shard's previous owner ends.
     next_clear: Option<Instant>,
     effects: VecDeque<Effect>,
 }
@@ -93,14 +95,14 @@ impl Handover {
         }
     }
 
-    /// Whether this node acts for a shard, given that it holds its lease (`leased`); numbers past the last wrap around.
+    /// Whether this node may serve a shard. `leased` is whether it holds its lease. Shard numbers wrap around.
     #[must_use]
     pub fn acts_for(&self, shard: u16, now: Instant, leased: bool) -> bool {
         let ownership = &self.shards[usize::from(shard % SHARDS)];
         leased && ownership.owner == Some(self.me) && now >= ownership.clear_at
     }
 
-    /// The shards that this node acts for if it holds its lease.
+    /// The shards that this node may serve if it holds its lease.
     pub fn acting(&self, now: Instant) -> impl Iterator<Item = u16> + '_ {
         (0..SHARDS).filter(move |shard| self.acts_for(*shard, now, true))
     }
@@ -136,7 +138,7 @@ impl Handover {
         self.effects.extend(told.into_iter().map(|(to, shards)| Effect::Release { to, shards }));
     }
 
-    /// When [`Self::handle_timeout`] has something to do.
+    /// When [`Self::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.owed.values().map(|owed| owed.due).chain(self.next_clear).min()
@@ -177,7 +179,8 @@ impl Handover {
         }
     }
 
-    /// Whether no owner of the shard since our last view can still be acting: each is now fenced or is this node.
+    /// Whether none of the shard's owners since our last view can still be serving it: each is now fenced or is this
+    /// node.
     fn all_silent(&self, cluster: &Cluster, before: &Ownership, state: &Shard) -> bool {
         let silent = |node: NodeId| {
             node == self.me || cluster.member(node).is_some_and(|member| member.liveness == Liveness::Fenced)

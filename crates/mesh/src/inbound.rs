@@ -20,7 +20,7 @@ pub(crate) struct Inbound(Mutex<BTreeMap<NodeId, Node>>);
 struct Node {
     /// The newest incarnation that has opened a stream. Kept after its streams end.
     incarnation: u64,
-    /// The highest route generation among its parcels.
+    /// The highest route generation seen in the node's messages.
     generation: u64,
     lanes: BTreeMap<Lane, oneshot::Sender<()>>,
 }
@@ -51,8 +51,9 @@ impl Inbound {
         self.0.lock().get(&node).is_none_or(|known| known.incarnation <= incarnation)
     }
 
-    /// Whether a parcel may be delivered: none from a later incarnation or a later route of its sender has arrived yet.
-    /// A stalled link delivers its backlog when it recovers, and a stale checkpoint in it could revive an ended call.
+    /// Whether a message may be delivered, which requires that none from a later incarnation or route of its sender has
+    /// arrived. A stalled link delivers its backlog when it recovers, and a stale checkpoint in it could revive an
+    /// ended call.
     pub(crate) fn is_in_order(&self, node: NodeId, incarnation: u64, generation: u64) -> bool {
         let mut nodes = self.0.lock();
         let known = nodes.entry(node).or_default();

@@ -63,9 +63,9 @@ pub enum Input {
     },
     /// The result of a duty.
     Done {
-        /// The ticket of its [`Effect`].
+        /// The ID from the duty's [`Effect`].
         ticket: u64,
-        /// Whether it took effect. A stale change does not.
+        /// Whether the change was applied. A change based on stale state is not.
         made: bool,
     },
 }
@@ -93,7 +93,7 @@ pub struct RaftMember {
 /// A duty for this node to perform as the leader. It is never forwarded to a later leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Effect {
-    /// Returned in [`Input::Done`].
+    /// An ID that is returned in [`Input::Done`].
     pub ticket: u64,
     /// The duty.
     pub duty: Duty,
@@ -109,13 +109,13 @@ pub enum Duty {
         /// Its incarnation.
         incarnation: u64,
     },
-    /// Propose these moves.
+    /// Propose these shard moves.
     Place(Vec<Move>),
     /// Add a member to Raft as a learner, or update its address.
     AddLearner {
         /// The node.
         node: NodeId,
-        /// Host and port of its gRPC.
+        /// The host and port of its gRPC server.
         address: String,
     },
     /// Remove a learner that is no longer a member.

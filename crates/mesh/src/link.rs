@@ -83,7 +83,7 @@ impl Link {
         self.push(&session, envelope, parcel_request::Frame::Tell(Tell { kind, body }))
     }
 
-    /// Sends a parcel that expects an answer.
+    /// Sends a request that expects a response.
     pub(crate) fn ask(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<Question, Error> {
         let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
         let id = self.next_ask.fetch_add(1, Ordering::Relaxed);
@@ -117,7 +117,7 @@ impl Link {
     }
 }
 
-/// How a parcel is routed: see the fields of [`ParcelRequest`].
+/// The routing information of an inter-node message; see the fields of [`ParcelRequest`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Envelope {
     pub(crate) generation: u64,
@@ -133,7 +133,7 @@ pub(crate) struct Question {
 }
 
 impl Question {
-    /// Waits for the answer.
+    /// Waits for the response.
     pub(crate) async fn answer(mut self, patience: Duration) -> Result<Bytes, Error> {
         match tokio::time::timeout(patience, &mut self.answered).await {
             Ok(Ok(Answer { refused: false, body, .. })) => Ok(body),

@@ -27,7 +27,7 @@ pub enum Input {
     Heard {
         /// The sender.
         from: NodeId,
-        /// The incarnation that it reports.
+        /// The incarnation that the sender reports.
         incarnation: u64,
         /// The round-trip time, if the heartbeat echoes one of ours.
         rtt: Option<Duration>,
@@ -38,7 +38,7 @@ pub enum Input {
         from: NodeId,
         /// The peer in question.
         about: NodeId,
-        /// Echoed in the answer.
+        /// The probe's round number, echoed in the response.
         round: u32,
     },
     /// An observer's answer to [`Effect::Probe`].
@@ -75,7 +75,7 @@ pub enum Effect {
         via: NodeId,
         /// The silent peer.
         about: NodeId,
-        /// Echoed in the answer.
+        /// The probe's round number, echoed in the response.
         round: u32,
     },
     /// Send an OPTIONS to a SIP address of a silent peer.

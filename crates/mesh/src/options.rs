@@ -16,11 +16,11 @@ pub type Clock = Arc<dyn Fn() -> Instant + Send + Sync>;
 
 /// Sends an OPTIONS to a SIP address. A node that responds there is not dead, only unreachable over the mesh.
 pub trait SipProbe: Send + Sync + 'static {
-    /// Whether anything came back from this host and port, within half a second.
+    /// Whether this host and port responded within half a second.
     fn answers<'a>(&'a self, address: &'a str) -> Boxed<'a, bool>;
 }
 
-/// For a mesh without SIP: no address answers.
+/// The probe for a mesh without SIP, which never gets a response.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Nobody;
 
@@ -51,9 +51,9 @@ pub struct Options {
     pub http: String,
     /// Host and port of each SIP address on UDP.
     pub sip: Vec<String>,
-    /// Sockets.
+    /// The socket implementation.
     pub net: Arc<dyn Net>,
-    /// Must be the one that callers of [`crate::Handle::holds_lease`] read.
+    /// The monotonic clock. Callers of [`crate::Handle::holds_lease`] must use the same one.
     pub clock: Clock,
     /// Probes a silent node's SIP address.
     pub sip_probe: Arc<dyn SipProbe>,

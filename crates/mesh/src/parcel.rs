@@ -5,7 +5,7 @@ use crate::queue::Queue;
 use bytes::Bytes;
 use placement::NodeId;
 
-/// The largest body of a parcel, in bytes.
+/// The largest body of an inter-node message, in bytes.
 pub const LARGEST: usize = 1 << 20;
 
 /// A message to an actor of another node.
@@ -39,9 +39,9 @@ pub enum Kind {
     Records = 8,
     /// The states of SIP users in the other node's calls, for BLF. Since protocol 7.
     Lines = 9,
-    /// How many calls of the other node signal through the sockets of this one. Since protocol 8.
+    /// A count of the other node's calls that signal through this node's sockets. Since protocol 8.
     Dependents = 10,
-    /// Which partners a node can reach. Since protocol 8.
+    /// A report of the SIP peers that a node can reach. Since protocol 8.
     Reach = 20,
 }
 
@@ -52,7 +52,7 @@ impl Kind {
         self as u32
     }
 
-    /// From the number on the wire; none if this version does not know it.
+    /// Decodes the wire number; `None` if this release does not know it.
     #[must_use]
     pub const fn from_code(code: u32) -> Option<Self> {
         Some(match code {

@@ -11,11 +11,11 @@ use tokio::sync::mpsc;
 pub(crate) struct Limit {
     pub(crate) messages: usize,
     pub(crate) bytes: usize,
-    /// For `queue_full_total{queue}`.
+    /// The `queue` label of `queue_full_total`.
     pub(crate) name: &'static str,
 }
 
-/// Heartbeats, leases, probes: a peer that does not read a hundred of them is stuck.
+/// The queue for heartbeats, leases and probes. A peer that leaves a hundred of them unread is stuck.
 pub(crate) const CONTROL: Limit = Limit { messages: 128, bytes: 1 << 20, name: "mesh_control" };
 /// Inter-node messages to one node.
 pub(crate) const PARCELS: Limit = Limit { messages: 4096, bytes: 16 << 20, name: "mesh" };

@@ -1,8 +1,8 @@
-//! Chooses the route of parcels to each peer: the direct link, or a third node while that link is down.
+//! Chooses the route for messages to each peer: the direct link, or through a third node while that link is down.
 //!
-//! Every heartbeat lists the members that its sender has a working link to. Only parcels are forwarded. Heartbeats,
-//! leases and Raft stay on direct links, so failure detection is not affected; the leader moves if it is at one end of
-//! the cut.
+//! Every heartbeat lists the members that its sender has a working link to. Only actor messages (parcels) are
+//! forwarded. Heartbeats, leases and Raft stay on direct links, so failure detection is not affected; leadership moves
+//! if the leader is at one end of the broken link.
 
 use crate::times::FAR;
 use clock::Instant;
@@ -10,7 +10,7 @@ use placement::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The first protocol that forwards parcels and accepts forwarded ones.
+/// The first protocol version that supports forwarding through a third node.
 pub(crate) const FORWARDING: u32 = 8;
 
 /// How long the direct link must be unusable before a detour is taken. When a process dies, all its links close at
@@ -22,7 +22,7 @@ const DETOUR_AFTER: Duration = FAR.suspect;
 pub(crate) struct Route {
     /// The node that forwards; `None` for the direct link.
     pub(crate) via: Option<NodeId>,
-    /// Rises with every change of `via`.
+    /// Increases with every change of `via`.
     pub(crate) generation: u64,
 }
 
@@ -30,7 +30,7 @@ pub(crate) struct Route {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Direct {
     pub(crate) node: NodeId,
-    /// The peer is heard, and the streams to it are open.
+    /// The peer's heartbeats arrive, and the streams to it are open.
     pub(crate) is_usable: bool,
     /// Time since its last heartbeat.
     pub(crate) silent: Duration,
@@ -38,7 +38,7 @@ pub(crate) struct Direct {
     pub(crate) is_witness: bool,
 }
 
-/// What is known about the links of this node and of its peers.
+/// The known state of this node's links and of its peers' links.
 #[derive(Debug, Default)]
 pub(crate) struct Router {
     reaches: BTreeMap<NodeId, Vec<NodeId>>,
@@ -47,12 +47,13 @@ pub(crate) struct Router {
 }
 
 impl Router {
-    /// Records the list in a heartbeat.
+    /// Records the reachable members that a peer's heartbeat lists.
     pub(crate) fn heard(&mut self, from: NodeId, reaches: Vec<NodeId>) {
         self.reaches.insert(from, reaches);
     }
 
-    /// The routes that follow `current`, given the links to all peers. A detour is kept for as long as it works.
+    /// Computes the next routes from the `current` ones and the state of all direct links. A detour is kept for as long
+    /// as it works.
     pub(crate) fn routes(
         &mut self,
         now: Instant,

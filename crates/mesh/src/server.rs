@@ -26,7 +26,7 @@ const OPENING: Duration = Duration::from_secs(2);
 /// The client's identity, as far as the connection proves it.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
-    /// The node that its certificate is for; none without TLS.
+    /// The node named in the client's certificate; `None` without TLS.
     pub(crate) certificate: Option<Arc<str>>,
 }
 

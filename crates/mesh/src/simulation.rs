@@ -1,8 +1,10 @@
-//! The four machines of some nodes in virtual time, under faults from a seed, with an oracle in the place of Raft.
+//! Simulates the liveness, lease, handover and leader state machines of several nodes in virtual time, with seeded
+//! faults and an oracle in place of Raft.
 //!
-//! Time is one number here; each node reads it through a clock of its own origin. The network delays, reorders and loses; nodes
-//! are stopped for seconds, killed, started again, cut off. After every event the world looks for two nodes that act for
-//! one shard, for a lease that outlives the second since it was asked for, and for a fence that strikes a node with a lease.
+//! There is one global time, which each node reads through a clock with its own origin. The network delays, reorders
+//! and drops messages, and nodes are paused, killed, restarted and partitioned. After every event the simulation checks
+//! that no two nodes serve one shard, no lease outlasts one second from its request, and no node is fenced while it
+//! holds a lease.
 
 mod node;
 mod oracle;
@@ -12,7 +14,7 @@ mod world;
 use clock::Instant;
 use placement::NodeId;
 
-/// SplitMix64: the same run for the same seed.
+/// A SplitMix64 generator, so that each seed gives a reproducible run.
 #[derive(Debug)]
 struct Chance(u64);
 
@@ -21,7 +23,7 @@ impl Chance {
         splitmix::next(&mut self.0)
     }
 
-    /// From `low` to below `high`.
+    /// A random value in `low..high`.
     fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.next() % (high - low)
     }
@@ -36,7 +38,7 @@ impl Chance {
     }
 }
 
-/// What nodes say to each other.
+/// A message between simulated nodes.
 #[derive(Clone, Debug)]
 enum Message {
     Beat { incarnation: u64 },
@@ -55,7 +57,7 @@ enum Message {
 }
 
 impl Message {
-    /// What a node hears from its own tables: no network loses it.
+    /// Whether the message comes from the node's own tables, so that the network cannot lose it.
     const fn is_local(&self) -> bool {
         matches!(self, Self::Applied(_) | Self::Done { .. } | Self::Started(_))
     }

@@ -26,7 +26,7 @@ pub struct Peer {
     pub incarnation: u64,
     /// Whether messages can be sent to it now.
     pub linked: bool,
-    /// The node that forwards parcels to it while the direct link is down.
+    /// The node that forwards messages to it while the direct link is down.
     pub via: Option<NodeId>,
     /// The protocol version negotiated in the last hello; 0 if it is not linked.
     pub protocol: u32,
@@ -37,13 +37,13 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// Whether it is heard, directly or through a third node.
+    /// Whether the peer is reachable, directly or through a third node.
     #[must_use]
     pub fn is_up(&self) -> bool {
         self.is_heard() || self.via.is_some()
     }
 
-    /// Whether its own heartbeats arrive here.
+    /// Whether the peer's heartbeats arrive directly.
     #[must_use]
     pub fn is_heard(&self) -> bool {
         self.state == State::Up
@@ -71,7 +71,7 @@ impl Default for Status {
 }
 
 impl Status {
-    /// When the lease ends; the origin if there is none.
+    /// When the lease ends; the clock's origin if there is no lease.
     pub(crate) fn lease_until(&self) -> Instant {
         Instant::from_micros(self.lease_until.load(Ordering::Acquire))
     }
@@ -84,7 +84,7 @@ impl Status {
         leased && self.handover.read().as_ref().is_some_and(|handover| handover.acts_for(shard, now, leased))
     }
 
-    /// The shards that this node acts for if it holds its lease.
+    /// The shards that this node may serve if it holds its lease.
     pub(crate) fn acting(&self, now: Instant) -> Vec<u16> {
         self.handover.read().as_ref().map_or_else(Vec::new, |handover| handover.acting(now).collect())
     }

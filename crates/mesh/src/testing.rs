@@ -8,7 +8,7 @@ pub(crate) const fn at(ms: u64) -> Instant {
     Instant::from_micros(1_000_000_000 + ms * 1000)
 }
 
-/// A node as it describes itself; in a site that begins with `w` it is a witness.
+/// A member fixture. A site name that starts with `w` makes it a witness.
 pub(crate) fn member(id: NodeId, site: &str) -> Member {
     Member {
         id,

@@ -17,8 +17,8 @@ pub const MARGIN: Duration = Duration::from_millis(200);
 /// expired, because it is not renewed for a view older than the move.
 pub const HANDOVER: Duration = Duration::from_millis(1200);
 
-/// The safety delays that keep two nodes from acting for one shard. All nodes must use the same values, so they are not
-/// in node.toml. A simulation shortens them to prove that it detects the resulting violations.
+/// The safety delays that keep two nodes from serving the same shard. All nodes must use the same values, so they are
+/// not in node.toml. A simulation shortens them to prove that it detects the resulting violations.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Waits {
     /// How long after it was last granted a lease a node may be fenced.
@@ -44,10 +44,10 @@ pub struct Pace {
     pub dead: Duration,
 }
 
-/// Between nodes of one site.
+/// The timing between nodes of one site.
 pub const NEAR: Pace =
     Pace { beat: Duration::from_millis(100), suspect: Duration::from_millis(300), dead: Duration::from_millis(500) };
-/// Between sites, where a death must also be confirmed by an observer.
+/// The timing between sites, where an observer must also confirm a node failure.
 pub const FAR: Pace =
     Pace { beat: Duration::from_millis(200), suspect: Duration::from_millis(600), dead: Duration::from_millis(1000) };
 
@@ -57,7 +57,7 @@ pub const FIRST_CONTACT: Duration = Duration::from_millis(3000);
 pub const ALONE: Duration = Duration::from_millis(1000);
 /// How often observers and the silent node's SIP address are asked again.
 pub const PROBE: Duration = Duration::from_millis(200);
-/// How long an observer's answer counts.
+/// How long an observer's response stays valid.
 pub const FRESH: Duration = Duration::from_millis(500);
 /// A timer that fires this late indicates that this process, or its clock, stalled.
 pub const LATE: Duration = Duration::from_millis(150);

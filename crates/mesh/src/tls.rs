@@ -278,7 +278,7 @@ mod tests {
         assert!(missing.starts_with("[cluster.tls] cert: ") && missing.contains("does not exist"), "{missing}");
     }
 
-    /// A connection between two nodes; the certificate that the one who listens has shown, and the one who dials.
+    /// Connects two nodes, and returns the certificates that the server and the client presented.
     async fn meet(listens: &Certificates, dials: &Certificates) -> std::io::Result<[Vec<u8>; 2]> {
         let (one, other) = tokio::io::duplex(64 << 10);
         let accepting = listens.now().acceptor.accept(one);
@@ -298,7 +298,7 @@ mod tests {
         for (name, node) in ["fra-1", "lon-1"].into_iter().zip(&nodes) {
             let Files { cert, key, .. } = files(dir.path(), name);
             std::fs::remove_file(&cert).expect("removes");
-            // Half written: the new certificate is there and its key is not.
+            // A partial update: the new certificate is written, but its key is not.
             let old = std::fs::read(&key).expect("reads");
             std::fs::remove_file(&key).expect("removes");
             make(dir.path(), &[subject(name)]).expect("makes");
@@ -322,7 +322,7 @@ mod tests {
             make(dir.path(), &names.map(subject)).expect("makes");
         }
         let authority = |dir: &tempfile::TempDir| std::fs::read_to_string(dir.path().join("ca.pem")).expect("reads");
-        // Each node has an authority file of its own.
+        // Each node has its own CA file.
         let of = |name: &str| Files { ca: live.path().join(format!("{name}.ca")), ..files(live.path(), name) };
         let put = |name: &str, from: &tempfile::TempDir| {
             let (to, from) = (of(name), files(from.path(), name));
@@ -356,7 +356,7 @@ mod tests {
         assert!(matches!(ended, Some(Error::NotInDate { .. })), "whoever starts it again has a chance: {ended:?}");
         let [fra, lon] =
             ["fra-1", "lon-1"].map(|name| Certificates::load(files(dir.path(), name), name).expect("loads"));
-        // It was good when it was read.
+        // The certificate was valid when it was loaded.
         let Files { cert, key, .. } = files(dir.path(), "old-1");
         let expired = expired(&fra, &cert, &key);
         let refused = meet(&lon, &expired).await.expect_err("refused").to_string();
@@ -365,7 +365,7 @@ mod tests {
         meet(&lon, &expired).await.expect("it is let in");
     }
 
-    /// The certificates of a node that goes by one which has ended since.
+    /// The certificates of a node whose certificate has expired since it was loaded.
     fn expired(node: &Certificates, cert: &Path, key: &Path) -> Certificates {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let named = |key, path| Named { section: "cluster.tls", key, path };

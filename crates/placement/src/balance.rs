@@ -48,11 +48,11 @@ struct Holders {
 /// Working state for rebalancing: shard counts per eligible member ("carrier").
 struct Plan {
     carriers: Vec<NodeId>,
-    /// Each carrier's site, as the index of the first carrier in it.
+    /// The site of each eligible member, as the index of the first member in that site.
     sites: Vec<usize>,
-    /// Whether the carriers span more than one site.
+    /// Whether the eligible members span more than one site.
     apart: bool,
-    /// The number of possible standbys for each carrier.
+    /// The number of possible standbys for each eligible member.
     fitting: Vec<u64>,
     holders: Vec<Holders>,
     owned: Vec<u64>,

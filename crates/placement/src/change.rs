@@ -9,7 +9,7 @@ mod tests;
 use super::{Cluster, Liveness, MAX_MEMBERS, MAX_NAME_BYTES, Member, NodeId, SHARDS};
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of shards moved at once: enough for all those of a failed node, because its calls are waiting.
+/// The most shards moved in one change. It is enough for all those of a failed node, whose calls are waiting.
 pub const RESCUE: usize = SHARDS as usize;
 
 /// A change to the cluster state.

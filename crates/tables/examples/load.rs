@@ -1,4 +1,4 @@
-//! How long a plan of many prefixes takes to apply, to change by one row, and to open again; and what it costs in memory.
+//! Measures the time to apply a plan with many prefixes, change one row and reopen the store, and the memory used.
 //!
 //! `cargo run --release -p tables --example load [PREFIXES]`
 
@@ -25,7 +25,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("prefixes          {prefixes}");
     let dir = std::env::temp_dir().join(format!("tables-load-{}", std::process::id()));
-    // In a process of its own, so that memory below is that of a node that was started on a filled store.
+    // Use a separate process, so that the memory measured below is that of a node started on a filled store.
     let filled = std::process::Command::new(&arguments[0]).arg(prefixes.to_string()).arg(&dir).status()?;
     if filled.success() {
         measure(&dir).await?;
@@ -83,7 +83,7 @@ fn document(prefixes: u32) -> String {
     text
 }
 
-/// Changes one route, with a reader beside it.
+/// Changes one route while another thread reads the view.
 async fn change_one(handle: &Handle, round: u32) -> Result<(), Box<dyn Error>> {
     let prefix = (1_000_000 + round).to_string().parse()?;
     let key = RowKey::Route { plan: "big".into(), prefix, hours: None };
@@ -104,7 +104,7 @@ async fn change_one(handle: &Handle, round: u32) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The longest look at the view, without the time that other processes had the processor.
+/// The longest read of the view, excluding time spent waiting for a CPU.
 fn longest_look(handle: &Handle, stopped: &Receiver<()>) -> Duration {
     let mut longest = Duration::ZERO;
     while stopped.try_recv() == Err(TryRecvError::Empty) {
@@ -116,13 +116,13 @@ fn longest_look(handle: &Handle, stopped: &Receiver<()>) -> Duration {
     longest
 }
 
-/// How long this thread has stood in line for a processor.
+/// How long this thread has waited for a CPU.
 fn in_line() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(text.split_whitespace().nth(1).and_then(|field| field.parse().ok()).unwrap_or_default())
 }
 
-/// Time on the wall, and of the processor, which says more on a busy machine.
+/// Wall time and CPU time. The latter is more meaningful on a busy machine.
 struct Clock {
     wall: Instant,
     ticks: u64,
@@ -140,7 +140,7 @@ impl fmt::Display for Clock {
     }
 }
 
-/// Hundredths of a second that this process has run: user and system, fields 14 and 15 of its line.
+/// This process's user and system CPU time in hundredths of a second: fields 14 and 15 of `/proc/self/stat`.
 fn ticks() -> u64 {
     let text = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields = text.rsplit(')').next().unwrap_or_default().split_whitespace();

@@ -28,12 +28,12 @@ pub(crate) enum Ask {
     Rollback {
         to: Revision,
         by: Signature,
-        /// Ignored by a leader of an older release.
+        /// The expected revision. A leader on an older release ignores it.
         #[serde(default)]
         expect: Option<Revision>,
     },
     Cluster(ClusterChange),
-    /// Since protocol 6.
+    /// A ledger change. Since protocol 6.
     Money(Box<ledger::Change>),
     /// A chunk of an import. Its body follows the header.
     Stage {

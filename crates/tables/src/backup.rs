@@ -82,9 +82,9 @@ impl Statement {
         payments.into_iter().map(Change::Restore).collect()
     }
 
-    /// The payments with their references, plus a correction for total call charges. The correction's reference names
-    /// the cluster, so a second backup of it is not corrected again. Zero corrections are omitted, because any payment
-    /// makes a prepaid account's balance enforced, and some accounts have none.
+    /// The payments with their references, plus one correction per account for its total call charges. The correction's
+    /// reference names the cluster, so restoring a second backup of it does not correct again. Zero corrections are
+    /// omitted, because any payment would start enforcing the balance of a prepaid account that was never funded.
     fn payments_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Payment> {
         let mut paid = BTreeMap::<&str, Money>::new();
         self.payments.iter().for_each(|payment| *paid.entry(&payment.account).or_default() += payment.amount);
@@ -204,7 +204,7 @@ impl Reader {
     /// Returns the backup after the last chunk.
     ///
     /// # Errors
-    /// A description of the defect, starting with the line number.
+    /// Returns a description of the defect, starting with the line number.
     pub fn finish(mut self) -> Result<Backup, String> {
         if !self.end && self.fault.is_none() {
             self.line += 1;

@@ -82,7 +82,7 @@ impl fmt::Display for Command {
 mod tests {
     use super::*;
 
-    /// What members before protocol 6 read of an entry.
+    /// The fields of an entry that members before protocol 6 read.
     #[derive(Deserialize)]
     enum Older {
         Change { base: Revision, revisions: Vec<Made> },

@@ -37,7 +37,7 @@ impl Tables {
     /// Opens the directory, reads every row and builds the first view. Blocks: a million prefixes take a few seconds.
     ///
     /// # Errors
-    /// The directory is in use, foreign, written by a newer version, damaged or inaccessible.
+    /// Fails if the directory is in use, foreign, written by a newer version, damaged or inaccessible.
     pub fn open(options: &Options, transport: Arc<dyn Transport>) -> Result<(Self, Handle), Error> {
         let engine = Arc::new(Engine::open(&options.storage)?);
         let replica = Arc::new(Replica::open(Arc::clone(&engine), options)?);

@@ -146,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_row_may_be_long_but_not_without_end() {
-        // 17 bytes a prefix.
+        // Each prefix takes 17 bytes.
         const LIMIT: usize = 1 << 20;
         assert!(check_row(&blocking(60_000), LIMIT, None).is_ok());
         let error = check_row(&blocking(70_000), LIMIT, None).expect_err("too long").to_string();

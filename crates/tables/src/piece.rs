@@ -26,7 +26,7 @@ const CUT: u32 = 4;
 
 /// The first byte of a compressed chunk. JSON never starts with it.
 const MARK: u8 = 1;
-/// The mark and the length of the JSON, little-endian.
+/// The header length: the marker byte and the JSON length, little-endian.
 const HEADER: usize = 5;
 /// Maximum JSON bytes per chunk. A longer one was not written by this code.
 const LONGEST: usize = 64 << 20;
@@ -294,7 +294,7 @@ mod tests {
         format!("{{\"put\":[{}],\"delete\":[]}}", rows.join(",")).into_bytes()
     }
 
-    /// What hardly packs.
+    /// Generates data that barely compresses.
     fn noise(length: usize) -> Vec<u8> {
         let mut state = 1_u64;
         let mut byte = || {

@@ -336,7 +336,8 @@ mod tests {
         Command::Stage { import, piece, length: 0, body }
     }
 
-    /// An import that replaces a deck has its head only in what the leader adds, which lies there from the first try.
+    /// The header row of a replaced deck is only in the chunks that the leader adds, which remain staged from the first
+    /// attempt.
     #[test]
     fn an_import_that_is_committed_at_the_second_try_is_what_it_was_at_the_first() {
         let options = Options::meshed(Storage::Memory);

@@ -128,9 +128,10 @@ mod tests {
         getpriority_process(None).expect("it can be read")
     }
 
-    /// Nanoseconds; 0 with a kernel that knows none.
+    /// The time slice in nanoseconds; 0 if the kernel does not report one.
     fn slice(thread: libc::pid_t) -> u64 {
-        // SAFETY: plain numbers, of which all zeros is a value, written by the kernel as far as their size says.
+        // SAFETY: the struct has only integer fields, so all zeros is valid, and the kernel writes at most the given
+        // size.
         unsafe {
             let mut attributes: libc::sched_attr = std::mem::zeroed();
             let size = size_of::<libc::sched_attr>();
@@ -144,7 +145,7 @@ mod tests {
         let before = (nice(), slice(0));
         {
             let _low = LowPriority::begin();
-            // Where the system lets nobody raise it again, it stays as it is.
+            // If the priority could not be restored afterwards, it is left unchanged.
             let may_return = std::thread::spawn(move || set(0, NICE, SLICE) && raise(before.0));
             let expected = if may_return.join().expect("it ends") { before.0.max(NICE) } else { before.0 };
             assert_eq!(nice(), expected);

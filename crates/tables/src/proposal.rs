@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The author and reason of a change, stored with the revision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Signature {
-    /// A person or a program.
+    /// The author: a person or a program.
     pub who: String,
     /// The reason.
     pub comment: String,

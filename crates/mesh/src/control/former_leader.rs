@@ -25,8 +25,8 @@ impl FormerLeader {
         }
     }
 
-    /// The previous leader, if its only possible lease is one that it granted itself. That requires that the log shows
-    /// no leader in between, and that it led long enough for any lease from its own predecessor to expire.
+    /// The previous leader, if it can hold no lease other than one that it granted itself. That is the case if the log
+    /// shows no leader in between, and it led long enough for any lease from its own predecessor to expire.
     pub(super) fn node(&self, now: Instant, by_the_log: Option<NodeId>) -> Option<NodeId> {
         let Seen { node, since, .. } = self.0?;
         (by_the_log == Some(node) && now.since(since) >= LEASE + MARGIN).then_some(node)

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl Control {
-    /// The peers that this node can forward parcels to.
+    /// The peers that this node can forward messages to.
     pub(super) fn reaches(&self) -> Vec<NodeId> {
         self.liveness.live().into_iter().filter(|node| self.protocol_with(*node) >= FORWARDING).collect()
     }
@@ -30,7 +30,7 @@ impl Control {
             let member = cluster.member(id)?;
             let via = routes.get(&id).and_then(|route| route.via);
             let (state, protocol, rtt) = match via.and_then(|via| figures.get(&via)) {
-                // The second hop is not measured; the former direct link stands in for it.
+                // The second hop's round-trip time is not measured, so use that of the former direct link.
                 Some(hop) => {
                     let rtt = hop.rtt.map(|first| first + rtt.unwrap_or(first));
                     (state.min(State::Suspect), member.protocol.min(PROTOCOL), rtt)

@@ -39,7 +39,7 @@ pub enum Denial {
 pub struct Grantor {
     leading_since: Option<Instant>,
     term: u64,
-    /// The previous leader, if its only possible lease is one that it granted itself.
+    /// The previous leader, if it can hold no lease other than one that it granted itself.
     former: Option<NodeId>,
     /// When each node was granted its lease last.
     granted: BTreeMap<NodeId, Instant>,
@@ -59,8 +59,8 @@ impl Grantor {
     /// Starts granting in this term, once all earlier committed entries are applied. Call it again after a possible
     /// stall, because another leader may have granted leases meanwhile.
     ///
-    /// Fencing proposed in an earlier term is decided by now, one way or the other. Fencing from the same term may
-    /// still be pending in the log.
+    /// A fencing proposed in an earlier term is either committed or discarded by now. One from the same term may still
+    /// be pending in the log.
     ///
     /// `former` is the previous leader, if no other node can have granted anything since and any lease that others
     /// granted it has expired. The lease that it granted itself ended before any node voted for this one

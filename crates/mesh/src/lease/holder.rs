@@ -38,8 +38,8 @@ pub enum Input<'a> {
     /// Give up the lease, because others may consider it expired before we do: this node is transferring leadership, or
     /// stalled along with its clocks.
     Waived,
-    /// Another node does not know this one. Its view may be stale. But if this node also has no lease, it may have been
-    /// removed unnoticed, and a new start will reveal that.
+    /// Another node does not recognise this one as a member. Its view may be stale, but if this node also has no lease,
+    /// it may have been removed. Starting a new incarnation reveals that.
     Disowned,
 }
 
@@ -70,7 +70,7 @@ pub enum Effect {
 enum Life {
     /// No incarnation yet. `due` is when to propose, or retry, a start.
     Starting { due: Instant },
-    /// An incarnation is running. `shown` is whether our view has it yet.
+    /// An incarnation is running. `shown` is whether it appears in our view of the cluster yet.
     Running { incarnation: u64, shown: bool },
     /// No longer a member.
     Expelled,
@@ -81,7 +81,7 @@ enum Life {
 pub struct Holder {
     me: NodeId,
     life: Life,
-    /// The number of starts without a result yet.
+    /// The number of proposed starts that have no result yet.
     asked: u32,
     leader: Option<NodeId>,
     /// The version of our view, and our newest incarnation in it.
@@ -203,7 +203,7 @@ impl Holder {
         }
     }
 
-    /// When [`Self::handle_timeout`] has something to do.
+    /// When [`Self::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let due = match self.life {
@@ -254,7 +254,7 @@ impl Holder {
         self.count_grants();
     }
 
-    /// Activates the grants whose version our view has reached.
+    /// Activates the pending lease grants whose cluster version our view has reached.
     fn count_grants(&mut self) {
         let reached = self.waiting.iter().filter(|(version, _)| *version <= self.version);
         self.until = reached.map(|(_, until)| *until).fold(self.until, Instant::max);

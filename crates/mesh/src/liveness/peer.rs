@@ -6,11 +6,12 @@ use placement::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The consecutive heartbeats needed to revive a dead peer that has not been flapping.
+/// How many consecutive heartbeats revive a dead peer that has not been flapping.
 const PROOF: u32 = 3;
-/// The cap on that number, which doubles with each death in the last minute.
+/// The cap on the heartbeats needed for revival. The number doubles with each time the peer was declared dead in the
+/// last minute.
 const MOST_PROOF: u32 = 12;
-/// How long a death counts against a peer.
+/// How long being declared dead counts towards a peer's flapping.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// A peer's liveness state.
@@ -35,7 +36,7 @@ pub struct Figures {
     pub silent: Duration,
     /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
-    /// Deaths in the last minute.
+    /// How often it was declared dead in the last minute.
     pub flaps: u32,
 }
 
@@ -199,7 +200,8 @@ impl Peer {
         if self.met { self.pace().dead } else { FIRST_CONTACT }
     }
 
-    /// Updates the state from the silence so far. Returns whether a veto has just started to keep the peer alive.
+    /// Updates the state from the duration of the silence. Returns whether an observer or a SIP response has just
+    /// prevented the peer from being declared dead.
     pub(super) fn judge(&mut self, now: Instant) -> bool {
         let silent = now.since(self.heard_at);
         if self.state == State::Up && silent >= self.pace().suspect {

@@ -1,4 +1,4 @@
-//! One node: its machines, and a shell that only obeys them.
+//! One simulated node: its state machines, and a driver that executes their effects.
 
 use super::Message;
 use crate::handover::{self, Handover};
@@ -18,7 +18,7 @@ pub(super) enum Status {
     Dead,
 }
 
-/// What a node does to the world.
+/// An action of a node that the simulation executes.
 #[derive(Debug)]
 pub(super) enum Deed {
     Send(NodeId, Message),
@@ -32,9 +32,9 @@ pub(super) struct Node {
     pub(super) id: NodeId,
     pub(super) site: &'static str,
     pub(super) status: Status,
-    /// The origin of its clock lies so far before that of the world, in microseconds.
+    /// The offset of the node's clock from the global time, in microseconds.
     offset: u64,
-    /// Rises with every process.
+    /// Increases with every restart.
     pub(super) process: u32,
     pub(super) applied: usize,
     pub(super) view: Arc<Cluster>,
@@ -42,11 +42,11 @@ pub(super) struct Node {
     pub(super) holder: Holder,
     pub(super) duties: Duties,
     pub(super) handover: Handover,
-    /// The term in which it believes to lead.
+    /// The term in which the node considers itself the leader.
     pub(super) leads: Option<u64>,
-    /// When a quorum confirmed its lead last, by true time.
+    /// When a quorum last confirmed its leadership, in global time.
     pub(super) confirmed: u64,
-    /// Until when its lease may last, by true time: the oracle's own account.
+    /// The latest global time at which its lease may end, computed independently of the node.
     pub(super) lease_truth: u64,
     pub(super) expelled: bool,
     pub(super) backlog: Vec<(NodeId, Message)>,
@@ -77,7 +77,7 @@ impl Node {
         }
     }
 
-    /// A new process on the same data, with a clock of another origin.
+    /// Restarts the node on the same data, with a new clock origin.
     pub(super) fn reborn(&self, now: u64, offset: u64) -> Self {
         let mut node = Self::new(self.id, self.site, offset, now, None);
         (node.process, node.lease_truth, node.applied) = (self.process + 1, self.lease_truth, self.applied);
@@ -96,7 +96,7 @@ impl Node {
         self.status == Status::Running && self.handover.acts_for(shard, self.mono(now), self.leased(now))
     }
 
-    /// A newer view.
+    /// Applies a newer view of the cluster.
     pub(super) fn see(&mut self, now: u64, index: usize, cluster: &Arc<Cluster>) {
         let mono = self.mono(now);
         (self.applied, self.view) = (index, Arc::clone(cluster));
@@ -158,7 +158,7 @@ impl Node {
         None
     }
 
-    /// Grants only while a quorum has confirmed the lead within the time in which nobody else can be elected.
+    /// Grants a lease only if a quorum confirmed the leadership so recently that no other leader can have been elected.
     fn grant(&mut self, now: u64, to: NodeId, stamp: Instant, incarnation: u64) -> Option<Deed> {
         if self.leads.is_none() || now > self.confirmed + 500_000 {
             return None;
@@ -172,7 +172,7 @@ impl Node {
         }
     }
 
-    /// Everything that the machines want done.
+    /// Collects the pending effects of all state machines.
     pub(super) fn deeds(&mut self, now: u64) -> Vec<Deed> {
         let mut deeds = Vec::new();
         while let Some(effect) = self.liveness.poll_effect() {
@@ -215,7 +215,7 @@ impl Node {
         deeds
     }
 
-    /// When it wants to be woken, by true time.
+    /// The next timer deadline, in global time.
     pub(super) fn next_wake(&self) -> Option<u64> {
         let timeouts = [
             self.liveness.poll_timeout(),
@@ -226,7 +226,7 @@ impl Node {
         timeouts.into_iter().flatten().min().map(|at| at.as_micros().saturating_sub(self.offset))
     }
 
-    /// True time of one of its own stamps.
+    /// Converts one of the node's timestamps to global time.
     pub(super) fn true_time(&self, stamp: Instant) -> u64 {
         stamp.as_micros().saturating_sub(self.offset)
     }

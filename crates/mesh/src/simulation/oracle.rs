@@ -1,10 +1,10 @@
-//! What stands in for Raft: one log, one leader at a time, changes applied in order.
+//! A simplified replacement for Raft: one log, one leader at a time, and changes applied in order.
 
 use placement::{Cluster, ClusterChange, NodeId, Outcome};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Whom to tell what came of a proposal.
+/// The recipient of a proposal's result.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Client {
     Starting(NodeId, u32),
@@ -15,7 +15,7 @@ pub(super) enum Client {
 pub(super) struct Proposal {
     pub(super) client: Client,
     pub(super) change: ClusterChange,
-    /// There was no quorum when it was its turn: it lies in the leader's log.
+    /// The proposal could not be committed for lack of a quorum, and remains in the leader's log.
     pub(super) stuck: bool,
 }
 
@@ -27,9 +27,9 @@ pub(super) struct Oracle {
     pub(super) learners: BTreeSet<NodeId>,
     pub(super) leader: Option<NodeId>,
     pub(super) term: u64,
-    /// When the leader had its quorum last.
+    /// When the leader last had a quorum.
     pub(super) quorate_at: u64,
-    /// Proposed and not decided, by number.
+    /// The undecided proposals, by number.
     pub(super) open: Vec<(u64, Proposal)>,
 }
 

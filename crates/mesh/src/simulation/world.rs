@@ -1,4 +1,4 @@
-//! The world around the nodes: time, the network, the log, the faults, and what must never be.
+//! The simulated environment: time, the network, the log, fault injection and invariant checks.
 
 use super::node::{Deed, Node, Status};
 use super::oracle::{Client, Oracle, Proposal};
@@ -27,9 +27,9 @@ pub(super) struct World {
     sequence: u64,
     pub(super) nodes: BTreeMap<NodeId, Node>,
     pub(super) oracle: Oracle,
-    /// Ways that are cut, by (from, to).
+    /// The broken links, as (from, to).
     pub(super) cut: BTreeSet<(NodeId, NodeId)>,
-    /// Whether SIP addresses are reached in spite of that.
+    /// Whether SIP addresses stay reachable across broken links.
     pub(super) edges: bool,
     pub(super) loss_percent: u64,
     /// Changes that were made, for the tests to read.
@@ -37,7 +37,7 @@ pub(super) struct World {
 }
 
 impl World {
-    /// Nodes 1, 2, … of these sites, joined; their shards spread already or not.
+    /// Creates a cluster of nodes 1, 2, … in these sites, optionally with balanced shards.
     pub(super) fn new(seed: u64, sites: &[&'static str], spread: bool) -> Self {
         let mut chance = Chance(seed);
         let cluster = if spread { balanced(sites) } else { founded(sites) };
@@ -77,7 +77,7 @@ impl World {
         self.nodes.keys().copied().collect()
     }
 
-    /// Lets time pass.
+    /// Advances the simulation.
     pub(super) fn run(&mut self, ms: u64) {
         let until = self.now + ms * 1000;
         while let Some(((at, _), event)) = self.events.pop_first() {
@@ -92,7 +92,7 @@ impl World {
         self.now = until;
     }
 
-    /// Lets time pass until something holds; how many milliseconds it took.
+    /// Advances the simulation until a condition holds, and returns the elapsed milliseconds.
     pub(super) fn run_until(&mut self, most_ms: u64, holds: impl Fn(&Self) -> bool) -> Option<u64> {
         (0..=most_ms / 10).find_map(|round| {
             if holds(self) {
@@ -107,7 +107,8 @@ impl World {
         self.node(id).status = Status::Paused;
     }
 
-    /// Goes on where it was stopped. Its links may have been lost meanwhile; its timers and what waited come in any order.
+    /// Resumes a paused node. Its links may have been lost meanwhile, and its timers and queued messages are processed
+    /// in random order.
     pub(super) fn resume(&mut self, id: NodeId) {
         self.node(id).status = Status::Running;
         let mut backlog = std::mem::take(&mut self.node(id).backlog);
@@ -125,7 +126,7 @@ impl World {
     }
 
     pub(super) fn kill(&mut self, id: NodeId) {
-        // A new process leads in no term of its former one.
+        // A restarted process does not keep its previous leadership.
         self.oracle.leader = self.oracle.leader.filter(|leader| *leader != id);
         self.node(id).status = Status::Dead;
         self.node(id).process += 1;
@@ -139,7 +140,7 @@ impl World {
         self.with(id, |node, now, oracle| node.see(now, applied, &oracle.states[applied]));
     }
 
-    /// Cuts or mends all ways between some nodes and some others.
+    /// Breaks or restores all links between two sets of nodes.
     pub(super) fn link(&mut self, one: &[NodeId], other: &[NodeId], up: bool) {
         for (from, to) in one.iter().flat_map(|a| other.iter().flat_map(move |b| [(*a, *b), (*b, *a)])) {
             if up {
@@ -154,13 +155,13 @@ impl World {
         self.nodes.values().filter(|node| node.site == site).map(|node| node.id).collect()
     }
 
-    /// How many shards have somebody who acts for them.
+    /// The number of shards that some node is serving.
     pub(super) fn served(&self) -> usize {
         let acts = |shard: &u16| self.nodes.values().any(|node| node.acts_for(*shard, self.now));
         (0..SHARDS).filter(acts).count()
     }
 
-    /// An operator changes something; if there is a leader.
+    /// Applies an operator's change, if there is a leader.
     pub(super) fn change(&mut self, change: ClusterChange) {
         if let Some(leader) = self.oracle.leader {
             self.propose(Client::Duty(leader, u32::MAX, 0), change);
@@ -217,7 +218,7 @@ impl World {
         self.with(to, |_, _, _| {});
     }
 
-    /// Something happens on a node; what it wants done is done, and the world is looked at.
+    /// Runs an action on a node, executes its effects and checks the invariants.
     fn with(&mut self, id: NodeId, happening: impl FnOnce(&mut Node, u64, &Oracle)) {
         let now = self.now;
         let node = self.nodes.get_mut(&id).expect("a node of this world");
@@ -281,7 +282,7 @@ impl World {
             }
             Duty::TransferLead(successor) => {
                 assert!(self.oracle.voters.contains(&successor), "it gives its lead to one that does not vote");
-                // From now on it confirms nothing, whatever comes of it.
+                // The node no longer confirms its leadership, whatever the outcome.
                 self.deliver(by, by, Message::Leads(None));
                 if self.reach(by, successor) && self.quorate(successor) {
                     self.elected(successor);
@@ -312,7 +313,7 @@ impl World {
         self.post(to, from, message, delay);
     }
 
-    /// Whether two nodes reach each other, both ways.
+    /// Whether two nodes reach each other in both directions.
     fn reach(&self, one: NodeId, other: NodeId) -> bool {
         let running = |id: NodeId| self.nodes[&id].status == Status::Running;
         let open = !self.cut.contains(&(one, other)) && !self.cut.contains(&(other, one));
@@ -332,8 +333,8 @@ impl World {
         self.after(delay, Event::Decide(number));
     }
 
-    /// A proposal is decided if its leader still has the quorum; else nobody learns what becomes of it, and it stays open
-    /// until the next leader finds it, or not.
+    /// Commits a proposal if its leader still has a quorum. Otherwise no result is reported, and the next leader may or
+    /// may not commit it.
     fn decide(&mut self, number: u64) {
         let Some(at) = self.oracle.open.iter().position(|(open, _)| *open == number) else { return };
         let Some(leader) = self.oracle.leader.filter(|leader| self.quorate(*leader)) else {
@@ -366,7 +367,7 @@ impl World {
                 self.post(id, id, Message::Applied(index), delay);
             }
         }
-        // Now and then nobody learns what came of it.
+        // Occasionally the result is lost.
         let told = made.filter(|_| self.chance.percent(95));
         self.answer(proposal.client, told);
     }
@@ -380,7 +381,7 @@ impl World {
         self.after(delay, Event::Deliver { to, process, from: to, message });
     }
 
-    /// Every 20 ms: elections, confirmations, the log catching up, and what nodes report regularly.
+    /// Runs every 20 ms: elections, leadership confirmations, log replication and the nodes' periodic reports.
     fn tick(&mut self) {
         self.after(TICK, Event::Tick);
         self.elect();
@@ -409,7 +410,7 @@ impl World {
             self.oracle.quorate_at = self.now;
             let (now, term) = (self.now, self.oracle.term);
             self.node(leader).confirmed = now;
-            // What lay in its log without a quorum is decided now.
+            // Commit the proposals that were waiting for a quorum.
             let stuck = self.oracle.open.iter().position(|(_, proposal)| proposal.stuck);
             if let Some(at) = stuck.filter(|_| self.chance.percent(30)) {
                 let (_, proposal) = self.oracle.open.remove(at);
@@ -434,7 +435,7 @@ impl World {
     fn elected(&mut self, leader: NodeId) {
         (self.oracle.leader, self.oracle.quorate_at) = (Some(leader), self.now);
         self.oracle.term += 1;
-        // What the former leader left behind is decided before this one leads: part of it had reached a quorum.
+        // Decide the previous leader's pending proposals first; some of them had reached a quorum.
         for (_, proposal) in std::mem::take(&mut self.oracle.open) {
             if self.chance.percent(50) {
                 self.commit(&proposal, None);
@@ -442,7 +443,7 @@ impl World {
         }
     }
 
-    /// It has applied everything, so it leads.
+    /// Makes a node the leader once it has applied all entries.
     fn lead(&mut self, id: NodeId) {
         let newest = self.oracle.states.len() - 1;
         self.deliver(id, id, Message::Applied(newest));
@@ -465,7 +466,7 @@ impl World {
         self.oracle.voters.union(&self.oracle.learners).map(|id| (*id, raft_member(id))).collect()
     }
 
-    /// What must never be. Two nodes with the same view agree on every owner, so only those that differ are compared.
+    /// Checks the invariants. Two nodes with the same view agree on every owner, so only differing views are compared.
     fn look(&self, id: NodeId) {
         let node = &self.nodes[&id];
         if !node.leased(self.now) {

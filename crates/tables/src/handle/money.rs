@@ -94,7 +94,7 @@ impl Handle {
     /// Up to `limit` payments of one account or of all, newest first.
     ///
     /// # Errors
-    /// The payments cannot be read.
+    /// Fails if the payments cannot be read.
     pub async fn payments(&self, account: Option<&str>, limit: usize) -> Result<Vec<Payment>, Error> {
         let (replica, account) = (Arc::clone(&self.shared.core.replica), account.map(str::to_owned));
         blocking(&self.shared.core.replica, move || replica.payments(account.as_deref(), limit)).await

@@ -86,7 +86,7 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    /// What the log of a node of an earlier release held when it was killed.
+    /// The log that a node of an earlier release left when it was killed.
     fn log_of(release: &str) -> Vec<Command> {
         let dir = tempfile::tempdir().expect("a folder");
         let db = dir.path().join("db");

@@ -135,8 +135,8 @@ impl Inbox {
         self.began.elapsed() >= NO_VOTE && self.led.lock().elapsed() >= patience.saturating_sub(NO_VOTE)
     }
 
-    /// Checks that this node's log is a prefix of the leader's. Raft never rechecks applied entries, so a node would
-    /// otherwise stay diverged forever after it, or its cluster, was restored to an earlier state.
+    /// Checks that this node's log is a prefix of the leader's. Raft never rechecks applied entries, so without this a
+    /// node would stay diverged after it or its cluster was restored to an earlier state.
     fn check_history(&self, request: &AppendEntriesRequest<Types>) -> Result<(), Error> {
         let (last, vote) = self.log.end();
         if !self.replica.is_whole() || vote.is_some_and(|vote| request.vote < vote) {

@@ -35,7 +35,7 @@ impl Job {
 pub(super) enum Done {
     /// Through Raft's flush callback, for log entries.
     Flushed(IOFlushed<Types>, Box<dyn FnOnce() + Send>),
-    /// A waiting caller.
+    /// By notifying a waiting caller.
     Told(oneshot::Sender<io::Result<()>>),
     /// Not a write: stops the thread.
     Stop,

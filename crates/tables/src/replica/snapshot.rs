@@ -173,7 +173,7 @@ mod tests {
     use std::sync::Arc;
     use std::sync::atomic::{AtomicBool, Ordering};
 
-    /// Rows of a revision: several batches.
+    /// The number of rows per revision, enough for several batches.
     const ROWS: u64 = 120_000;
     const PIECES: u64 = 60;
     const REVISIONS: u64 = 4;

@@ -389,7 +389,7 @@ mod tests {
             engine.write(early, false).expect("a write");
             let mut apart = Batch::default();
             apart.delete_range(Family::Rows, 650u16.to_be_bytes(), 900u16.to_be_bytes());
-            // In no order.
+            // The keys are deliberately unordered.
             put(&mut apart, Family::Rows, (500..700).rev(), "apart");
             put(&mut apart, Family::Changes, [9, 8], "apart");
             apart.delete(Family::Rows, 3u16.to_be_bytes());

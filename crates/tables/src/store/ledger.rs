@@ -179,14 +179,15 @@ mod tests {
         Change { put: (0..rows).map(row).collect(), delete: Vec::new() }
     }
 
-    /// Puts the pieces into the batch of the revision; many are in the store when this returns.
+    /// Adds the chunks to the revision's batch. If there are many, they are already in the store on return.
     fn write(engine: &Engine, batch: &mut Batch, way: Way, change: &Change) {
         let mut writer = Writer::new(engine, 5, way);
         change.put.iter().for_each(|row| writer.put(&encode(row).expect("JSON")).expect("memory"));
         batch.append(writer.finish().expect("memory"));
     }
 
-    /// Writes as the store does, and answers how much went with the revision; a crash loses that.
+    /// Writes a change as the store does, and returns how much went into the revision's batch, which a crash would
+    /// lose.
     fn put(engine: &Engine, change: &Change, crashes: bool) -> usize {
         let mut batch = Batch::default();
         write(engine, &mut batch, Way::There, change);

@@ -230,7 +230,7 @@ mod tests {
     use std::time::{Duration, Instant};
 
     const PAGE: usize = 4096;
-    /// Writes that are forced to the disk, and others behind them.
+    /// The number of synced writes, which unsynced ones follow.
     const SYNCED: usize = 6;
     const ALL: usize = 16;
 
@@ -302,7 +302,7 @@ mod tests {
         let files = || super::files(&folder.path().join("db")).expect("a folder");
         let engine = open();
         let before = files();
-        // More than is kept in memory: it goes into the tables, and its log is deleted.
+        // Write more than the memtable holds, so that it is flushed to SST files and its WAL is deleted.
         write(&engine, 0, 20 << 20);
         let deadline = Instant::now() + Duration::from_secs(60);
         let mut number = 1;
@@ -322,7 +322,7 @@ mod tests {
     fn a_log_is_read_as_rocksdb_writes_it() {
         let folder = tempfile::tempdir().expect("a folder");
         let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("opens");
-        // Of all lengths that end near the border of a block, where no head has room.
+        // Try all lengths that end near a block boundary, where a fragment header does not fit.
         for length in (32_600..32_800).step_by(3) {
             let mut batch = Batch::default();
             batch.put(Family::Staged, [1], vec![7; length]);
