@@ -16,7 +16,7 @@ use std::time::Duration;
 
 /// The burst of failed authentications allowed per source.
 const ALLOWANCE: u64 = 20;
-/// How many of them get a response.
+/// How many failed authentications per source get a response.
 const ANSWERED: u64 = 10;
 /// The time to refill one attempt.
 const RETURN: Duration = Duration::from_secs(5);

@@ -13,7 +13,7 @@ use rating::Deal;
 use routing::View;
 use std::collections::BTreeMap;
 
-/// [`ledger::cost`] with a view's tables.
+/// Calls [`ledger::cost`] with a view's tables.
 pub(crate) fn cost(view: &View, deal: &Deal, duration_ms: u64, at: Wall) -> Option<Money> {
     ledger::cost(view.tables(), deal, duration_ms, at)
 }

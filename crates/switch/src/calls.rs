@@ -1,4 +1,5 @@
-//! Calls: the directory that finds them, one actor per call, and the supervisor shards.
+//! Calls: the directory that finds them, one actor per call, and their supervisors. A "turn" is the processing of one
+//! input by a call; only one runs at a time per call.
 //!
 //! A call is never restarted in place. If its actor panics, its supervisor restores the last checkpoint only to clear
 //! both legs, free its resources and close its CDR with `internal_error`.
@@ -138,8 +139,8 @@ impl Calls {
         (0..self.directory.parts()).map(in_part).sum()
     }
 
-    /// Calls of other nodes that signal through the sockets of this one. `None` if a node that is up does not answer,
-    /// or runs a release that cannot tell.
+    /// Counts other nodes' calls that signal through this node's sockets. `None` if a node that is up does not respond,
+    /// or runs a release without this query.
     pub async fn dependents(&self) -> Option<u64> {
         let (dependents, is_complete) = dependents::ask(self).await;
         is_complete.then_some(dependents.calls)
@@ -152,8 +153,8 @@ impl Calls {
         self.takeover.unsure(self, trunk)
     }
 
-    /// Removes a call and releases anything it still holds, which is nothing unless it failed. Must not be called
-    /// within any call's turn.
+    /// Removes a call and releases anything that it still holds, which is nothing unless it failed. Must not be called
+    /// while any call is processing an input on this thread.
     pub(crate) fn forget(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
         self.forget_in_turn(id, slot, &mut slot.turn().memory.trace);
     }
@@ -161,12 +162,12 @@ impl Calls {
     /// Removes a failed call that cannot be cleared. Its CDR ends now; otherwise it would be charged until the next
     /// restart.
     fn give_up(self: &Arc<Self>, id: CallId, slot: &CallSlot) {
-        // Remove it first, because the CDR of a call in the directory counts as live.
+        // Remove the call first, because the CDR of a call in the directory counts as live.
         self.forget(id, slot);
         self.effects.records.abandon(id);
     }
 
-    /// Like [`Self::forget`], from within the call's own turn.
+    /// Like [`Self::forget`], for use while the call itself is processing an input.
     fn forget_in_turn(self: &Arc<Self>, id: CallId, slot: &CallSlot, trace: &mut CallTrace) {
         self.directory.remove(id);
         self.replication.release(self, id, slot);
@@ -232,8 +233,8 @@ impl Calls {
         }
     }
 
-    /// Reports each SIP user in a call here, with its state. Waits for calls that are in a turn, so use a thread that
-    /// may block.
+    /// Reports each SIP user in a call here, with its state. Waits for calls that are processing an input, so use a
+    /// thread that may block.
     pub(crate) fn lines(&self, mut see: impl FnMut(&str, Engaged)) {
         for (_, call) in (0..self.directory.parts()).flat_map(|part| self.directory.part(part)) {
             if matches!(call.slot.stage(), Stage::Live | Stage::Leaving) {
@@ -280,7 +281,7 @@ impl LiveCalls for Calls {
 
     fn each(&self, part: usize, see: &mut dyn FnMut(&mut CallTrace)) {
         for (_, call) in self.directory.part(part) {
-            // A call that is in a turn is not idle, so skip it.
+            // A call that is processing an input is not idle, so skip it.
             if let Some(mut turn) = call.slot.try_turn() {
                 see(&mut turn.memory.trace);
             }

@@ -1,4 +1,4 @@
-//! This node's view of the cluster: which shards it acts for, which node has a call, and how to reach that node.
+//! This node's view of the cluster: which shards it serves, which node has a call, and how to reach that node.
 //!
 //! A node without a mesh is a cluster of one and uses the same code paths. Decisions that belong to `routing` or `mesh`
 //! are not made here, and only queries to other nodes wait.
@@ -52,7 +52,7 @@ pub struct Cluster {
     epochs: absence::Epochs,
     /// The node ID and cluster version at the last refresh.
     refreshed: Mutex<Option<(NodeId, u64)>>,
-    /// Whether the node has acted for a shard since it started.
+    /// Whether the node has served a shard since it started.
     settled: AtomicBool,
     /// The lease is treated as invalid until this time, in microseconds.
     doubtful_until: AtomicU64,
@@ -63,9 +63,9 @@ pub struct Cluster {
 /// The state of this node's lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lease {
-    /// The node acts for its shards.
+    /// The lease is held, so the node serves its shards.
     Held,
-    /// Briefly lost; work that can wait does.
+    /// The lease was lost a moment ago, and deferrable work waits for it.
     Lost,
     /// Lost for a long time; the node is isolated and continues alone.
     Alone,
@@ -77,14 +77,14 @@ const DOUBT: Duration = Duration::from_secs(1);
 /// A node that cannot get a lease counts as settled after this time and continues with its last tables.
 pub(crate) const SETTLE: Duration = Duration::from_secs(10);
 
-/// Which node handles an item placed by shard.
+/// Which node handles a call, registration or trunk, according to its shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Whose {
-    /// This node acts for the shard, or is isolated and serves all requests.
+    /// This node serves the shard, or is isolated and serves all requests.
     Ours,
-    /// Another node owns it.
+    /// Another node owns the shard.
     Of(NodeId),
-    /// This node owns it but may not act right now, or it has no owner.
+    /// This node owns the shard but may not serve it right now, or the shard has no owner.
     Nobody,
 }
 
@@ -186,7 +186,7 @@ impl Cluster {
         self.epochs.follow(replicated, now);
     }
 
-    /// Whether this node has finished starting: it has acted for a shard, or timed out waiting to. Before that it would
+    /// Whether this node has finished starting: it has served a shard, or timed out waiting to. Before that it would
     /// reject phones.
     #[must_use]
     pub fn is_settled(&self) -> bool {
@@ -230,7 +230,7 @@ impl Cluster {
         self.mesh.is_some() && !(self.acts_for(id.shard, now) && self.epochs.is_complete(id.shard, id.epoch, now))
     }
 
-    /// Which node acts for a shard.
+    /// Which node serves a shard.
     pub(crate) fn whose(&self, shard: u16, now: Instant) -> Whose {
         if self.acts_for(shard, now) {
             return Whose::Ours;
@@ -265,13 +265,13 @@ impl Cluster {
         u32::try_from(carriers).unwrap_or(u32::MAX).max(1)
     }
 
-    /// Whether this node acts for a shard now.
+    /// Whether this node serves a shard now.
     #[must_use]
     pub fn acts_for(&self, shard: u16, now: Instant) -> bool {
         self.mesh.as_ref().is_none_or(|mesh| mesh.acts_for(shard, now) && !self.is_doubtful(now))
     }
 
-    /// A hash of the shards that this node currently acts for. The set changes with its lease, with ownership, and when
+    /// A hash of the shards that this node currently serves. The set changes with its lease, with ownership, and when
     /// the wait for a previous owner ends.
     pub(crate) fn acting(&self, now: Instant) -> u64 {
         let mut sum = FxHasher::default();
@@ -310,7 +310,8 @@ impl Cluster {
         reached.filter(|node| replicated.member(*node).is_some_and(Member::carries)).collect()
     }
 
-    /// Whether this node is out of service because it hears none of its partners, or has only just heard them again.
+    /// Whether this node is out of service because it receives no traffic from its SIP peers, or has only just started
+    /// to again.
     #[must_use]
     pub fn has_lost_uplink(&self) -> bool {
         self.reach.says(self.me(), |report| report.is_lost)
@@ -347,7 +348,8 @@ impl Cluster {
     /// [`mesh::LARGEST`] bytes.
     ///
     /// # Errors
-    /// The reason that there is no response. After [`mesh::Error::TimedOut`], the query may still have been processed.
+    /// Returns the reason if there is no response. After [`mesh::Error::TimedOut`], the query may still have been
+    /// processed.
     pub async fn question(&self, to: NodeId, body: Bytes, patience: Duration) -> Result<Bytes, mesh::Error> {
         let mesh = self.mesh.as_ref().ok_or(mesh::Error::Unreachable(to))?;
         mesh.ask(to, Parcel { kind: Kind::Query, body }, patience).await
@@ -374,7 +376,7 @@ impl Cluster {
         flow.edge != 0 && flow.edge != self.me()
     }
 
-    /// Has another node send a message by its socket; `false` if it cannot be told, or has no uplink.
+    /// Sends a message through another node's socket. Returns `false` if that node is unreachable or has no uplink.
     pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
         !self.reach.is_deaf(flow.edge)
             && self.tell(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() }.encode())

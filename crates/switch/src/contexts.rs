@@ -28,7 +28,7 @@ impl Contexts {
     /// The cluster-wide settings.
     ///
     /// # Panics
-    /// If called before the node has joined its cluster. No reader is started before that.
+    /// Panics if called before the node has joined its cluster. No reader is started before that.
     pub(crate) fn settings(&self) -> &Settings {
         self.settings.get().expect("set before anything that reads it is started")
     }

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// A message's direction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Way {
-    /// To us.
+    /// Received.
     In,
-    /// From us.
+    /// Sent.
     Out,
 }
 
@@ -33,7 +33,7 @@ const METHODS: [Method; 15] = [
     Method::Publish,
     Method::Other,
 ];
-/// Code 0 stands for a request; responses are 100–699.
+/// The number of counter slots per method. Code 0 denotes a request; responses are 100–699.
 const CODES: usize = 700;
 const WAYS: usize = 2;
 

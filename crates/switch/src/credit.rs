@@ -80,7 +80,7 @@ struct State {
     is_busy: bool,
 }
 
-/// Actions to perform after a purse's lock is released.
+/// Actions to perform after an account's credit lock is released.
 #[derive(Default)]
 struct Todo {
     wishes: Vec<Wish>,
@@ -204,8 +204,8 @@ impl Credit {
         }
     }
 
-    /// Reads the account's row and book. Both are read under the purse's lock, so an older state never overwrites a
-    /// newer one.
+    /// Reads the account's row and balance. Both are read under the account's credit lock, so an older state never
+    /// overwrites a newer one.
     fn refresh(&self, state: &mut State, now: Now) {
         let Some(run) = self.run() else { return };
         let row = self.tables.load().account(&state.row.name).map(Arc::clone);
@@ -213,7 +213,7 @@ impl Credit {
             state.calendar = Calendar::of(row.timezone.as_deref());
             state.row = Arc::clone(row);
         }
-        // A deleted account has no limits. Its book is still read, or an open request would be repeated for ever.
+        // A deleted account has no limits. Its balance is still read, or a pending request would be repeated forever.
         let (terms, standing) = {
             let books = self.tables.books();
             (row.map(|row| books.terms(&row)).unwrap_or_default(), books.standing(&state.row, run))
@@ -222,7 +222,7 @@ impl Credit {
         state.member.read(now.mono, &standing);
     }
 
-    /// Runs `work` on a purse, then performs the resulting actions after releasing its lock.
+    /// Runs `work` on an account's credit state, then performs the resulting actions after releasing its lock.
     fn work<R>(&self, purse: &Arc<Purse>, now: Now, work: impl FnOnce(&mut State) -> R) -> R {
         let (result, todo) = {
             let mut state = purse.state.lock();

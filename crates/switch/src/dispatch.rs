@@ -192,13 +192,13 @@ impl Dispatcher {
         if self.elsewhere.follow(&self.calls.cluster, key, bytes, flow) || !self.admit(flow) {
             return;
         }
-        // An INVITE with Replaces goes only to the call that it replaces a party of (RFC 3891 §3).
+        // An INVITE with Replaces goes only to the call whose party it replaces (RFC 3891 §3).
         let replaced = peek.replaced_tag();
         if !replaced.is_empty() {
             drop(place);
             return self.in_dialog(Method::Invite, replaced, bytes, arrival, &[]);
         }
-        // The standby of a floating address cannot send from it, so it could reach no carrier.
+        // A standby that does not hold the floating address cannot send from it, so it could reach no carrier.
         let is_standby = !tried.is_empty() && !calls.effects.outlet.transports.has_address();
         if is_standby && self.elsewhere.pass(&calls.cluster, key, bytes, flow, tried) {
             return;

@@ -1,7 +1,7 @@
 //! Executes the effects that calls request: messages, channels, gateways, media and CDRs.
 //!
-//! Results that are available immediately are fed back within the same turn; others are sent to the call as messages.
-//! Channels and media are recorded in the call's slot, so they are released even if the call fails.
+//! Results that are available immediately are fed back at once; others are sent to the call as messages. Channels and
+//! media are recorded in the call's slot, so they are released even if the call fails.
 
 use crate::calls::message::{CallMessage, Mail};
 use crate::calls::place::CallRef;
@@ -190,7 +190,7 @@ impl CallEffects {
                 self.done(|| self.trunks.count(&event))
             }
             Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
-            // The turn handles these two itself.
+            // These two are handled by the calling code.
             Effect::Checkpoint(_) | Effect::Ended => Performed::Done,
         }
     }

@@ -54,7 +54,7 @@ impl Ways {
 }
 
 impl Elsewhere {
-    /// Hands a new call to a node that has not `tried` it; `false` if nobody can take it.
+    /// Forwards a new call to a node that has not `tried` it; `false` if no node can take it.
     pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let takers = takers(cluster, tried);
         let turn = self.next.fetch_add(1, Ordering::Relaxed);
@@ -62,7 +62,7 @@ impl Elsewhere {
         self.pass_to(cluster, node, key, bytes, flow, tried)
     }
 
-    /// Hands a new call to this node; `false` if it cannot be sent.
+    /// Forwards a new call to the given node; `false` if it cannot be sent.
     pub(crate) fn pass_to(
         &self,
         cluster: &Cluster,
@@ -105,8 +105,8 @@ impl Elsewhere {
     }
 }
 
-/// The nodes that can take a call, those of this site if there are any. The call's trunks are not known yet, so a node
-/// that misses any trunk that another one reaches comes last.
+/// The nodes that can take a call, preferring this site. The call's trunks are not known yet, so a node comes last if
+/// it cannot reach a trunk that another one can.
 fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
     let replicated = cluster.replicated();
     let site = replicated.member(cluster.me()).map(|member| &*member.site);

@@ -28,7 +28,7 @@ enum Search {
 /// spreads the load over SRV records of equal priority.
 ///
 /// # Errors
-/// The first gateway's error, if none resolves.
+/// Returns the first gateway's error if none resolves.
 pub(crate) async fn find(resolver: &Resolver, gateways: &[Gateway], seed: u64) -> Result<Hops, Unresolved> {
     let search = |gateway: &Gateway| match literal_hop(gateway) {
         Some(hop) => Search::Known(hop),
@@ -101,7 +101,7 @@ fn is_secure(gateway: &Gateway) -> bool {
 /// (RFC 5922 §4).
 pub(crate) async fn names_of(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: SocketAddr) -> Vec<Box<str>> {
     let mut names = names_of_gateways(trunks, resolver, peer).await;
-    // Only if no gateway matches; otherwise any authorised caller could impersonate a carrier.
+    // Use this only if no gateway matches; otherwise any authorised caller could impersonate a carrier.
     if names.is_empty() {
         names.extend(trunks.iter().filter_map(|trunk| name_of_caller(trunk, peer)));
     }

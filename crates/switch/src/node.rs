@@ -49,7 +49,7 @@ const NONCE: Duration = Duration::from_secs(3600);
 /// A node's configuration.
 #[derive(Clone)]
 pub struct Options {
-    /// Unique in the cluster.
+    /// The node name, unique in the cluster.
     pub name: String,
     /// The failure domain.
     pub site: String,
@@ -108,8 +108,8 @@ pub struct Node {
     parts: Arc<Parts>,
     root: ActorRef<crate::supervise::Never>,
     ended: JoinHandle<()>,
-    /// What goes on beside the tree: taking part again, and giving calls away that could not be recorded or have no
-    /// uplink.
+    /// Background tasks outside the supervision tree: undraining after a restart, and draining while CDRs cannot be
+    /// stored or the uplink is lost.
     beside: [JoinHandle<()>; 3],
     options: Options,
     registrations: Registrations,

@@ -34,7 +34,7 @@ impl Outlet {
         if self.cluster.is_elsewhere(to) {
             // The node that sends it counts it.
             let is_handed = self.cluster.send_through(bytes.clone(), *to);
-            // The link to a node that has lost its power still takes parcels for a while.
+            // The link to a node that has lost power still accepts messages for a while.
             if is_handed && (to.transport.is_reliable() || self.cluster.is_up(to.edge)) {
                 return Sent::Handed;
             }

@@ -17,7 +17,7 @@ use routing::{Target, View};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// The name prefix for a phone of an account with a limit, when it is recorded among a call's channels.
+/// The name prefix under which a call records the channel of a SIP user whose account has a limit.
 const PHONE: &str = "phone:";
 
 impl CallEffects {

@@ -133,7 +133,7 @@ impl Registrations {
         }
     }
 
-    /// Routes a REGISTER to the node that acts for its AoR.
+    /// Routes a REGISTER to the node that serves its AoR.
     fn place(&self, pending: Pending) {
         let cluster = &self.registrar.cluster;
         match cluster.whose(shard_of(&pending.aor), supervise::now().mono) {
@@ -172,7 +172,7 @@ impl Registrations {
         door.tell(Ask::Register(Box::new(shard::Registering { aor, request, flow, permit })));
     }
 
-    /// Handles a REGISTER while no node may act for its AoR. A rejected phone waits a minute or more, so over UDP we do
+    /// Handles a REGISTER while no node may serve its AoR. A rejected phone waits a minute or more, so over UDP we do
     /// not respond, and the phone retransmits for half a minute (RFC 3261 §17.1.2.2).
     fn not_now(&self, request: &Message, flow: &Flow) {
         counters::reject("no_owner");

@@ -30,7 +30,7 @@ use store::{Entry, Store};
 use stream::{Item, Sent, Stream, Urgency};
 use tokio::task::AbortHandle;
 
-/// Each call is visited once in this many passes, to send its standby a keepalive (C5).
+/// Each call is visited once in this many passes, to send its standby a keepalive.
 const LOOKS: usize = 10;
 
 /// The streams to the standbys, each with the task that drains it.
@@ -112,7 +112,7 @@ impl Replication {
         };
         let number = slot.replica(|replica| replica.write(now.mono, to, point, until, put));
         if let Some(backup) = backup {
-            // An answer sent to the caller cannot be undone, so this replica must have it in case both other nodes die
+            // A 2xx sent to the caller cannot be undone, so this replica must have it in case both other nodes fail
             // now.
             let urgency = if point == Point::C2 { Urgency::Awaited } else { Urgency::Gathered };
             self.write_second(here, id, (slot, again.0.as_ref()), backup, (number, now.mono, again.1), urgency);
@@ -203,7 +203,7 @@ impl Replication {
     fn look_at(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef) -> bool {
         let slot = &call.slot;
         if slot.is_of_former_life(here.cluster.incarnation()) {
-            // Nobody keeps it until it is known whose it is.
+            // Do not replicate the call until its owner is known.
             here.takeover.reclaim.wake();
             return false;
         }

@@ -21,11 +21,12 @@ const LOOK: Duration = Duration::from_millis(50);
 const ASK: Duration = Duration::from_millis(250);
 /// The retry interval for undraining the node.
 const AGAIN: Duration = Duration::from_secs(1);
-/// Seconds that CDR storage must be failing, or working again, before calls are moved. Most disk problems are brief.
+/// How many seconds CDR storage must be failing, or working again, before the node drains or undrains. Most disk
+/// problems are brief.
 const SURE: u32 = 10;
 
-/// Empties the node, and waits for calls of other nodes that are moving or being set up through its sockets. Returns
-/// how many calls are left on it; at once if there is nothing to wait for.
+/// Drains the node, and waits for other nodes' calls that are moving or being set up through its sockets. Returns the
+/// number of calls left on this node, immediately if there is nothing to wait for.
 pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duration) -> usize {
     here.stopping.store(true, Ordering::Relaxed);
     if patience.is_zero() {
@@ -44,7 +45,7 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duratio
     here.carried()
 }
 
-/// Returns when the calls and shards of this node are elsewhere or over, or at the deadline.
+/// Waits until this node's calls and shards have moved or ended, or until the deadline.
 async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
     let Ok(mut hands_on) = timeout_at(deadline, begin(here, data_dir)).await else { return };
     while Instant::now() < deadline {
@@ -124,7 +125,7 @@ pub(crate) async fn end_drain(here: &Calls, data_dir: &Path) {
     undrain(here, &data_dir.join(MARK)).await;
 }
 
-/// Turns such a drain into an operator's, which outlasts a restart.
+/// Converts a self-initiated drain into an operator's drain, which persists across a restart.
 pub(crate) fn keep_drained(data_dir: &Path) {
     if let Err(error) = fs::remove_file(data_dir.join(MARK)) {
         tracing::warn!(%error, "cannot remove {MARK} from data_dir: the drain will end with the next start");

@@ -91,7 +91,7 @@ impl Takeover {
         unsure.map(|slot| slot.holds(trunk)).sum::<usize>() + self.claims.holds(trunk)
     }
 
-    /// Calls that were taken from other nodes and wait for their turn.
+    /// The calls from other nodes that are queued for takeover.
     pub(crate) fn waiting(&self) -> usize {
         self.claims.len()
     }
@@ -218,7 +218,8 @@ impl Takeover {
     }
 }
 
-/// A call that this node carries and has not given away. One of a life that is over is in doubt ([`reclaim`]).
+/// A call that this node carries and has not handed over. The owner of a call from an ended incarnation is still
+/// undecided ([`reclaim`]).
 fn carried(here: &Calls, call: CallId) -> Option<Place> {
     let is_of_now = |slot: &CallSlot| !slot.is_of_former_life(here.cluster.incarnation());
     here.directory.find(call).filter(|place| !place.slot().has_left() && is_of_now(place.slot()))

@@ -69,7 +69,7 @@ pub(crate) struct Gate {
     followed: Followed,
 }
 
-/// The configuration from which a gate was last updated.
+/// The configuration revision from which the trunk's runtime state was last updated.
 struct Followed {
     revision: AtomicU64,
     /// The trunk has been removed from the tables.
@@ -84,7 +84,7 @@ impl Default for Followed {
     }
 }
 
-/// All trunks. A gate outlives its trunk's row while calls hold its channels.
+/// All trunks. A trunk's runtime state (its gate) outlives its row while calls hold its channels.
 pub struct Trunks {
     gates: ArcSwap<FxHashMap<Arc<str>, Arc<Gate>>>,
     adding: Mutex<()>,
@@ -134,7 +134,7 @@ pub struct Standing {
 }
 
 impl Trunks {
-    /// Creates an empty set. Gates are created on first use.
+    /// Creates an empty set. Each trunk's state is created on first use.
     pub(crate) fn new(
         tables: tables::Handle,
         cluster: Arc<Cluster>,
@@ -160,7 +160,7 @@ impl Trunks {
         self.tables.view()
     }
 
-    /// Returns a trunk's gate, creating it on first use.
+    /// Returns a trunk's runtime state, creating it on first use.
     pub(crate) fn gate(&self, trunk: &Trunk) -> Arc<Gate> {
         if let Some(gate) = self.gates.load().get(&trunk.name) {
             return Arc::clone(gate);
@@ -193,9 +193,9 @@ impl Trunks {
         self.gates.load().get(name).map(Arc::clone)
     }
 
-    /// Returns a trunk's gate with the current limits and gateways, or `None` if the trunk was removed. Calls in
-    /// progress are unaffected. The first caller after a change updates the gate, so no call uses old limits once the
-    /// change is acknowledged.
+    /// Returns a trunk's runtime state with the current limits and gateways, or `None` if the trunk was removed. Calls
+    /// in progress are unaffected. The first caller after a change updates that state, so no call uses old limits once
+    /// the change is acknowledged.
     pub(crate) fn current(&self, trunk: &Trunk) -> Option<Arc<Gate>> {
         let gate = self.gate(trunk);
         if gate.followed.revision.load(Ordering::Acquire) != self.tables.load().revision {
@@ -211,7 +211,7 @@ impl Trunks {
         self.lines.acquire(user)
     }
 
-    /// Updates a gate from the tables. Concurrent callers wait.
+    /// Updates a trunk's runtime state from the tables. Concurrent callers wait.
     fn renew(&self, gate: &Gate) -> Todo {
         let mut known = gate.followed.row.lock();
         let view = self.tables.load();

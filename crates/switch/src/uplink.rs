@@ -1,6 +1,8 @@
-//! Watches whether partners can reach this node, tells the other nodes, and drains the node while they cannot.
+//! Monitors whether SIP peers can reach this node, reports that to the other nodes, and drains the node while they
+//! cannot.
 //!
-//! The verdict is made by [`::trunk::uplink`]. This module feeds it, runs its checks and acts on the result.
+//! The decision is made by [`::trunk::uplink`]. This module supplies its inputs, runs its checks and acts on the
+//! result.
 
 use crate::calls::Calls;
 use crate::shutdown;
@@ -18,19 +20,19 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-/// How often the node looks at what it has heard.
+/// How often the monitor checks for received traffic.
 const TICK: Duration = Duration::from_millis(250);
-/// How often the report goes out if nothing is urgent.
+/// How often the reachability report is sent if nothing is urgent.
 const REPORT: Duration = Duration::from_secs(1);
-/// Recently heard addresses that are remembered as targets.
+/// How many recent source addresses are kept as probe targets.
 const RECENT: usize = 8;
-/// Other nodes that are asked to probe in one check.
+/// How many other nodes are asked to probe in one check.
 const COMPARED: usize = 3;
 
-/// What the monitor knows, for the two loops beside it.
+/// The monitor's state, shared with the reporting and draining loops.
 struct Observed {
     uplink: Uplink,
-    /// Partners heard over UDP, the latest first. They cover trunks without gateways, and phones.
+    /// Recent UDP source addresses, latest first. They cover phones, and trunks without gateways.
     recent: VecDeque<SocketAddr>,
 }
 
@@ -48,9 +50,9 @@ pub(crate) async fn watch(here: Arc<Calls>, data_dir: PathBuf, is_witness: bool)
 struct Monitor<'a> {
     here: &'a Calls,
     observed: &'a Mutex<Observed>,
-    /// The relay's packet count at the last look.
+    /// The relay's packet count at the last check.
     packets: u64,
-    /// Rotates the choice of gateways and of other nodes.
+    /// The number of checks so far, which rotates the choice of gateways and of other nodes.
     checks: usize,
 }
 
@@ -91,7 +93,7 @@ impl Monitor<'_> {
         }
     }
 
-    /// Whether SIP or media has arrived since the last look.
+    /// Whether SIP or media has arrived since the last check.
     fn has_heard(&mut self) -> bool {
         let (has_sip, sample) = self.here.cluster.reach.take_heard();
         if let Some(flow) = sample.filter(|flow| !flow.transport.is_reliable()) {
@@ -132,7 +134,7 @@ impl Monitor<'_> {
         let end = Instant::now() + CHECK_TIMEOUT;
         let (here, there) = tokio::join!(biased; trunks.probe(targets.clone()), trunks.probe_from(&others, targets));
         if !here {
-            // Probes can fail at once, and other traffic still deserves the whole period.
+            // Wait for the whole period even if the probes fail at once, because other traffic may still arrive.
             sleep_until(end).await;
         }
         match (self.has_heard() || here, there) {
@@ -142,7 +144,7 @@ impl Monitor<'_> {
         }
     }
 
-    /// Partners that this node and the others have heard recently, then gateways that some other node reaches.
+    /// The probe targets: peers that recently sent traffic to any node, then gateways that another node can reach.
     fn targets(&self) -> Vec<Target> {
         let (reports, others) = (self.here.cluster.reach.reports(), self.others());
         let theirs = others.iter().filter_map(|node| reports.0.get(node)).flat_map(|report| &report.partners);
@@ -196,7 +198,8 @@ async fn report(here: &Calls, observed: &Mutex<Observed>) {
     }
 }
 
-/// Compares the wanted with the actual state on every tick, because a restart of the node's membership ends its drain.
+/// Drains the node while its uplink is lost. Compares the wanted with the actual state on every tick, because rejoining
+/// the cluster ends a drain.
 async fn drain_while_lost(here: &Calls, data_dir: &Path) {
     let is_kept_drained = &here.cluster.reach.is_kept_drained;
     let mut is_own_drain = false;
@@ -206,13 +209,13 @@ async fn drain_while_lost(here: &Calls, data_dir: &Path) {
             return;
         }
         let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
-        // The last node in service stays: its uplink may come back, and nothing is gained by having none.
+        // Never drain the last node in service: its uplink may come back, and no other node could take the calls.
         let has_relief = replicated.members().values().any(|member| member.id != me && member.carries());
         let is_wanted = here.cluster.has_lost_uplink() && has_relief;
         if is_kept_drained.swap(false, Ordering::Relaxed) && std::mem::take(&mut is_own_drain) {
             shutdown::keep_drained(data_dir);
         } else if is_wanted && !shutdown::is_draining(here) && here.cluster.holds_lease(supervise::now().mono) {
-            // Set first: a request that times out may still be committed.
+            // Set this first, because a request that times out may still be committed.
             is_own_drain = true;
             shutdown::begin(here, data_dir).await;
         } else if !is_wanted && is_own_drain && here.effects.records.stores() {

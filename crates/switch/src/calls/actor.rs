@@ -14,7 +14,7 @@ use clock::Instant;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::sync::Arc;
 
-/// A call's identity and the context for its turns.
+/// A call's identity and the context for processing its inputs.
 pub(super) struct Whose {
     pub(super) id: CallId,
     pub(super) slot: Arc<CallSlot>,
@@ -80,7 +80,8 @@ impl Actor for CallActor {
 }
 
 impl Held {
-    /// Runs the first turn. A call that fails in it is just removed, because its supervisor has not seen it yet.
+    /// Processes the call's first input. A call that panics there is just removed, because its supervisor has not seen
+    /// it yet.
     fn begin(self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<Self, ActorProcessingErr> {
         self.turns().begin(call, take).inspect_err(|_| self.here.give_up(self.id, &self.me.slot))?;
         Ok(self)

@@ -12,7 +12,7 @@ use sip::uri::Uri;
 use sip::{Builder, Flow, Message, Method};
 use std::sync::Arc;
 
-/// Delivers a message from a separate task, because the sender is in another call's turn.
+/// Delivers a message from a separate task, because the sending call is locked while it processes its input.
 pub(crate) fn send(here: &Arc<Calls>, bytes: Bytes) {
     let here = Arc::clone(here);
     tokio::spawn(async move { deliver(&here, bytes, &[]) });

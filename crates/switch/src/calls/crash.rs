@@ -5,10 +5,10 @@ use bytes::Bytes;
 use clock::Instant;
 use sip::Flow;
 
-/// How a call can be restored in order to end it.
+/// The state from which a call can be restored after a panic, in order to end it.
 #[derive(Default)]
 pub(super) enum CrashState {
-    /// It cannot, because it had not started.
+    /// There is none, because the call had not started.
     #[default]
     Nothing,
     /// From its INVITE, which still awaits a final response.
@@ -18,7 +18,7 @@ pub(super) enum CrashState {
     Snapshot(Box<Checkpoint>, Instant),
     /// From its last serialised checkpoint, with its time.
     Checkpoint(Bytes, Instant),
-    /// From the call itself, which cannot be corrupted between turns. Holds the time of its last checkpoint.
+    /// From the call itself, which is consistent while it is idle. Holds the time of its last checkpoint.
     Whole(Instant),
 }
 

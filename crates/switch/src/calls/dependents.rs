@@ -1,4 +1,4 @@
-//! Calls of other nodes that signal through the sockets of this node. A node that drains or stops asks for them.
+//! Counts other nodes' calls that signal through this node's sockets. A node queries this before it drains or stops.
 
 use super::Calls;
 use crate::cluster::body;
@@ -11,21 +11,21 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The first protocol between nodes that has [`Kind::Dependents`].
+/// The first inter-node protocol version with [`Kind::Dependents`].
 const PROTOCOL: u32 = 8;
-/// How long a node may take to count. The question is nested in one of the API, which waits for a second.
+/// The timeout for each node's count. It must be shorter than the one-second timeout of the API query that triggers it.
 const TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Calls that depend on a node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Dependents {
-    /// All of them.
+    /// The total number of such calls.
     pub(crate) calls: u64,
-    /// Those that a restart would harm right now: see [`Dependence::InProgress`].
+    /// The calls that a restart would harm right now: see [`Dependence::InProgress`].
     pub(crate) in_progress: u64,
 }
 
-/// Asks every node that is up. Returns the sum of the answers, and whether all have answered.
+/// Queries every node that is up. Returns the sum of their counts, and whether all have responded.
 pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
     let (peers, replicated) = (here.cluster.mesh().map(mesh::Handle::peers), here.cluster.replicated());
     let has_calls = |peer: &&mesh::Peer| peer.is_up() && replicated.member(peer.id).is_some_and(|it| !it.witness);
@@ -54,7 +54,7 @@ pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
 pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, reply: Reply) {
     let here = Arc::clone(here);
     tokio::spawn(async move {
-        // Calls that wait for their turn to be taken over may all have come from that node.
+        // Calls queued for takeover may all have come from that node.
         let waiting = here.takeover.waiting() as u64;
         let mut sum = Dependents { calls: waiting, in_progress: waiting };
         for part in 0..here.directory.parts() {

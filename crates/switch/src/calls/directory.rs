@@ -34,7 +34,8 @@ pub(super) struct Keys {
 type Map<K, V> = HashMap<K, V, FxBuildHasher>;
 type Stripe<K, V> = Mutex<Map<K, V>>;
 
-/// The call directory. Lock order: INVITE key, request key, then call ID. No lock is held during a call's turn.
+/// The call directory. Lock order: INVITE key, request key, then call ID. No lock is held while a call processes an
+/// input.
 pub struct Directory {
     by_id: Vec<Stripe<CallId, Place>>,
     by_invite: Vec<Stripe<InviteKey, CallId>>,
@@ -138,7 +139,7 @@ impl Directory {
         self.len() == 0
     }
 
-    /// The number of lock stripes.
+    /// The number of separately locked partitions (stripes) of the directory.
     pub(crate) const fn parts(&self) -> usize {
         STRIPES
     }
@@ -202,14 +203,14 @@ impl Directory {
 
 /// The result of looking up an initial INVITE.
 pub(crate) enum Entry<'d> {
-    /// Its call.
+    /// The existing call.
     Call(CallId, Place),
-    /// Nothing yet.
+    /// No call exists yet.
     Vacant(Vacant<'d>),
 }
 
-/// A vacant entry for a new call. It holds a lock so that the call is created only once; do not keep it, or run any
-/// call's turn while holding it.
+/// A vacant entry for a new call. It holds a lock so that the call is created only once; do not keep it, or let any
+/// call process an input while holding it.
 pub(crate) struct Vacant<'d> {
     directory: &'d Directory,
     invites: MutexGuard<'d, Map<InviteKey, CallId>>,

@@ -39,19 +39,19 @@ pub enum Move {
     Stay,
     /// Another node has the call; only its media continues here, briefly.
     Left,
-    /// This node was fenced, and nobody has taken the call: it goes on here.
+    /// This node was fenced, but no other node has taken the call over, so it resumes here.
     Resume {
-        /// The life of this node in which that was found out.
+        /// This node's incarnation when that was established.
         life: u64,
     },
-    /// This node was fenced, and another one has taken the call.
+    /// This node was fenced, and another node has taken the call over.
     GiveUp,
 }
 
 /// A message to a call's actor.
 pub enum Mail {
-    /// For the call.
+    /// A message for the call.
     Call(CallMessage),
-    /// A turn run outside the actor panicked with this message, so the actor must fail.
+    /// The call panicked with this message while running outside its actor, so the actor must fail.
     Failed(String),
 }

@@ -73,8 +73,8 @@ impl Place {
         }
     }
 
-    /// Delivers a message; returns `false` if it is dropped. With inline handling, an idle call's turn runs
-    /// immediately, so the caller must not hold a lock or be in any call's turn.
+    /// Delivers a message; returns `false` if it is dropped. With inline handling, an idle call processes it
+    /// immediately, so the caller must not hold a lock or be processing any call's input.
     pub fn hand(&self, here: &Arc<Calls>, id: CallId, message: CallMessage, handling: Handling) -> bool {
         match self {
             Self::Lingering(slot) => {
@@ -101,7 +101,7 @@ fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) ->
     }
 }
 
-/// Runs the turn of an idle call. The message must already be counted as pending.
+/// Processes a message inline for an idle call. The message must already be counted as pending.
 fn drive(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
     let taken = Turns { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
     call.slot.taken();

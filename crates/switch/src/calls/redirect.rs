@@ -1,14 +1,14 @@
 //! Passes a new call to another node if that one reaches the call's egress trunk and this one does not.
 //!
 //! The trunk is only known once the call is authenticated and routed, so this happens just before its first attempt. At
-//! that point it has left no record and no checkpoint, and the other node simply starts again from the INVITE.
+//! that point it has written no CDR and no checkpoint, and the other node simply starts again from the INVITE.
 
 use super::slot::CallSlot;
 use crate::calls::Calls;
 use ::call::{Call, CallId, Effect};
 use routing::Target;
 
-/// Looks at the next effect of a call. `true` means that another node has the call now, and this one must drop it.
+/// Inspects a call's next effect, and returns `true` if the call was passed to another node and must be dropped here.
 pub(super) fn passes_on(here: &Calls, id: CallId, slot: &CallSlot, call: &Call, effect: &Effect) -> bool {
     let Effect::AcquireEgress { target: Target::Trunk(egress), .. } = effect else { return false };
     let (cluster, reports) = (&here.cluster, here.cluster.reach.reports());
@@ -16,7 +16,8 @@ pub(super) fn passes_on(here: &Calls, id: CallId, slot: &CallSlot, call: &Call, 
         return false;
     }
     let (Some(key), Some((invite, flow))) = (slot.key, slot.fresh_invite()) else { return false };
-    // Reports lag, so a second hop could form a loop. The proof of a client certificate cannot be passed on.
+    // Forward only once: reachability reports may be stale, so a second hop could form a loop. A caller authenticated
+    // by client certificate cannot be forwarded.
     if flow.edge != 0 || here.effects.outlet.transports.names(&flow).is_some() {
         return false;
     }

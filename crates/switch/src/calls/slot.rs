@@ -1,9 +1,9 @@
 //! This node's state for one call: the call itself, and the data that outlives its actor or a panic.
 //!
-//! There are two locks. One is held for a whole turn and must not be acquired while holding any other lock. The other
-//! guards data that other threads access during a turn, when a trunk grants a channel, an account grants credit or a
-//! standby confirms a checkpoint. It is held briefly, and only a standby's queue may be locked under it. Values needed
-//! for every message are atomics.
+//! There are two locks. One is held for a whole turn (the processing of one input) and must not be acquired while
+//! holding any other lock. The other guards data that other threads access during a turn, when a trunk grants a
+//! channel, an account grants credit or a standby confirms a checkpoint. It is held briefly, and only a standby's queue
+//! may be locked under it. Values needed for every message are atomics.
 
 use super::crash::CrashState;
 use super::directory::{InviteKey, Keys};
@@ -26,7 +26,8 @@ use tracing::Span;
 
 /// Maximum queued messages per call. More are dropped and counted, and SIP retransmits them.
 const PENDING: u32 = 64;
-/// After this idle time a call is most likely set up, and keeping a serialised copy as well is not worth the memory.
+/// The idle time after which a call's serialised checkpoint is dropped to save memory. The call is most likely
+/// established by then.
 const QUIET: Duration = Duration::from_secs(4);
 
 /// A call's lifecycle stage on this node.
@@ -59,7 +60,7 @@ impl Stage {
 pub struct CallSlot {
     /// The number of messages queued or being handled.
     pending: AtomicU32,
-    /// The index of its [`Stage`] in [`Stage::ALL`]; changed only within a turn.
+    /// The index of its [`Stage`] in [`Stage::ALL`]; changed only while the call processes an input.
     stage: AtomicU8,
     /// Whether the call was ever replicated. Lets other calls skip the replica checks, which run several times per
     /// turn.
@@ -72,22 +73,23 @@ pub struct CallSlot {
     pub(super) request: Option<InviteKey>,
 }
 
-/// State accessed only within a turn.
+/// State accessed only while the call processes an input.
 #[derive(Default)]
 pub(crate) struct TurnState {
-    /// Absent before the call has begun, after it has failed, and once it is over.
+    /// The call's state machine. Absent before the call has begun, after it has failed, and once it is over.
     pub(super) call: Option<Box<Call>>,
-    /// The call's tracing span, created in its first turn if per-call spans are used.
+    /// The call's tracing span, created at its first input if per-call spans are used.
     pub(super) span: Option<Span>,
     pub(crate) memory: Memory,
 }
 
-/// State carried from one turn to the next.
+/// State kept from one input to the next.
 #[derive(Default)]
 pub(crate) struct Memory {
     /// An effect held back while this node has no lease; all later effects wait behind it.
     pub(super) stash: Option<Box<Effect>>,
-    /// Finished rows that another node may write as well. They wait until the call is known to be this node's.
+    /// Finished CDR rows that another node may write as well. They are held until the call is known to belong to this
+    /// node.
     pub(super) held_rows: Vec<Row>,
     /// The tables pinned for the call's setup.
     pub(super) view: Option<Weak<View>>,
@@ -113,7 +115,7 @@ impl TurnState {
         self.call.as_ref()?.dependence_on(node)
     }
 
-    /// The state to recover from if the call panics in its next turn.
+    /// The state to recover from if the call panics on its next input.
     fn crash_state(&self, written: Instant, now: Now) -> CrashState {
         let state = self.call.as_ref().and_then(|call| call.snapshot(now));
         state.map_or(CrashState::Nothing, |state| CrashState::Snapshot(Box::new(state), written))
@@ -177,7 +179,7 @@ impl CallSlot {
         Stage::ALL.get(usize::from(self.stage.load(Ordering::Acquire))).copied().unwrap_or_default()
     }
 
-    /// Sets the stage. Call this only within a turn.
+    /// Sets the stage. Call this only while holding the call's processing lock.
     pub(super) fn set_stage(&self, stage: Stage) {
         self.stage.store(stage as u8, Ordering::Release);
     }
@@ -192,12 +194,12 @@ impl CallSlot {
         matches!(self.stage(), Stage::Ended | Stage::Lingering)
     }
 
-    /// Locks the call for a turn. The caller must not hold a lock or be in any call's turn.
+    /// Locks the call to process one input (a turn). The caller must not hold a lock or be in any call's turn.
     pub(crate) fn turn(&self) -> MutexGuard<'_, TurnState> {
         self.turn.lock()
     }
 
-    /// Like `turn`, but returns `None` if a turn is running.
+    /// Like `turn`, but returns `None` if the call is busy.
     pub(super) fn try_turn(&self) -> Option<MutexGuard<'_, TurnState>> {
         self.turn.try_lock()
     }
@@ -239,12 +241,13 @@ impl CallSlot {
         self.replicated(|replica| replica.life())
     }
 
-    /// Whether the call was given to a backup in another life of this node than `life`.
+    /// Whether the call was replicated in an incarnation of this node other than `life`.
     pub(crate) fn is_of_former_life(&self, life: u64) -> bool {
         self.replicated_in().is_some_and(|then| then != life)
     }
 
-    /// Whether it is of a former life and goes on here, so that the other nodes have to say whose it is.
+    /// Whether the call is still active here but dates from an earlier incarnation, so that the other nodes must
+    /// confirm its owner.
     pub(crate) fn is_in_doubt(&self, life: u64) -> bool {
         matches!(self.stage(), Stage::New | Stage::Live | Stage::Ended) && self.is_of_former_life(life)
     }
@@ -285,7 +288,7 @@ impl CallSlot {
     }
 
     /// The call's restorable checkpoint and its time; `None` if it has none yet or has ended. The caller must not hold
-    /// a lock or be in any call's turn.
+    /// a lock or be processing any call's input.
     pub(crate) fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)> {
         let is_whole = |shared: &Shared| matches!(shared.crash, CrashState::Whole(_));
         if let Some(mut shared) = Some(self.shared.lock()).filter(|shared| !is_whole(shared)) {
@@ -293,7 +296,7 @@ impl CallSlot {
         }
         let turn = self.turn.lock();
         let mut shared = self.shared.lock();
-        // A turn may have run meanwhile.
+        // The call may have processed an input meanwhile.
         if let CrashState::Whole(written) = shared.crash {
             shared.crash = turn.crash_state(written, now);
         }
@@ -302,7 +305,7 @@ impl CallSlot {
 
     /// Drops the serialised checkpoint of a long-idle call, which can be recovered from the call itself.
     pub(crate) fn let_go(&self, now: Instant) {
-        // Skip a call that is in a turn, since its state may be inconsistent.
+        // Skip a call that is processing an input, since its state may be inconsistent.
         let Some(_idle) = self.try_turn() else { return };
         let mut shared = self.shared.lock();
         if let CrashState::Checkpoint(_, written) = shared.crash
@@ -312,8 +315,8 @@ impl CallSlot {
         }
     }
 
-    /// Called before a turn, which may corrupt the call. If the call itself is the only recovery state, takes a
-    /// snapshot and returns the last checkpoint's time.
+    /// Call before processing an input, since a panic may corrupt the call. If the call itself is the only recovery
+    /// state, takes a snapshot and returns the last checkpoint's time.
     pub(super) fn rise(&self, turn: &TurnState) -> Option<Instant> {
         let mut shared = self.shared.lock();
         let CrashState::Whole(written) = shared.crash else { return None };
@@ -321,8 +324,8 @@ impl CallSlot {
         Some(written)
     }
 
-    /// Called after a successful turn to drop the snapshot. A checkpoint of this same state that was serialised
-    /// meanwhile is kept for a while ([`Self::let_go`]).
+    /// Call after an input was processed successfully, to drop the snapshot. A checkpoint of this same state that was
+    /// serialised meanwhile is kept for a while ([`Self::let_go`]).
     pub(super) fn rest(&self, since: Instant) {
         let mut shared = self.shared.lock();
         if !matches!(shared.crash, CrashState::Checkpoint(_, written) if written == since) {

@@ -1,4 +1,4 @@
-//! Attributes log lines to calls: every line logged in a turn is in that call's span.
+//! Attributes log lines to calls: every line logged while a call processes an input (a turn) is in that call's span.
 //!
 //! With a generic subscriber, each call has one span, created in its first turn and entered in every turn. Entering a
 //! span touches cold memory several times per turn, although few turns log anything. A subscriber that calls
@@ -20,7 +20,7 @@ pub fn told_by_line() {
     BY_LINE.store(true, Ordering::Relaxed);
 }
 
-/// The call whose turn this thread is running, if per-call spans are disabled.
+/// The call that this thread is processing, if per-call spans are disabled.
 #[must_use]
 pub fn turn() -> Option<CallId> {
     TURN.get()
@@ -31,14 +31,14 @@ fn of(id: CallId) -> Span {
     tracing::error_span!(parent: None, "call", call = %id)
 }
 
-/// Marks the current thread as running a call's turn, until dropped.
+/// Marks the current thread as processing a call, until dropped.
 #[derive(Debug)]
 pub struct Turn {
     before: Option<CallId>,
 }
 
 impl Turn {
-    /// Begins it on this thread.
+    /// Marks this thread as processing the call.
     #[must_use]
     pub fn of(id: CallId) -> Self {
         Self { before: TURN.replace(Some(id)) }
@@ -51,7 +51,7 @@ impl Drop for Turn {
     }
 }
 
-/// The guard for a turn, in either logging mode.
+/// The logging guard for one processing step, in either logging mode.
 #[expect(dead_code, reason = "what is in it ends as it is dropped")]
 pub(super) enum Within<'a> {
     Span(Entered<'a>),

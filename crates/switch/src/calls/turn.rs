@@ -44,7 +44,7 @@ pub(super) enum Taken {
     Failed(String),
 }
 
-/// Runs the turns of one call.
+/// Processes the inputs of one call, one turn at a time.
 #[derive(Clone, Copy)]
 pub(super) struct Turns<'a> {
     pub(super) id: CallId,
@@ -58,7 +58,7 @@ impl Turns<'_> {
     /// Puts a restored call into its slot and runs its first turn.
     ///
     /// # Errors
-    /// The panic message, if the turn panics.
+    /// Returns the panic message if the call panics.
     pub(super) fn begin(&self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
         let mut state = self.slot.turn();
         let trace = std::mem::take(&mut state.memory.trace);
@@ -79,7 +79,7 @@ impl Turns<'_> {
         }
     }
 
-    /// Runs a turn, catching panics, and cleans up if the call has ended.
+    /// Processes an input, catching panics, and cleans up if the call has ended.
     fn guarded(&self, state: &mut TurnState, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
         state.memory.trace.fetch();
         let whole = self.slot.rise(state);
@@ -109,8 +109,8 @@ impl Turns<'_> {
         }
     }
 
-    /// Handles a panic, removing the call if its supervisor must not clear it. A lingering call holds nothing and its
-    /// CDR is closed, and this node must not contact the parties of a call that another node has or may have.
+    /// Handles a panic. The call is removed without clearing if it is lingering, because it holds nothing and its CDR
+    /// is closed, or if another node may have it, because this node must not contact its parties.
     fn fail(&self, state: &mut TurnState) {
         let stage = self.slot.stage();
         let is_elsewhere = matches!(stage, Stage::Leaving | Stage::Left);
@@ -165,7 +165,7 @@ fn words(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without a message".to_owned())
 }
 
-/// One turn, with or without an actor.
+/// One processing step of a call, with or without an actor.
 pub(super) struct Turn<'a> {
     id: CallId,
     call: &'a mut Call,
@@ -175,7 +175,7 @@ pub(super) struct Turn<'a> {
     memory: &'a mut Memory,
     /// The last checkpoint's time, if the call itself will serve as its recovery state after this turn.
     whole: Option<Instant>,
-    /// Whether a party's message triggered this turn.
+    /// Whether the input is a message from a party.
     asked: bool,
     over: bool,
 }
@@ -197,7 +197,7 @@ impl Turn<'_> {
         if self.call.takeovers() > 0
             && let Some(call_ids) = self.call.call_ids()
         {
-            // Any turn may end the call, and its former owner may ask about it only after that.
+            // Any input may end the call, and its former owner may query this node only afterwards.
             self.here.takeover.reclaim.note_connected(self.id, call_ids);
         }
         match message {
@@ -232,15 +232,15 @@ impl Turn<'_> {
     fn abandon(&mut self) {
         self.over = true;
         self.carried(false);
-        // Remove it first, because the CDR of a call in the directory counts as live.
+        // Remove the call first, because the CDR of a call in the directory counts as live.
         self.here.directory.remove(self.id);
         self.here.effects.records.abandon(self.id);
         metrics::counter!("tandem_calls_abandoned_total").increment(1);
         self.say_over();
     }
 
-    /// Another node has taken the call of a former life. The messages that would end it are kept, for parties that the
-    /// other node does not reach.
+    /// Drops a call from an earlier incarnation that another node has taken over. The messages that would end it are
+    /// kept, for parties that the other node does not reach.
     fn give_up(&mut self, now: Now) {
         let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
@@ -264,8 +264,8 @@ impl Turn<'_> {
         self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), farewells);
     }
 
-    /// Where a party has ended the call here, the node that has taken it over cannot know. Any other end, such as a
-    /// media timeout, may only mean that the parties have moved to that node.
+    /// Notifies the other nodes if a party has ended the call here, since a node that took it over cannot know that.
+    /// Any other end, such as a media timeout, may only mean that the parties have moved to that node.
     fn say_over(&self) {
         if self.call.is_ended_by_party() {
             self.here.takeover.say_over(self.here, self.id, true);
@@ -370,8 +370,7 @@ impl Turn<'_> {
         match step {
             Move::Pack(reply) => {
                 let free = self.voice(now) == Voice::Free && self.slot.held_until().is_none();
-                // Without an uplink nothing that is under way can finish here, so the call moves as it would after a
-                // crash.
+                // Without an uplink, pending transactions cannot finish here, so move the call as after a crash.
                 let is_stranded =
                     || self.here.cluster.reach.is_deaf(self.here.cluster.me()) && self.call.snapshot(now).is_some();
                 let packed =
@@ -395,7 +394,7 @@ impl Turn<'_> {
                 metrics::counter!("tandem_calls_resumed_total").increment(1);
                 self.checkpoint(now, Point::C4);
             }
-            // It was decided meanwhile.
+            // The call's owner was decided meanwhile.
             Move::Resume { .. } | Move::GiveUp => {}
             Move::Left => {
                 self.memory.carries_until = now.mono + FOLLOW;
@@ -432,7 +431,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Executes the call's effects, as far as they may be externally visible yet, then arms the timer.
+    /// Executes the call's effects, up to the first that must be held back, then arms the timer.
     fn settle(&mut self, now: Now) {
         let voice = self.voice(now);
         if voice == Voice::Free {
@@ -444,7 +443,7 @@ impl Turn<'_> {
             let stashed = self.memory.stash.take();
             let is_new = stashed.is_none();
             let Some(effect) = stashed.map(|effect| *effect).or_else(|| self.call.poll_effect()) else { break };
-            // Once a party has hung up here, the call is over on whichever node it is.
+            // Once a party has hung up here, the call is over on every node.
             let asked = self.asked && is_new || self.call.is_ended_by_party();
             let outlives_rows = matches!(effect, Effect::Ended) && !self.memory.held_rows.is_empty();
             if voice.holds_back(&effect, asked) || outlives_rows {
@@ -503,14 +502,14 @@ impl Turn<'_> {
         self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, effect)
     }
 
-    /// Whether a node that takes the call over would write a row with the same `id`. The row of a leg that a transfer
-    /// has replaced is not held: the parties were here for that, and a later checkpoint no longer has the leg.
+    /// Whether a node that takes the call over would write a CDR row with the same `id`. That does not apply to a leg
+    /// replaced by a transfer: the parties were on this node then, and later checkpoints no longer have the leg.
     fn may_be_written_twice(&self, row: &Row) -> bool {
         row.answered.is_none() || self.call.has_ended()
     }
 
-    /// Stores a finished row until it is known which node writes it. If a party has ended the call, the other nodes are
-    /// told at once, for this one may die before it knows.
+    /// Stores a finished CDR row until it is known which node writes it. If a party has ended the call, the other nodes
+    /// are notified at once, because this node may fail before that is decided.
     fn hold_row(&mut self, row: Row) {
         if let Err(error) = self.here.effects.records.hold(&row) {
             tracing::error!(%error, "call: failed to store the call's end time");
@@ -522,7 +521,7 @@ impl Turn<'_> {
     }
 
     /// Whether a standalone node needs a snapshot at this point, which it keeps only to end the call after a panic.
-    /// None is needed if the call is idle after the turn, and a ringing call can be ended from its INVITE-time state.
+    /// None is needed if the call is idle after this input, and a ringing call can be ended from its INVITE-time state.
     fn needs_state(&self, point: Point) -> bool {
         match point {
             Point::C0 | Point::C2 => true,

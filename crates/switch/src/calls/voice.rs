@@ -11,12 +11,12 @@ use clock::Instant;
 pub(super) enum Voice {
     /// Unrestricted.
     Free,
-    /// This node has no lease, or was fenced and does not know yet whether another node has taken the call. What a
-    /// party asks for is passed on, but nothing is begun within a dialog, and the call's records wait.
+    /// This node has no lease, or was fenced and does not yet know whether another node has taken the call over. The
+    /// parties' requests are forwarded, but we originate no in-dialog requests, and CDRs are held back.
     Curbed,
     /// Silent, because this node has just stalled or is asking another to take the call.
     Mute,
-    /// Never again: another node has taken it, or it has ended in a former life of this node.
+    /// Permanently silent: another node has taken the call over, or it ended in an earlier incarnation of this node.
     Gone,
 }
 
@@ -39,8 +39,8 @@ impl Voice {
         }
     }
 
-    /// Whether an effect has to wait: it begins something within a dialog, and no party has `asked` for that. A party
-    /// that sends a request here would have sent it elsewhere, had the call been taken.
+    /// Whether an effect must wait because it starts an in-dialog request that no party has `asked` for. A party's own
+    /// request is safe to forward, because after a takeover it would have gone to the new node.
     pub(super) fn holds_back(self, effect: &Effect, asked: bool) -> bool {
         self == Self::Curbed && !asked && matches!(effect, Effect::Send { outline, .. } if outline.is_within)
     }

@@ -15,11 +15,11 @@ use tokio::task::JoinSet;
 
 /// A delivery is remembered for at least this long, which covers a menu and a ring timeout, and at most twice as long.
 const WINDOW: Duration = Duration::from_secs(300);
-/// Deliveries per window. A node that has more forgets them sooner.
+/// The most deliveries stored per window. Beyond that they expire sooner.
 const CAPACITY: usize = 100_000;
 /// How long a call waits for other nodes before it proceeds with the trunk's default caller ID.
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// The first protocol with this query.
+/// The first inter-node protocol version with this query.
 const PROTOCOL: u32 = 8;
 
 /// This node's recent deliveries.

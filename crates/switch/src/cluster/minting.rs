@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn calls_of_one_moment_have_one_backup_and_all_backups_have_their_share() {
-        // 300 shards of node 2, 100 of node 3 and 20 without a backup, in no order.
+        // 300 shards with standby node 2, 100 with node 3 and 20 without a standby, unordered.
         let backup = |shard: u16| match shard % 21 {
             0 => None,
             of if of % 4 == 1 => Some(3),

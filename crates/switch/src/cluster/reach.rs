@@ -1,4 +1,5 @@
-//! What this node and the others hear of their partners: the state shared by dispatch, takeover and the uplink monitor.
+//! Which SIP peers this node and the others can reach. The state is shared by dispatch, takeover and the uplink
+//! monitor.
 
 use ::call::CallId;
 use ::trunk::reach::{Report, Reports};
@@ -14,10 +15,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// A report that is not repeated expires after this.
+/// How long a node's reachability report stays valid.
 const REPORT_TTL: Duration = Duration::from_secs(6);
 
-/// See the module.
+/// The reachability reports of all nodes, and this node's recent SIP activity.
 #[derive(Default)]
 pub(crate) struct Reach {
     is_heard: AtomicBool,
@@ -35,7 +36,7 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    /// Notes a message from the network. Once one is noted, further ones cost a single load until [`Self::take_heard`].
+    /// Records that a SIP message arrived. Further calls cost a single atomic load until [`Self::take_heard`].
     pub(crate) fn hear(&self, classify: impl FnOnce() -> Sender) {
         if self.is_heard.load(Ordering::Relaxed) {
             return;
@@ -48,7 +49,7 @@ impl Reach {
         self.is_heard.store(true, Ordering::Relaxed);
     }
 
-    /// Whether SIP has arrived since the last call, and the flow of one partner that sent it.
+    /// Whether SIP has arrived since the last call, and the flow of one peer that sent it.
     pub(crate) fn take_heard(&self) -> (bool, Option<Flow>) {
         let sample = self.sample.lock().take();
         (self.is_heard.swap(false, Ordering::Relaxed), sample)
@@ -59,17 +60,17 @@ impl Reach {
         self.reports.load()
     }
 
-    /// Whether the report of a node says this; `false` without one.
+    /// Whether a node's report satisfies a predicate; `false` if it has no report.
     pub(crate) fn says(&self, node: NodeId, what: impl FnOnce(&Report) -> bool) -> bool {
         self.reports.load().0.get(&node).is_some_and(|report| what(report))
     }
 
-    /// Whether a node reports that no partner reaches its sockets.
+    /// Whether a node reports that no SIP peer reaches its sockets.
     pub(crate) fn is_deaf(&self, node: NodeId) -> bool {
         self.says(node, |report| report.is_deaf)
     }
 
-    /// When such a node last received SIP or media.
+    /// When a node that has lost its uplink last received SIP or media.
     pub(crate) fn deaf_since(&self, node: NodeId) -> Option<Instant> {
         let received = self.received.lock();
         let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_deaf)?.quiet_ms;
@@ -87,7 +88,7 @@ impl Reach {
         self.reports.store(Arc::new(reports));
     }
 
-    /// Notes a call that was taken over in place of its shard's owner.
+    /// Records a call that this node took over in place of its shard's owner (a guest call).
     pub(crate) fn add_guest(&self, call: CallId) {
         let mut guests = self.guests.lock();
         if guests.insert(call) && guests.len() == 1 {
@@ -95,25 +96,25 @@ impl Reach {
         }
     }
 
-    /// Forgets the guests that are gone, and returns whether any is left.
+    /// Drops the guest calls that have ended, and returns whether any remain.
     pub(crate) fn has_guests(&self, is_here: impl Fn(CallId) -> bool) -> bool {
         let mut guests = self.guests.lock();
         guests.retain(|call| is_here(*call));
         !guests.is_empty()
     }
 
-    /// The nodes that have guests.
+    /// The nodes that carry calls of shards that they do not own.
     pub(crate) fn hosts(&self) -> Vec<NodeId> {
         self.reports.load().0.iter().filter(|(_, report)| report.has_guests).map(|(node, _)| *node).collect()
     }
 }
 
-/// What a message says about the uplink.
+/// What an incoming message proves about the uplink.
 pub(crate) enum Sender {
     /// Nothing: an OPTIONS from outside any trunk is usually a health check from within the site.
     Irrelevant,
     /// The uplink works.
     Unknown,
-    /// The uplink works, and this flow is worth probing when the node falls silent.
+    /// The uplink works, and this flow is a good probe target if traffic stops.
     Partner(Flow),
 }

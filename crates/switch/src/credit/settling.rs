@@ -18,9 +18,9 @@ pub(crate) fn owes(here: &Calls) -> bool {
         || !here.effects.records.has_booked_its_past()
 }
 
-/// Whether these nodes' runs before the given numbers can be settled, because no node [owes](owes) an update. All
-/// members are queried in turn, twice, since a call may move from an unqueried node to a queried one. A member that is
-/// down may have died with unreported amounts.
+/// Whether the credit of these nodes' processes before the given run numbers can be released, because no node
+/// [owes](owes) an update. All members are queried in turn, twice, since a call may move from an unqueried node to a
+/// queried one. A member that is down may have died with unreported amounts.
 pub(crate) async fn is_told(here: &Calls, due: &[(NodeId, u64)]) -> bool {
     let has_lent = {
         let books = here.contexts.tables.books();

@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 const PROTOCOL: u32 = 7;
 /// The polling interval.
 const LOOK: Duration = Duration::from_millis(500);
-/// The timeout for each node, including this one, where a call's turn may be blocked on the disk.
+/// The timeout for each node, including this one, where a call may be blocked on the disk.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// How long a node's response stays valid. If the node has died, its calls have been taken over by then.
 const KEPT: Duration = Duration::from_secs(3);

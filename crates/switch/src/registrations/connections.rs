@@ -1,12 +1,12 @@
-//! Which addresses of record registered over which connection of this node, so that a closed connection takes its
-//! bindings with it (RFC 5626 §7).
+//! Tracks which AoRs registered over which connection of this node, so that their bindings are removed when it closes
+//! (RFC 5626 §7).
 
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Addresses tracked per connection. A proxy has more; their bindings expire as usual.
+/// The most AoRs tracked per connection. A proxy may have more; their bindings expire as usual.
 const PER_CONNECTION: usize = 16;
 
 /// The AoRs registered over each connection, with at most one entry per open connection.

@@ -26,11 +26,11 @@ const ROWS: usize = 8_000;
 /// updates to standbys and owners.
 const LACKING: usize = 100_000;
 
-/// An AoR whose latest state another node lacks. The node is one that its phones registered through, or `None` for the
-/// shard's other holder (standby or owner).
+/// An AoR whose latest state must still be sent to another node: one that its phones registered through, or `None` for
+/// the shard's standby or owner.
 pub(super) type Lack = (Option<NodeId>, Box<str>);
 
-/// The rows of this node.
+/// This node's registration bindings.
 #[derive(Clone)]
 pub struct Contacts {
     /// One store per cluster shard, so that taking over or dropping a shard touches no other.
@@ -133,8 +133,8 @@ impl Contacts {
         })
     }
 
-    /// The bindings of phones behind NAT, in part `round` of `rounds` of the given share of the shards, limited to
-    /// those for which `acts` is true.
+    /// The bindings of phones behind NAT that are due for a keepalive in `round` of `rounds`. Covers the given share of
+    /// the shards, limited to those for which `acts` is true.
     pub(super) fn behind_nat(
         &self,
         (share, of): (usize, usize),
@@ -467,9 +467,9 @@ fn hop(binding: &Binding) -> Option<Hop> {
     })
 }
 
-/// Where a new connection goes once that of the REGISTER is gone: to the port of the next hop, which is the first Path
-/// entry or else the Contact (RFC 3261 §18.1.1). Only on the host that registered: any other address is behind NAT, or
-/// is not its own.
+/// The address for a new connection once the REGISTER's is gone. It uses the port of the next hop, which is the first
+/// Path entry or else the Contact (RFC 3261 §18.1.1). The host is always the one that registered, because any other
+/// address is behind NAT or belongs to someone else.
 fn listens_at(binding: &Binding) -> Option<SocketAddr> {
     let Flow { transport, remote, .. } = binding.flow;
     if !matches!(transport, Transport::Tcp | Transport::Tls) {

@@ -63,7 +63,7 @@ struct Kept {
     written: Wall,
     /// This node's ID at that time; that process's connections are gone.
     edge: NodeId,
-    /// Contains only this AoR.
+    /// The AoR's bindings, in the inter-node format.
     copies: Copies,
 }
 

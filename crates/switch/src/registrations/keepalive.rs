@@ -33,7 +33,7 @@ pub(super) fn is_behind_nat(binding: &Binding) -> bool {
 /// Sends this round's keepalives for one of this node's [`SHARDS`].
 pub(super) fn send(registrar: &Registrar, share: usize, round: usize) {
     let now = supervise::now();
-    // An isolated node acts for no shard, but is the only node that its phones have.
+    // An isolated node serves no shard, but is the only node that its phones can reach.
     let acts = |shard| registrar.cluster.whose(shard, now.mono) == Whose::Ours;
     for phone in registrar.contacts.behind_nat((share, SHARDS), (round % ROUNDS, ROUNDS), now, acts) {
         let Some(local) = registrar.outlet.locals.at(Transport::Udp, phone.flow.local) else { continue };

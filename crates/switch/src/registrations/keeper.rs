@@ -32,7 +32,7 @@ pub(super) struct Keeper {
     telling: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The missed updates of each reachable node, with their counters from [`super::Contacts`].
+/// The pending updates for each reachable node, with their change counters from [`super::Contacts`].
 type Missed = BTreeMap<NodeId, Vec<(Lack, u64)>>;
 
 impl Keeper {

@@ -140,7 +140,7 @@ pub(super) fn turn(cluster: &Cluster, aor: &str) -> Turn {
 /// but is counted as unreplicated. The keeper updates the standby once it is reachable.
 pub(super) async fn protect(registrar: &Registrar, aor: &str) {
     if !registrar.cluster.acts_for(shard_of(aor), supervise::now().mono) {
-        // This node is isolated and another may act for the AoR, so update that node after reconnecting.
+        // This node is isolated and another may serve the AoR, so update that node after reconnecting.
         registrar.contacts.lacks_copy(aor);
     }
     let Some(backup) = backup_of(&registrar.cluster, aor) else { return };

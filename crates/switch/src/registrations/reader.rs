@@ -12,7 +12,7 @@ use sip::{Flow, Message, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// The AOR that To names; `None` if it names no user. An unknown user's AOR is one that nobody can register.
+/// The AoR in To; `None` if it has no user. An unknown user gets an AoR that can never be registered.
 pub(super) fn aor(registrar: &Registrar, request: &Message) -> Option<Arc<str>> {
     let name = name_in_to(request)?;
     let view = registrar.contexts.tables.view();

@@ -14,22 +14,23 @@ use std::time::Duration;
 /// wait for.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
-/// After this wait an older registration is tried too: a connection may have broken long before the call needed it.
+/// After this wait an older registration is tried too, because a connection may have broken long before the call needed
+/// it.
 const RECENT: Duration = Duration::from_secs(10);
-/// How old a registration may be and still count as a return. Phones leave a node that has lost its uplink about 10 s
-/// before its calls do.
+/// How old a registration may be and still count as the party reconnecting. Phones leave a node that has lost its
+/// uplink about 10 s before its calls do.
 const LOOK_BACK: Duration = Duration::from_secs(20);
 
-/// A flow to the party that was not tried yet; `None` if none appears in time.
+/// Waits for a flow to the party that was not tried yet; `None` if none appears in time.
 pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &Absent) -> Option<Flow> {
     let aor = match &absent.party {
         Target::User(user) => user_aor(user),
         Target::Registered(trunk) | Target::Trunk(trunk) => trunk_aor(trunk),
     };
-    // In a call a PBX may name the caller in its Contact.
+    // In a call, a PBX may put the caller's number in its Contact.
     let is_line = matches!(absent.party, Target::User(_));
     let (me, now) = (registrar.cluster.me(), supervise::now().mono);
-    // A leg may name this node as its edge; the flows of bindings never do.
+    // A leg may give this node's ID as its edge node, whereas the flows of bindings never do.
     let own = |flow: &Flow| Flow { edge: if flow.edge == me { 0 } else { flow.edge }, ..*flow };
     let tried: Vec<Flow> = absent.tried.iter().map(own).collect();
     let mut search =
@@ -52,7 +53,7 @@ pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &Absent) -> Opt
 /// Determines which of a SIP user's phones is the one in the call.
 struct Search<'a> {
     contact: &'a str,
-    /// Starting with the flow of the leg.
+    /// The flows already tried, starting with that of the leg.
     tried: &'a [Flow],
     is_line: bool,
     /// When the search began.
@@ -64,7 +65,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Its best flow among these that was not tried yet.
+    /// The phone's best untried flow among these bindings.
     fn way(&mut self, bindings: &[(Binding, Option<Flow>)]) -> Option<Flow> {
         let lost = *self.tried.first()?;
         let own = bindings.iter().find(|(binding, _)| same_uri(&binding.contact, self.contact));
@@ -79,8 +80,9 @@ impl Search<'_> {
         if let Some(way) = certain.iter().find_map(|(_, way)| new(way)) {
             return Some(way);
         }
-        // A guess may hit another phone of the line, whose 481 would end the call. Over UDP a binding stays usable
-        // while its node is up, so the party is merely slow; a connection may be gone without the binding showing it.
+        // A wrong guess would reach another phone of the SIP user, whose 481 would end the call. Over UDP a binding
+        // stays usable while its node is up, so the party is merely slow. A connection, however, may be gone without
+        // the binding showing it.
         if !lost.transport.is_reliable() && certain.iter().any(|(_, way)| way.is_some()) {
             return None;
         }
@@ -97,7 +99,7 @@ impl Search<'_> {
         !self.tried.contains(way)
     }
 
-    /// Whether a binding is the party's, if that is certain.
+    /// Whether a binding belongs to the party; `None` if that is uncertain.
     fn is_its(&self, binding: &Binding, lost: &Flow) -> Option<bool> {
         if let (Some(one), Some(other)) = (&binding.instance, &self.instance) {
             return Some(one == other);
@@ -113,7 +115,7 @@ impl Search<'_> {
         if !self.is_late && self.began.since(binding.refreshed_at) > LOOK_BACK {
             return false;
         }
-        // Over UDP a phone may call without registering, beside another phone of its line that does.
+        // Over UDP a phone may call without registering, while another phone of the same SIP user is registered.
         if is_only && (lost.transport.is_reliable() || binding.flow.remote.ip() == lost.remote.ip()) {
             return true;
         }
@@ -130,10 +132,10 @@ mod tests {
     use sip::Transport;
     use std::net::SocketAddr;
 
-    /// What a phone registers: its Contact, its instance, and the port of its connection, 0 where its node is gone.
+    /// A test registration: its Contact, its instance, and the port of its connection (0 if its node is gone).
     type Registered<'a> = (&'a str, Option<&'a str>, u16);
 
-    /// The Contact of the phone in the call, whose connection had its port.
+    /// The Contact of the phone in the call, which contains its connection's port.
     const OWN: &str = "sip:alice@10.0.0.5:40000;transport=tls";
 
     fn at(port: u16) -> SocketAddr {
@@ -142,7 +144,7 @@ mod tests {
 
     /// When the search begins.
     const BEGAN: Instant = Instant::from_micros(100_000_000);
-    /// Who has this port or a later one registered half a minute before.
+    /// Phones with this port or a higher one registered half a minute before the search.
     const NEVER_AWAY: u16 = 42_000;
 
     fn flow(transport: Transport, port: u16) -> Flow {
@@ -178,7 +180,7 @@ mod tests {
         aor.contacts(BEGAN).into_iter().map(|binding| (binding.clone(), way(binding))).collect()
     }
 
-    /// By which port the phone is reached after each look at what is registered.
+    /// The port at which the phone is found after each poll of the registrations.
     fn found(is_line: bool, looks: &[&[Registered<'_>]]) -> Vec<Option<u16>> {
         let tried = &[flow(Transport::Tls, 40_000)];
         let mut search = Search { contact: OWN, tried, is_line, began: BEGAN, is_late: false, instance: None };
@@ -188,11 +190,11 @@ mod tests {
     #[test]
     fn a_phone_is_known_again_by_its_contact_without_the_port_or_by_its_instance() {
         let (new, desk) = ("sip:alice@10.0.0.5:40001;transport=tls", "sip:alice@10.0.0.9:5061;transport=tls");
-        // Its former connection, its dead node, and what it does then.
+        // The phone's old connection, then its failed node, then its new registration.
         let looks: [&[Registered<'_>]; 4] =
             [&[(OWN, None, 40_000)], &[(OWN, None, 0)], &[(OWN, None, 41_000)], &[(new, None, 41_001)]];
         assert_eq!(found(true, &looks), [None, None, Some(41_000), Some(41_001)]);
-        // Another phone of the line was never away.
+        // Another phone of the SIP user stayed registered throughout.
         let (gone, beside) = ((OWN, None, 0), (desk, None, 42_000));
         assert_eq!(found(true, &[&[gone, beside], &[gone, beside, (new, None, 41_000)]]), [None, Some(41_000)]);
         assert_eq!(found(true, &[&[(desk, None, 41_000)]]), [Some(41_000)], "it has moved, and nobody else is there");
@@ -205,7 +207,7 @@ mod tests {
             Some(NEVER_AWAY),
             "nobody else has come"
         );
-        // It has come back in another network, beside one that looks like it.
+        // The phone returns on another network, while a similar phone is registered too.
         let (moved, like) = ("sip:alice@172.16.0.5:40002;transport=tls", (new, Some("<two>"), 42_000));
         let looks: [&[Registered<'_>]; 2] = [&[(OWN, Some("<one>"), 0), like], &[(moved, Some("<one>"), 41_000), like]];
         assert_eq!(found(true, &looks), [None, Some(41_000)]);

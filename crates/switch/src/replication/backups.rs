@@ -10,10 +10,11 @@ use std::time::Duration;
 const MARGIN: Duration = Duration::from_millis(10);
 /// The minimum time allowed, before the message that waits for the checkpoint is sent without confirmation.
 const LEAST: Duration = Duration::from_millis(20);
-/// The number of other nodes in a site that justifies a second replica: the site can then lose one and keep operating.
+/// The number of other nodes that a site needs before calls get a second replica there. The site can then lose one node
+/// and keep operating.
 const MATES: usize = 2;
 
-/// Indexed by shard.
+/// The standby nodes of each shard.
 pub(super) type Backups = Vec<Option<Backup>>;
 
 /// The nodes that hold a call's checkpoint.

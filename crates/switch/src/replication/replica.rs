@@ -22,14 +22,14 @@ pub(crate) struct Replica {
     /// The node that holds the secondary replica, and the checkpoint number it has acknowledged.
     second: Option<(NodeId, u32)>,
     /// The incarnation of this node that sent the checkpoint; once it ends, another node may own the call. Only
-    /// [`Self::resume`] changes it. It is kept after the call ends, because a backup that misses the end notification
+    /// [`Self::resume`] changes it. It is kept after the call ends, because a standby that misses the end notification
     /// may still take the call over.
     life: Option<u64>,
     /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
     hold: Option<(u32, Instant)>,
     /// Set after a takeover: when the previous node last served the call, and how many legs have moved since.
     taken: Option<(Instant, u8)>,
-    /// The same time, and the number of sides from which media has arrived since.
+    /// The same time as in `taken`, and the number of sides from which media has arrived since.
     silent: Option<(Instant, u8)>,
 }
 
@@ -177,7 +177,8 @@ impl Replica {
         self.life
     }
 
-    /// No other node has taken the call, and none keeps a state of it: it belongs to this life of the node.
+    /// Assigns the call to this node's current incarnation, once it is known that no other node has taken it over or
+    /// holds its checkpoint.
     pub(crate) fn resume(&mut self, life: u64) {
         (self.life, self.kept) = (Some(life), 0);
         self.second = self.second.map(|(node, _)| (node, 0));
@@ -244,7 +245,7 @@ mod tests {
         Instant::from_micros(1_000_000 + ms * 1_000)
     }
 
-    /// Writes a state; what is said of it.
+    /// Writes a checkpoint and returns the result.
     fn written(
         replica: &mut Replica,
         now: Instant,

@@ -32,7 +32,7 @@ pub(crate) struct Entry {
     pub(crate) first: Option<NodeId>,
 }
 
-/// How long a limit waits at most for the calls of failed nodes to be redistributed.
+/// The longest that a trunk limit waits for the calls of failed nodes to be redistributed.
 const SHARING: Duration = Duration::from_secs(3);
 
 /// All replicas, grouped by the node incarnation that owns the calls.

@@ -317,8 +317,8 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
     }
 }
 
-/// Resumes a call. The first few run inline, because waking an actor costs more than the turn itself. The rest go to
-/// their actors to spread the work.
+/// Resumes a call. The first few run inline, because waking an actor costs more than processing the input. The rest go
+/// to their actors to spread the work.
 fn go_on(here: &Arc<Calls>, call: CallId, whose: &CallRef, driven: &mut usize) {
     *driven += 1;
     match here.directory.find(call) {

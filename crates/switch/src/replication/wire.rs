@@ -68,45 +68,45 @@ pub(crate) enum Message {
         /// The calls.
         calls: Vec<CallId>,
     },
-    /// Like [`Message::Inherit`] or [`Message::Hand`], but to a node that reaches the calls' trunks better than the
-    /// owner of their shards. Since protocol 8.
+    /// Like [`Message::Inherit`] or [`Message::Hand`], but sent to a node that can reach more of the calls' trunks than
+    /// their shards' owner. Since protocol 8.
     Substitute {
-        /// Whose calls they are or were.
+        /// The incarnation that owns or owned the calls.
         life: Life,
         /// Their checkpoints.
         pieces: Vec<Piece>,
     },
-    /// From a node that was fenced and still has calls: what has the receiver of each? Answered by [`Located`]. Only to
-    /// nodes that speak [`LOCATES`].
+    /// From a fenced node that still has calls: asks for the receiver's state of each. The reply is [`Located`]. Sent
+    /// only to nodes that support protocol [`LOCATES`].
     Locate {
-        /// As of [`Message::Ask`].
+        /// See [`Message::Ask`].
         life: Life,
-        /// The calls, each with how often it had been taken over when the sender had it.
+        /// The calls, each with its takeover count when the sender had it.
         calls: Vec<(CallId, u32)>,
     },
 }
 
-/// The first protocol between nodes that has [`Message::Locate`].
+/// The first inter-node protocol version with [`Message::Locate`].
 pub(crate) const LOCATES: u32 = 8;
 
 /// One entry for each call of a [`Message::Locate`], in their order.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Located(pub(crate) Vec<Holding>);
 
-/// What a node has of a call that another one asks about.
+/// A node's state of a call that another node is asking about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Holding {
-    /// Nothing, or only what it had before the asking node took the call.
+    /// The node has nothing, or only state from before the asking node took the call over.
     Nothing,
-    /// A checkpoint, from which the call may yet be taken over.
+    /// The node holds a checkpoint, from which the call may yet be taken over.
     Checkpoint,
-    /// It has taken the call over; a party still rings or has not followed.
+    /// The node has taken the call over, but a party is still ringing or has not moved yet.
     Unsettled,
-    /// It connects the legs with these hashes of their Call-IDs.
+    /// The node connects the legs whose Call-IDs have these hashes.
     Connected([u64; 2]),
-    /// It has taken the call over and does not have it any more.
+    /// The node took the call over and no longer has it.
     Ended,
-    /// It has taken the call over. Stands for [`Known::taken`] of an older release.
+    /// The node has taken the call over. Represents [`Known::taken`] from an older release.
     Taken,
 }
 
@@ -133,7 +133,7 @@ pub(crate) enum What {
         /// The output of [`::call::Call::checkpoint`].
         bytes: Bytes,
     },
-    /// Keepalive: the call is unchanged (C5).
+    /// Keepalive: the call is unchanged.
     Alive,
     /// The call has ended or is replicated elsewhere.
     Forget,
@@ -148,8 +148,8 @@ pub(crate) enum What {
         /// See [`What::State`].
         bytes: Bytes,
     },
-    /// The caller's ACK has arrived (C3). The only change from checkpoint `number - 1` is that the 2xx is no longer
-    /// pending. Sent only to nodes that support protocol [`ACKNOWLEDGED`].
+    /// The caller's ACK has arrived. The only change from checkpoint `number - 1` is that the 2xx is no longer pending.
+    /// Sent only to nodes that support protocol [`ACKNOWLEDGED`].
     Acknowledged {
         /// See [`What::State`].
         number: u32,

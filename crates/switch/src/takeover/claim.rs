@@ -39,8 +39,8 @@ const JITTER_MS: u64 = 40;
 /// Polling interval of the pacer.
 const PACE: Duration = Duration::from_millis(10);
 
-/// A call without updates for this long, while its node was reachable, is assumed to have ended, with the release lost
-/// on the way to the standby. If in doubt, its parties settle it.
+/// The age after which a checkpoint without keepalives is not taken over. If its node was reachable meanwhile, the call
+/// has presumably ended and the release was lost. In doubtful cases the parties' responses decide.
 const STALE: Duration = Duration::from_secs(15);
 /// An unanswered call without updates for this long is not taken over. If it has continued elsewhere or ended
 /// meanwhile, the callee would ring again.
@@ -207,7 +207,7 @@ impl Claims {
         not
     }
 
-    /// Takes a call if this node may: as the owner of its shard, or as that owner's substitute.
+    /// Takes a call over if this node is the owner of its shard or that owner's substitute.
     fn accept(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry, is_substitute: bool) -> Took {
         let now = supervise::now().mono;
         let may = if is_substitute { here.cluster.holds_lease(now) } else { here.cluster.acts_for(id.shard, now) };
@@ -223,8 +223,8 @@ impl Claims {
     fn take(&self, here: &Arc<Calls>, life: Life, id: CallId, entry: &Entry) -> Took {
         let now = supervise::now();
         if let Some(place) = here.directory.find(id) {
-            // Its own checkpoint comes back to it: the call that is still here is newer, and resumes once no copy is
-            // left.
+            // This node's own checkpoint has come back. The call that is still here is newer, and resumes once no
+            // replica remains.
             if life.node == here.cluster.me() && place.slot().is_in_doubt(here.cluster.incarnation()) {
                 return Took::Before;
             }
@@ -269,7 +269,7 @@ impl Claims {
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
         here.replication.renew(here, id, &slot, entry);
         let alive = entry.alive.max(here.takeover.last_heard(life.node)).min(now.mono);
-        // A node without an uplink is still heard by the cluster, but has carried no audio since it lost it.
+        // A node without an uplink is still reachable within the cluster, but has carried no audio since losing it.
         let alive = here.cluster.reach.deaf_since(life.node).map_or(alive, |since| since.min(alive));
         slot.replica(|replica| replica.came(alive));
         let not_before = now.mono + Duration::from_millis(id.call % JITTER_MS);
@@ -318,7 +318,7 @@ impl Claims {
                             here.forget(id, &slot);
                         }
                     } else if is_ringing {
-                        // No re-INVITE reveals the outcome; the CDR does.
+                        // No re-INVITE is sent, so the outcome is taken from the CDR.
                         metrics::counter!("tandem_takeover_calls_total", "result" => "ringing").increment(1);
                     }
                     claims.names.lock().remove(&id);
@@ -385,7 +385,7 @@ async fn last_copies(here: &Arc<Calls>, life: Life, doubtful: Vec<Doubtful>) -> 
     doubtful.into_iter().filter(is_last).map(|doubtful| doubtful.call).collect()
 }
 
-/// Gives calls to their heir. What it does not take stays, and is looked at again.
+/// Hands calls to the node that takes them over. Calls that it does not accept stay here and are retried.
 async fn hand_on(here: &Arc<Calls>, life: Life, heir: Heir, calls: Vec<CallId>) {
     let mut rest = &calls[..];
     while !rest.is_empty() {

@@ -112,7 +112,7 @@ async fn hand(here: &Arc<Calls>, heir: Heir, calls: Vec<(CallId, CallRef, Bytes)
 }
 
 /// Queries all nodes until it is certain whether the call was taken over. The call stays suspended meanwhile, so two
-/// nodes never act for it.
+/// nodes never serve it.
 async fn has_left(here: &Arc<Calls>, id: CallId) -> bool {
     loop {
         if let Some((taken, undecided)) = records::ask_all(here, &[id]).await

@@ -1,7 +1,7 @@
-//! Chooses another node than the shard's owner for a call whose trunks the owner cannot reach.
+//! Chooses a substitute for the shard's owner when that owner cannot reach a call's trunks.
 //!
-//! Normally the shard's epoch ensures that a call has one heir. Here the node that holds the call's state ensures it:
-//! it chooses once, and keeps to its choice until the chosen node has the call or is fenced.
+//! Normally the shard's epoch ensures that only one node takes a call over. Here the node that holds the checkpoint
+//! ensures it: it chooses once, and keeps that choice until the chosen node has the call or is fenced.
 
 use crate::calls::Calls;
 use crate::replication::wire::Life;
@@ -16,14 +16,14 @@ use std::time::Duration;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct Heir {
     pub(super) node: NodeId,
-    /// It was chosen in place of the shard's owner.
+    /// The node was chosen in place of the shard's owner.
     pub(super) is_substitute: bool,
 }
 
-/// Chooses heirs by the reports of one moment.
+/// Chooses takeover nodes from a snapshot of the reachability reports.
 pub(super) struct Chooser<'a> {
     here: &'a Calls,
-    /// Empty if they all reach the same trunks, which saves decoding the calls.
+    /// The possible nodes. Empty if they all reach the same trunks, which saves decoding the calls.
     candidates: Vec<NodeId>,
 }
 
@@ -33,7 +33,7 @@ impl<'a> Chooser<'a> {
         Self { here, candidates: if here.cluster.reach.reports().differ(&nodes) { nodes } else { Vec::new() } }
     }
 
-    /// The heir of a call with this checkpoint, whose shard belongs to `owner`.
+    /// The node that should take over a call with this checkpoint, whose shard belongs to `owner`.
     pub(super) fn heir(&self, owner: NodeId, id: CallId, state: &[u8]) -> Heir {
         let substitute = self.substitute(owner, id, state);
         Heir { node: substitute.unwrap_or(owner), is_substitute: substitute.is_some() }
@@ -47,17 +47,17 @@ impl<'a> Chooser<'a> {
     }
 }
 
-/// The choices made for the calls of dead nodes that are kept here: a substitute, or `None` for the shard's owner.
+/// The takeover node chosen for each stored call of a failed node: a substitute, or `None` for the shard's owner.
 #[derive(Default)]
 pub(super) struct Choices(Mutex<BTreeMap<Life, FxHashMap<CallId, Option<Life>>>>);
 
 impl Choices {
-    /// Forgets the dead nodes of which no call is kept any more.
+    /// Drops the failed nodes that no longer have calls stored here.
     pub(super) fn retain(&self, lives: &[Life]) {
         self.0.lock().retain(|life, _| lives.contains(life));
     }
 
-    /// The heir of a call of `life`; `None` until its shard has an owner that is up.
+    /// The node that takes over a call of incarnation `life`; `None` until its shard has an owner that is up.
     pub(super) fn heir(&self, chooser: &Chooser<'_>, life: Life, id: CallId) -> Option<Heir> {
         let (cluster, replicated) = (&chooser.here.cluster, chooser.here.cluster.replicated());
         let is_live =

@@ -1,9 +1,9 @@
 //! Decides what becomes of the calls that this node still has after it was fenced.
 //!
-//! Another node may have taken such a call over, or none has: its checkpoint never arrived, or was too old. So once
-//! this node has a lease again it asks all members. A call that nobody has resumes here. Any other is given up, and
-//! only the BYEs that would end it are kept: they go to each party that the new owner does not connect. Until it is
-//! decided, a call goes on as it does without a lease.
+//! Another node may have taken such a call over, unless its checkpoint never arrived or was too old. So once this node
+//! has a lease again, it queries all members. A call that no other node has resumes here. Any other is dropped, and
+//! only the BYEs that would end it are kept, to be sent to each party that the new owner does not connect. Until then,
+//! a call is restricted as it is without a lease.
 
 use super::PATIENCE;
 use crate::calls::Calls;
@@ -23,16 +23,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Calls in one question.
+/// The most calls per query.
 const PAGE: usize = 1_024;
-/// The pause between two rounds of questions doubles from the first to the last.
+/// The initial pause between query rounds. It doubles up to a maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LAST_PAUSE: Duration = Duration::from_secs(1);
-/// For how many calls BYEs are kept: as many as a node carries.
+/// The most calls for which BYEs are kept: as many as a node carries.
 const MAX_FAREWELLS: usize = 200_000;
-/// For how long: no call rings for longer.
+/// How long BYEs are kept. No call rings for longer.
 const KEPT: Duration = Duration::from_secs(300);
-/// The pauses before a BYE is repeated over UDP. Its response goes to the call's new owner, so none is waited for.
+/// The intervals for retransmitting a BYE over UDP. Its response goes to the call's new owner, so none is awaited.
 const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
 
 /// A BYE, CANCEL or failure response that ends one leg of a call that was given up.
@@ -41,7 +41,7 @@ pub(crate) struct Farewell {
     pub(crate) to: Flow,
 }
 
-/// Says which members need not be waited for if they do not answer.
+/// A predicate for the members whose response is not required.
 type Excuse<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
 
 struct GivenUp {
@@ -50,25 +50,25 @@ struct GivenUp {
     since: Instant,
 }
 
-/// What the answers of all members say of a call.
+/// A call's status according to the responses of all members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Fate {
     /// A node connects these legs, or did until the call ended there.
     Connected([u64; 2]),
-    /// A node has it, and has not connected both parties yet.
+    /// A node has the call, and has not connected both parties yet.
     Unsettled,
-    /// A node of an older release has taken it, and says no more.
+    /// A node on an older release has taken the call over and reports no details.
     Taken,
-    /// A node has taken it, and it has ended there, possibly without reaching both parties.
+    /// A node took the call over, and it has ended there, possibly without reaching both parties.
     Over,
-    /// Nobody has taken it, and nobody can any more.
+    /// No node has taken the call over, and none can any more.
     Unclaimed,
-    /// A node keeps a checkpoint of it, or has not answered.
+    /// A node holds the call's checkpoint, or has not responded.
     Undecided,
 }
 
 impl Fate {
-    /// `answers` has `None` for a member that may have the call and has not answered.
+    /// Combines the members' responses. `answers` has `None` for a member that may have the call and has not responded.
     fn of(answers: &[Option<Holding>]) -> Self {
         let any = |holding| answers.contains(&Some(holding));
         let connected =
@@ -83,15 +83,15 @@ impl Fate {
         }
     }
 
-    /// Whether it rests on the call being nowhere. Members are asked in turn, and a call may move from one that is
-    /// asked later to one that was asked before; so this counts only if a second round says the same.
+    /// Whether the status relies on no node having the call. Members are queried in turn, and a call may move from an
+    /// unqueried node to a queried one, so a second round must confirm it.
     const fn needs_second_round(self) -> bool {
         matches!(self, Self::Over | Self::Unclaimed)
     }
 }
 
 /// The legs of the calls that this node took over and connected. An entry lasts between [`KEPT`] and twice that after
-/// the call's last turn.
+/// the call's last input.
 #[derive(Default)]
 struct ConnectedLegs {
     recent: BTreeMap<CallId, [u64; 2]>,
@@ -112,26 +112,26 @@ impl ConnectedLegs {
     }
 }
 
-/// See the module.
+/// The state for resolving calls that this node still has after being fenced.
 #[derive(Default)]
 pub(crate) struct Reclaim {
-    /// The life of this node at the last look.
+    /// This node's incarnation at the last check.
     life: AtomicU64,
     is_due: AtomicBool,
     is_running: AtomicBool,
-    /// The members that were fenced when this node last had a lease and no call in doubt.
+    /// The members that were fenced when this node last had a lease and no undecided calls.
     down: Mutex<Vec<Life>>,
     given_up: Mutex<BTreeMap<CallId, GivenUp>>,
     connected: Mutex<ConnectedLegs>,
 }
 
 impl Reclaim {
-    /// A call of a former life was found.
+    /// Signals that a call from an earlier incarnation was found.
     pub(crate) fn wake(&self) {
         self.is_due.store(true, Ordering::Release);
     }
 
-    /// Keeps the messages that end a call which this node gives up.
+    /// Stores the messages that would end a call that this node drops.
     pub(crate) fn keep(&self, call: CallId, takeovers: u32, farewells: Vec<Farewell>) {
         let mut given_up = self.given_up.lock();
         if given_up.len() >= MAX_FAREWELLS {
@@ -142,13 +142,13 @@ impl Reclaim {
         }
     }
 
-    /// Records that both parties of a call that was taken over have followed it here, so that its former owner sends
-    /// them no BYE.
+    /// Records that both parties of a taken-over call have moved to this node, so that its former owner sends them no
+    /// BYE.
     pub(crate) fn note_connected(&self, call: CallId, call_ids: [&str; 2]) {
         self.connected.lock().recent.insert(call, call_ids.map(leg));
     }
 
-    /// Begins to ask, if there is a reason and a lease.
+    /// Starts querying the members, if any call is undecided and this node has a lease.
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
         let (replicated, is_leased) = (here.cluster.replicated(), here.cluster.holds_lease(now));
         self.connected.lock().expire(now);
@@ -182,7 +182,7 @@ impl Reclaim {
         fenced_life(member).is_some_and(|life| self.down.lock().contains(&life))
     }
 
-    /// Asks once about everything that waits; returns whether to do so again.
+    /// Runs one query round for all undecided calls, and returns whether another is needed.
     async fn round(&self, here: &Arc<Calls>) -> bool {
         let (life, now) = (Life::of(&here.cluster), supervise::now().mono);
         if !here.cluster.holds_lease(now) {
@@ -210,7 +210,8 @@ impl Reclaim {
             given_up.iter().map(|(id, call)| (*id, call.takeovers)).collect()
         };
         for page in given_up.chunks(PAGE) {
-            // If a fenced member had the call, its checkpoint is elsewhere; parties must not wait for its return.
+            // If a fenced member had the call, its checkpoint is on another node, so do not make the parties wait for
+            // that member.
             let fates = fates(here, life, page, &|member| fenced_life(member).is_some()).await;
             let due = page.iter().zip(fates).flat_map(|((id, _), fate)| self.take_due(*id, fate));
             send(here, due.collect());
@@ -218,7 +219,7 @@ impl Reclaim {
         !in_doubt.is_empty() || !given_up.is_empty()
     }
 
-    /// The messages for those parties of a call that no other node takes care of, once that is known.
+    /// Takes the messages for those parties of a call that no other node connects, once that is known.
     fn take_due(&self, call: CallId, fate: Fate) -> Vec<Farewell> {
         if matches!(fate, Fate::Unsettled | Fate::Undecided) {
             return Vec::new();
@@ -233,7 +234,7 @@ fn fenced_life(member: &Member) -> Option<Life> {
     (member.liveness == Liveness::Fenced).then_some(Life { node: member.id, incarnation: member.incarnation })
 }
 
-/// Whether a message that ends a leg is to be sent.
+/// Whether a message that ends a leg should be sent.
 fn is_due(message: &Bytes, fate: Fate) -> bool {
     match fate {
         Fate::Over | Fate::Unclaimed => true,
@@ -244,7 +245,7 @@ fn is_due(message: &Bytes, fate: Fate) -> bool {
     }
 }
 
-/// How nodes name a leg to each other: its Call-ID may be of any length.
+/// The hash that identifies a leg between nodes, because a Call-ID may be of any length.
 fn leg(call_id: &str) -> u64 {
     SipHasher13::new().hash(call_id.as_bytes())
 }
@@ -265,15 +266,15 @@ fn send(here: &Arc<Calls>, mut farewells: Vec<Farewell>) {
     });
 }
 
-/// How often a call here was taken over, and its legs if both parties are connected here.
+/// A local call's takeover count, and its legs if both parties are connected here.
 fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
     let turn = slot.turn();
     turn.call().map_or((0, None), |call| (call.takeovers(), call.call_ids().map(|ids| ids.map(leg))))
 }
 
-/// What this node has of a call that the node `asker` had after so many takeovers.
+/// This node's state of a call that the node `asker` had at the given takeover count.
 pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32)) -> Holding {
-    // Two nodes that both were fenced, or have restarted, each may have had the call: the later one has it.
+    // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
     let records = &here.effects.records;
     let has_had = match here.directory.find(call).filter(|place| !place.slot().has_left()) {
@@ -299,7 +300,7 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
     }
 }
 
-/// What became of these calls, each given with how often it had been taken over when this node had it.
+/// The status of these calls, each given with its takeover count when this node had it.
 async fn fates(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excused: Excuse<'_>) -> Vec<Fate> {
     let first = ask_all(here, life, calls, is_excused).await;
     if !first.iter().any(|fate| fate.needs_second_round()) {
@@ -323,7 +324,7 @@ async fn ask_all(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excu
     answers.iter().map(|answers| Fate::of(answers)).collect()
 }
 
-/// One answer for each call, in their order.
+/// Queries one node. Returns one response per call, in order.
 async fn ask(here: &Calls, node: NodeId, life: Life, calls: &[(CallId, u32)]) -> Option<Vec<Holding>> {
     let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
     if peer.protocol >= LOCATES {

@@ -91,7 +91,8 @@ impl Records {
         let next_row = here.effects.records.next_row();
         let first = self.moments.lock().look(now, Sight { life, leased, is_alone }, next_row);
         let Some(first) = first.filter(|first| *first < next_row) else {
-            // In a one-way partition this node still hears its peers, so nothing else delays the files until it knows.
+            // In a one-way partition this node still receives from its peers, so nothing else would delay the CSV
+            // export until the outcome is known.
             if !self.is_reopening.load(Ordering::Acquire) {
                 let at_risk = self.moments.lock().leased.front().map(|(_, row)| *row);
                 here.effects.records.withhold(at_risk.filter(|_| !leased));

@@ -90,7 +90,7 @@ impl SecondCopies {
 mod tests {
     use super::*;
     const LIFE: Life = Life { node: 1, incarnation: 1 };
-    /// Who has the first copy.
+    /// The node with the primary replica.
     const FIRST_AT: NodeId = 9;
 
     fn at(ms: u64) -> Instant {

@@ -13,9 +13,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The first inter-node protocol version with [`Message::Quality`].
 const SPOKEN: u32 = 5;
-/// Milliseconds between two messages.
+/// The interval for sending statistics to other nodes, in milliseconds.
 const EVERY_MS: u64 = 10_000;
-/// Counts in one message.
+/// The most counts per message.
 const PAGE: usize = 1_000;
 
 /// When statistics were last sent to the other nodes.

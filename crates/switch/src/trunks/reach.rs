@@ -1,4 +1,4 @@
-//! Probes partners for the uplink check, and exchanges with other nodes what each of them reaches.
+//! Probes SIP peers for the uplink check, and exchanges reachability reports with the other nodes.
 
 use super::Trunks;
 use super::probe::Prober;
@@ -17,14 +17,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::task::JoinSet;
 
-/// The first protocol between nodes that has [`Kind::Reach`].
+/// The first inter-node protocol version with [`Kind::Reach`].
 const PROTOCOL: u32 = 8;
-/// Partners probed in one check.
+/// The most peers probed in one check.
 pub(crate) const MAX_TARGETS: usize = 24;
-/// Trunks in one report, which keeps it well below the size limit of a parcel.
+/// The most trunks in one report, which keeps it well below the size limit of an inter-node message.
 const MAX_UNREACHABLE: usize = 4096;
 
-/// A partner to send OPTIONS to.
+/// A SIP peer to send OPTIONS to.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Target {
     /// Host and optional port, as in a gateway.
@@ -32,18 +32,18 @@ pub(crate) struct Target {
     pub(crate) transport: Transport,
 }
 
-/// The body of a [`Kind::Reach`] parcel.
+/// The body of a [`Kind::Reach`] message.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 enum Message {
     Report(Report),
-    /// Asks the node to probe these partners. It answers if one of them does, and refuses otherwise.
+    /// Asks the node to probe these peers. It responds if any of them does, and rejects the request otherwise.
     Probe(Vec<Target>),
     /// An operator has drained the node.
     KeepDrained,
 }
 
 impl Trunks {
-    /// Handles a [`Kind::Reach`] parcel; `false` if it cannot be read.
+    /// Handles a [`Kind::Reach`] message; `false` if it cannot be decoded.
     pub(crate) fn receive_reach(&self, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
         match (body::decode(body), reply) {
             (Some(Message::Report(report)), _) => {
@@ -63,7 +63,7 @@ impl Trunks {
         true
     }
 
-    /// Tells a node that an operator has drained it: it then stays drained even if it had drained itself before.
+    /// Notifies a node that an operator has drained it, so that it stays drained even if it had drained itself before.
     pub fn keep_drained(&self, node: NodeId) {
         if self.speaks_reach(node) {
             self.cluster.tell(node, Kind::Reach, body::encode(&Message::KeepDrained));
@@ -83,19 +83,19 @@ impl Trunks {
         self.cluster.replicated().member(node).is_some_and(|member| !member.witness && member.protocol >= PROTOCOL)
     }
 
-    /// The trunks of which no gateway is usable from this node.
+    /// The trunks that have no gateway usable from this node.
     pub(crate) fn unreachable(&self, now: Instant) -> BTreeSet<Name> {
         let view = self.view();
         let down = view.trunks().filter(|trunk| self.is_down(trunk, now));
         down.map(|trunk| Arc::clone(&trunk.name)).take(MAX_UNREACHABLE).collect()
     }
 
-    /// Whether any of these partners answers this node within [`CHECK_TIMEOUT`].
+    /// Whether any of these peers responds to this node within [`CHECK_TIMEOUT`].
     pub(crate) async fn probe(&self, targets: Vec<Target>) -> bool {
         any_answers(&self.prober, targets).await
     }
 
-    /// Whether any of these partners answers any of these other nodes.
+    /// Whether any of these peers responds to any of these other nodes.
     pub(crate) async fn probe_from(&self, nodes: &[NodeId], targets: Vec<Target>) -> bool {
         let (body, mut asked) = (body::encode(&Message::Probe(targets)), JoinSet::new());
         for &node in nodes {
@@ -106,7 +106,7 @@ impl Trunks {
     }
 }
 
-/// Any response counts, also a 503: the question is whether packets pass, not whether the partner takes calls.
+/// Whether any peer responds. Even a 503 counts, because only connectivity matters here.
 async fn any_answers(prober: &Prober, targets: Vec<Target>) -> bool {
     let mut pings = JoinSet::new();
     for Target { address, transport } in targets.into_iter().take(MAX_TARGETS) {

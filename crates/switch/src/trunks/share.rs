@@ -50,7 +50,7 @@ pub(super) struct Share {
     lease: Lease,
     /// Number of nodes that share the limits.
     parts: u32,
-    /// Calls waiting for a lease, each with its deadline for getting a turn once the node is known to be isolated.
+    /// Calls waiting for a lease, each with its deadline for admission once the node is known to be isolated.
     parked: Vec<(Instant, Waiting)>,
     /// The next wake-up of the trunk's actor.
     armed: Option<Instant>,
@@ -124,7 +124,7 @@ impl Share {
         let shard = replicated.shard(shard_of(trunk));
         let Some(owner) = shard.owner.and_then(|owner| replicated.member(owner)) else { return };
         let term = Term { epoch: shard.epoch.into(), incarnation: owner.incarnation };
-        // The member detects an unresponsive leader itself.
+        // The quota state machine detects an unresponsive leader itself.
         self.member.handle_input(now, quota::member::Input::Leader { node: owner.id, term });
     }
 

@@ -29,7 +29,7 @@ struct State {
 /// Starts the supervisor of all trunks.
 ///
 /// # Errors
-/// [`Error::Spawn`].
+/// Returns [`Error::Spawn`] if the actor does not start.
 pub(crate) async fn spawn(trunks: Arc<Trunks>, supervisor: ActorCell) -> Result<ActorCell, Error> {
     let (actor, _) = Actor::spawn_linked(None, Supervisor, trunks, supervisor).await?;
     Ok(actor.get_cell())

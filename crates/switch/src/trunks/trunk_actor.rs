@@ -40,7 +40,7 @@ pub(super) struct State {
     trunks: Arc<Trunks>,
     trunk: Arc<Trunk>,
     gate: Arc<Gate>,
-    /// Whether this node acts for the trunk in the cluster.
+    /// Whether this node leads the trunk in the cluster.
     leads: bool,
     registration: Option<Registration>,
     credentials: Box<Credentials>,
@@ -226,7 +226,7 @@ impl State {
                     tokio::spawn(async move {
                         let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
                         if let registration::Answer::Accepted { .. } = answer {
-                            // Before notifying the actor, since the next call may already be arriving.
+                            // Do this before notifying the actor, since the next call may already be arriving.
                             gate.guided(&trunks.cluster, credentials.way.clone());
                         }
                         let _ = myself.cast(Ask::Registered(answer, trouble, credentials));

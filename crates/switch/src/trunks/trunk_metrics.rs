@@ -15,9 +15,9 @@ pub struct Traffic {
     pub active: i64,
     /// Calls or attempts.
     pub attempts: u64,
-    /// Those that were answered.
+    /// The number that were answered.
     pub answered: u64,
-    /// Those that rang.
+    /// The number that rang.
     pub rang: u64,
     /// Total post-dial delay.
     pub until_ring: Duration,
