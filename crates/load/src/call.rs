@@ -11,7 +11,7 @@ use crate::options::{Codec, Options, Scenario};
 use crate::tally::{End, Tally};
 use crate::{callee, caller, sdp};
 
-/// RFC 3261 §17.1.2.2, in units of T1.
+/// Timer T2 (RFC 3261 §17.1.2.2), in units of T1.
 pub(crate) const T2: u64 = 8;
 /// How long an ended call is kept to answer retransmissions (T4 of RFC 3261, table 4).
 const LINGER: u64 = 5_000_000;
@@ -84,7 +84,7 @@ pub(crate) struct Call {
     pub(crate) rang: bool,
     /// The branch prefix of the INVITE that rang.
     pub(crate) rang_at: Option<Box<str>>,
-    /// The tag of an additional answer that was dismissed.
+    /// The To tag of an additional 2xx that was ended with ACK and BYE.
     pub(crate) dismissed: Option<Box<str>>,
     pub(crate) retry: Option<Retry>,
     /// When the scenario takes its next step.
@@ -113,7 +113,7 @@ impl Call {
         retries.chain(self.due).min()
     }
 
-    /// Handles every timer that is due; `false` when the call can be forgotten.
+    /// Processes expired timers. Returns `false` once the call can be dropped.
     pub(crate) fn on_time(&mut self, cx: &mut Context<'_>) -> bool {
         if expired(&mut self.reinvite, cx).is_some_and(|over| !over) {
             self.answer_reinvite(cx);

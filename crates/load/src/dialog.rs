@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use crate::compose::Request;
 use crate::wire::{Message, entries, host, uri};
 
-/// A dialog, or the INVITE that will make one.
+/// A dialog, or the INVITE that will create one.
 pub(crate) struct Dialog {
     pub(crate) call_id: Box<str>,
     /// Our From, with its tag.

@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 use crate::Credentials;
 
-/// The value of an Authorization header that answers the first of `challenges` that we can answer.
+/// The Authorization header value for the first supported challenge in `challenges`.
 pub(crate) fn answer(challenges: &[&str], credentials: &Credentials, method: &str, uri: &str) -> Option<String> {
     challenges.iter().find_map(|challenge| answer_one(challenge, credentials, method, uri))
 }
@@ -45,7 +45,7 @@ fn answer_one(challenge: &str, credentials: &Credentials, method: &str, uri: &st
     Some(value)
 }
 
-/// The comma-separated parameters; a comma inside quotes separates nothing.
+/// Splits comma-separated parameters, ignoring commas inside quotes.
 fn split(parameters: &str) -> impl Iterator<Item = &str> {
     let mut quoted = false;
     parameters.split(move |c| {

@@ -24,9 +24,9 @@ pub struct Options {
     pub calls: Option<u64>,
     /// How long calls are started for.
     pub duration: Duration,
-    /// From answer to BYE.
+    /// The call duration, from answer to BYE.
     pub hold: Duration,
-    /// From INVITE to the callee's final answer.
+    /// The ringing time, from the INVITE to the callee's final response.
     pub ring: Duration,
     /// The limit on concurrent calls. Scheduled calls beyond it are not started and count as held back.
     pub max_in_flight: u64,
@@ -39,14 +39,14 @@ pub struct Options {
     pub codec: Codec,
     /// The callers' numbers, taken in turn.
     pub caller_numbers: NumberRange,
-    /// The numbers called, taken in turn. The position in this range tells the callee which tone and which scenario
-    /// belong to a call, so the last digits must reach it unchanged.
+    /// The called numbers, used in turn. The callee derives a call's tone and scenario from its position in this range,
+    /// so the last digits must reach it unchanged.
     pub called_numbers: NumberRange,
     /// Credentials for 401 and 407. Without them a challenge is a failure.
     pub credentials: Option<Credentials>,
     /// The shares of the scenarios.
     pub mix: Mix,
-    /// Who ends answered calls.
+    /// Which side ends answered calls.
     pub hangup: Hangup,
     /// The time without any response after which a call fails over to the next ingress node (RFC 3263 §4.3); `None`
     /// disables failover.
@@ -139,13 +139,13 @@ impl Codec {
 /// A user name and password for digest authentication.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Credentials {
-    /// As the switch knows it.
+    /// The digest user name.
     pub username: String,
-    /// In the clear: this is a test tool.
+    /// The password in plain text, which is acceptable for a test tool.
     pub password: String,
 }
 
-/// Who sends the BYE of an answered call.
+/// The side that sends the BYE of an answered call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Hangup {
     /// The side that called.
@@ -212,7 +212,7 @@ impl Mix {
 pub struct NumberRange {
     /// The first number, in any form that ends in digits.
     pub first: String,
-    /// How many there are; the next one after the last is the first again.
+    /// The size of the range. Numbers wrap around after the last.
     pub count: u64,
 }
 

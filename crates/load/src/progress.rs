@@ -56,7 +56,7 @@ pub struct Snapshot {
     /// Calls that the switch continued from another address.
     #[serde(default)]
     pub moved: u64,
-    /// Since the start of the run.
+    /// Milliseconds since the start of the run.
     pub elapsed_ms: u64,
 }
 

@@ -135,7 +135,7 @@ pub(crate) fn host(uri: &str) -> Option<SocketAddr> {
     host.parse().ok().or_else(|| Some(SocketAddr::new(host.trim_matches(['[', ']']).parse().ok()?, 5060)))
 }
 
-/// The entries of comma-joined `name-addr` headers, in order.
+/// Splits comma-separated `name-addr` headers, in order.
 pub(crate) fn entries<'a>(headers: &[&'a str]) -> Vec<&'a str> {
     let mut entries = Vec::new();
     for header in headers {

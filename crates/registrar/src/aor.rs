@@ -111,8 +111,8 @@ impl Aor {
         targets
     }
 
-    /// A connection of the node `edge` has closed. WebSocket bindings go with it, since nothing else can reach them
-    /// (RFC 5626 §7); TCP and TLS bindings stay for a new connection. Returns whether any binding used it.
+    /// Handles a closed connection on the node `edge`. Its WebSocket bindings are removed, since nothing else can reach
+    /// them (RFC 5626 §7); TCP and TLS bindings stay for a new connection. Returns whether any binding used it.
     pub fn handle_closed(&mut self, edge: u64, connection: u64) -> bool {
         let is_closed = |flow: &Flow| flow.edge == edge && flow.connection == connection;
         let was_used = self.bindings.iter().any(|binding| is_closed(&binding.flow));

@@ -132,7 +132,7 @@ mod tests {
                     prop_assert!(place.is_some());
                     model.swap_remove(place.unwrap_or(0));
                 }
-                // A key that was past when it came may wait for the next tick.
+                // A key that was already due when scheduled may wait for the next tick.
                 prop_assert!(model.iter().all(|key| key + 1000 > now || *key == now - wait + ahead));
                 prop_assert_eq!(wheel.len(), model.len());
                 prop_assert_eq!(wheel.poll_timeout().is_some(), !model.is_empty());

@@ -48,9 +48,9 @@ impl Algorithm {
 /// §3.4.2).
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ha1 {
-    /// Under MD5, 32 hexadecimal digits.
+    /// The HA1 under MD5, as 32 hexadecimal digits.
     pub md5: String,
-    /// Under SHA-256, 64 hexadecimal digits; absent when only an MD5 value was given.
+    /// The HA1 under SHA-256, as 64 hexadecimal digits; absent when only an MD5 value was given.
     pub sha256: Option<String>,
 }
 

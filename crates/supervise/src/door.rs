@@ -21,7 +21,7 @@ impl<M: Message> Default for ActorHandle<M> {
 }
 
 impl<M: Message> ActorHandle<M> {
-    /// From now on messages go to `actor`.
+    /// Registers `actor` as the recipient of all further messages.
     pub fn open(&self, actor: ActorRef<M>) {
         self.0.store(Some(Arc::new(actor)));
     }

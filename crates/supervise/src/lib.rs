@@ -66,11 +66,11 @@ pub struct Supervisor;
 
 /// A supervisor's start arguments.
 pub struct Plan {
-    /// For logs and `actor_restarts_total{actor}`.
+    /// The name used in logs and in `actor_restarts_total{actor}`.
     pub name: &'static str,
     /// The restart strategy.
     pub strategy: Strategy,
-    /// In dependency order.
+    /// The children, in dependency order.
     pub children: Vec<Child>,
 }
 
@@ -189,7 +189,7 @@ mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
     use tokio::sync::mpsc;
 
-    /// Reports its starts; fails when told to.
+    /// A test actor that reports its starts and fails on request.
     struct Worker(&'static str, mpsc::Sender<(&'static str, ActorRef<Fail>)>);
     struct Fail;
 

@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 use tokio::time::Instant as Monotonic;
 
-/// A year: longer than any call.
+/// The monotonic clock's initial value: one year, which is longer than any call.
 const ORIGIN_AT_MICROS: u64 = 365 * 24 * 3_600 * 1_000_000;
 
 /// A simulation's transformation of the clocks.

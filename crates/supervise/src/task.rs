@@ -16,7 +16,7 @@ impl Task {
         ended: impl FnOnce(String) + Send + 'static,
     ) -> Self {
         Self(tokio::spawn(async move {
-            // Dropped in a panic as well.
+            // This guard is also dropped on a panic.
             let mut telling = Telling { ended: Some(ended), why: "it panicked".to_owned() };
             telling.why = task.await;
         }))
@@ -68,7 +68,7 @@ struct Ended(String);
 /// Runs the task under a supervisor until the actor is stopped.
 ///
 /// # Errors
-/// The actor did not start.
+/// Fails if the actor does not start.
 pub async fn tasked(task: Work, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
     let (actor, _) = Actor::spawn_linked(None, Tasked, task, supervisor).await?;
     Ok(actor.get_cell())

@@ -123,7 +123,7 @@ pub struct Agent {
     /// The nonce that it expects.
     nonce: u32,
     cancelled: bool,
-    /// The last session description that it acted on.
+    /// The last SDP that the agent applied.
     heeded_sdp: Option<Bytes>,
 }
 
@@ -194,7 +194,7 @@ impl Agent {
     /// The agent's dialog as an escaped Replaces value (RFC 3891), for a Refer-To URI.
     ///
     /// # Panics
-    /// The agent has no dialog.
+    /// Panics if the agent has no dialog.
     #[must_use]
     pub fn replaces(&self) -> String {
         let dialog = &self.dialogs[0];

@@ -29,7 +29,7 @@ pub const LONGEST: usize = 128;
 /// Whether the history is linearisable for a register that starts at 0.
 ///
 /// # Panics
-/// The history is longer than [`LONGEST`].
+/// Panics if the history is longer than [`LONGEST`].
 #[must_use]
 pub fn is_linear(events: &[Event]) -> bool {
     assert!(events.len() <= LONGEST, "one bit each");

@@ -148,15 +148,15 @@ pub struct Node {
     pub wire: Wire,
     /// Messages sent through another node.
     pub through: u64,
-    /// Its checkpoints are lost.
+    /// This node's checkpoints are dropped instead of replicated.
     pub unprotected: bool,
     /// Checkpoints were lost at some point, so two nodes took over from the same one.
     pub lapsed: bool,
     /// The node has failed and does nothing until another replaces it.
     pub is_dead: bool,
-    /// The node fails after this many more effects, possibly in the middle of a turn.
+    /// The node fails after this many more effects, possibly while processing an input.
     pub fuse: Option<u64>,
-    /// After every turn, replace each call with one restored from its checkpoint, if it has one.
+    /// After every input, replace each call with one restored from its checkpoint, if it has one.
     pub restores: bool,
     /// Number of calls replaced that way.
     pub restored: u64,
@@ -368,7 +368,7 @@ impl Node {
     /// Simulates a crash: restores every call from its last requested checkpoint.
     ///
     /// # Panics
-    /// A checkpoint cannot be read.
+    /// Panics if a checkpoint cannot be read.
     pub fn crash(&mut self, now: Now) {
         let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
         for call in &mut self.calls {

@@ -11,11 +11,11 @@ use std::time::Duration;
 pub struct Play {
     /// The network faults.
     pub faults: Faults,
-    /// After every turn, replace each call with one restored from its checkpoint, if it has one.
+    /// After every input, replace each call with one restored from its checkpoint, if it has one.
     pub restores: bool,
     /// Maximum number of switch failures, each followed by a takeover.
     pub deaths: u32,
-    /// The switch fails in the middle of a turn rather than after it.
+    /// The switch fails while processing an input rather than after it.
     pub torn: bool,
     /// The longest time until another switch takes over.
     pub outage: Duration,

@@ -5,7 +5,7 @@ use std::ops::Range;
 /// The `usual` seeds, unless SEEDS gives a count (from the same first seed) or a range such as `100..200`.
 ///
 /// # Panics
-/// SEEDS is neither.
+/// Panics if SEEDS is neither a count nor a range.
 #[must_use]
 pub fn seeds(usual: Range<u64>) -> Range<u64> {
     std::env::var("SEEDS").map_or_else(|_| usual.clone(), |text| read(&text, usual.start).expect("a count or a range"))

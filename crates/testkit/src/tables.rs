@@ -73,7 +73,7 @@ pub fn transfers_with(more: &str) -> View {
 /// A view of the tables that `toml` describes.
 ///
 /// # Panics
-/// The document is wrong.
+/// Panics if the document is invalid.
 #[must_use]
 pub fn view(toml: &str) -> View {
     let document = Document::parse(&[(PathBuf::from("test.toml"), toml.to_owned())]).expect("a valid document");

@@ -83,7 +83,7 @@ impl World {
         agents.chain(self.net.next_at()).chain(self.node.poll_timeout()).min()
     }
 
-    /// Lets time pass until nothing is left to happen, or at most `limit`.
+    /// Advances time until no events remain, or by at most `limit`.
     pub fn run_for(&mut self, limit: Duration) {
         let end = self.now.mono + limit;
         while let Some(next) = self.next_at().filter(|next| *next <= end) {
@@ -123,7 +123,7 @@ impl World {
         self.fail_over_to(silent_for, false);
     }
 
-    /// [`Self::fail_over`], to a switch whose checkpoints get lost.
+    /// Like [`Self::fail_over`], to a switch whose checkpoints are lost.
     pub fn fail_over_to(&mut self, silent_for: Duration, unprotected: bool) {
         let last = match self.node.address.ip() {
             std::net::IpAddr::V4(ip) => ip.octets()[3],
@@ -139,7 +139,7 @@ impl World {
     /// Asserts the invariants that hold once all calls have ended, whatever happened.
     ///
     /// # Panics
-    /// An invariant is violated. The message includes the trace.
+    /// Panics if an invariant is violated. The message includes the trace.
     pub fn assert_settled(&self) {
         self.assert_settled_for(0);
     }
@@ -147,7 +147,7 @@ impl World {
     /// Like [`Self::assert_settled`], but a failure names the seed to reproduce it.
     ///
     /// # Panics
-    /// An invariant is violated.
+    /// Panics if an invariant is violated.
     pub fn assert_settled_for(&self, seed: u64) {
         let (node, trace) = (&self.node, format!("seed {seed}\n{}", self.trace()));
         let made = node.made - node.lost;
@@ -162,7 +162,7 @@ impl World {
     /// CDR, or left a row open, which is closed as is on restart.
     ///
     /// # Panics
-    /// An invariant is violated.
+    /// Panics if an invariant is violated.
     pub fn assert_balanced_for(&self, seed: u64) {
         let (node, trace) = (&self.node, format!("seed {seed}\n{}", self.trace()));
         let made = node.made - node.lost;

@@ -26,7 +26,7 @@ pub const FAULTS: [(&str, &str); 9] = [
 /// The three sites.
 ///
 /// # Errors
-/// Never in a build whose tests pass: a broken file is found there.
+/// Panics if a bundled file is invalid, which the tests rule out.
 pub fn three_sites() -> Result<Topology, Error> {
     Topology::parse("three-sites", &THREE_SITES)
 }

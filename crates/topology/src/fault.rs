@@ -74,7 +74,7 @@ impl Plan {
     /// Parses a plan; `name` is used in error messages.
     ///
     /// # Errors
-    /// The first error in the plan.
+    /// Returns the first error in the plan.
     pub fn parse(name: &str, text: &str) -> Result<Self, Error> {
         read::plan(name, text)
     }
@@ -82,7 +82,7 @@ impl Plan {
     /// Checks that every node and site in the plan exists in the topology.
     ///
     /// # Errors
-    /// The first unknown node or site.
+    /// Returns the first unknown node or site.
     pub fn check(&self, topology: &Topology) -> Result<(), Error> {
         let named = self.steps.iter().flat_map(|step| step.action.targets());
         for target in named {

@@ -10,7 +10,7 @@ const HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOS
 /// A node. Changes are made in its document, so that fields and document always agree.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Node {
-    /// Unique in the topology.
+    /// The node name, unique in the topology.
     pub name: String,
     /// Its failure domain.
     pub site: String,
@@ -36,7 +36,7 @@ impl Node {
     /// Parses a node.toml; `file` is used only in error messages.
     ///
     /// # Errors
-    /// The text is not valid TOML, or lacks the name, site, data directory or cluster address.
+    /// Fails if the text is not valid TOML, or lacks the name, site, data directory or cluster address.
     pub fn parse(file: &str, text: &str) -> Result<Self, Error> {
         let document: Table = toml::from_str(text).map_err(|error| Error::toml(file, text, &error))?;
         Self::read(file, document)
@@ -86,7 +86,7 @@ impl Node {
     /// Sets any key of the node.toml, creating its section if needed.
     ///
     /// # Errors
-    /// The key is one that [`Node`] exposes, and the value is invalid for it.
+    /// Fails if the key is one that [`Node`] exposes and the value is invalid for it.
     pub fn with(self, section: &str, key: &str, value: Value) -> Result<Self, Error> {
         let Self { file, mut document, .. } = self;
         let table = document.entry(section).or_insert_with(|| Value::Table(Table::new()));

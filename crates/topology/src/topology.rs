@@ -35,7 +35,7 @@ impl Topology {
     /// rejected, since a misnamed node file would otherwise go unnoticed.
     ///
     /// # Errors
-    /// The first error in a file, or the first conflict between files.
+    /// Returns the first error in a file, or the first conflict between files.
     pub fn parse<P: AsRef<str>, T: AsRef<str>>(name: &str, files: &[(P, T)]) -> Result<Self, Error> {
         let mut topology = Self { name: name.to_owned(), nodes: Vec::new(), tables: None };
         for (path, text) in files {
@@ -133,7 +133,7 @@ impl Topology {
     /// Maps every address of the nodes and tables. The caller must keep distinct addresses distinct.
     ///
     /// # Errors
-    /// Nodes end up with conflicting addresses.
+    /// Fails if nodes end up with conflicting addresses.
     pub fn on_addresses(mut self, to: impl Fn(IpAddr) -> IpAddr) -> Result<Self, Error> {
         self.nodes = self.nodes.into_iter().map(|node| node.on_addresses(&to)).collect();
         if let Some(tables) = &mut self.tables {
@@ -186,7 +186,7 @@ mod tests {
         let lon = moved.node("lon-1").expect("there");
         assert_eq!((lon.data_dir.as_str(), lon.ip()), ("/data/lon-1", IpAddr::from([127, 77, 5, 2])));
         assert_eq!(lon.join, [moved.node("fra-1").expect("there").mesh]);
-        // What the binary reads says the same as what we know of it.
+        // The generated node.toml agrees with the node's fields.
         assert_eq!(&Node::parse(lon.file(), &lon.to_toml()).expect("valid"), lon);
         assert!(lon.to_toml().contains("ports = [20000, 23999]"), "{}", lon.to_toml());
         let tables = moved.tables.expect("there").text;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 /// Maximum number of calls, however small their traces.
 const CALLS: usize = 200_000;
-/// Maximum number of stays on this node that are kept per call.
+/// The most traces kept per call. A call that leaves this node and returns has one per stay.
 const LIVES: u8 = 4;
 
 /// Identifies one stay of a call on this node.

@@ -109,7 +109,7 @@ mod tests {
         let length = noted.write(&mut room).expect("there is room");
         let (entry, its) = read(&room[..length]).expect("it reads");
         assert!(entry.at == at && its.is_none() && matches!(entry.what, What::Heard(MediaSide::B)), "{entry:?}");
-        // Of zeros and empty texts.
+        // A row of zeros and empty strings.
         let mut row: Row = postcard::from_bytes(&[0; 100]).expect("a row");
         row.called_in = "442079460000".into();
         let ended = Written::Row { at, row: &row };

@@ -3,8 +3,8 @@
 //! as a ladder diagram. Messages can also go to a capture collector ([`hep`]), and sampled calls to a trace collector
 //! ([`otlp`]).
 //!
-//! The pure call does not know about tracing and never waits for it: entries are written where a turn receives input
-//! and executes effects. Secrets are masked before anything is stored or sent ([`mask`]).
+//! The pure call does not know about tracing and never waits for it: entries are written where the call receives input
+//! and its effects are executed. Secrets are masked before anything is stored or sent ([`mask`]).
 
 mod archive;
 mod encoding;
@@ -84,7 +84,7 @@ pub struct CallTrace {
 }
 
 impl CallTrace {
-    /// Prefetches the trace into the CPU cache at the start of a turn.
+    /// Prefetches the trace into the CPU cache before the call processes an input.
     pub fn fetch(&self) {
         if let Some(entries) = self.entries.as_deref() {
             prefetch::fetch(entries);

@@ -1,8 +1,8 @@
 //! The shared append-only buffer for the uncompressed entries of all traces.
 //!
-//! Keeping a message in its receive buffer left the next one with a cold buffer, which cost ten times its instruction
-//! count. Here memory is written sequentially and freed in blocks: when no trace uses a block, or oldest first when
-//! there are too many. A reused block is cold, so each write prefetches the next.
+//! Keeping each message in its receive buffer would give the next message a cold buffer, whose cache misses cost ten
+//! times as much as the copying. Here memory is written sequentially and freed in blocks: when no trace uses a block,
+//! or oldest first when there are too many. A reused block is cold, so each write prefetches the next.
 //!
 //! Concurrent threads each write their own block ([`Lane`]), and contend only when one is full. A trace may span
 //! several threads' blocks.
@@ -391,7 +391,7 @@ mod tests {
         held
     }
 
-    /// One and its head is more than half of a block.
+    /// An entry that fills more than half a block, including its header.
     fn large() -> Vec<u8> {
         vec![7; BLOCK / 2]
     }
@@ -487,7 +487,7 @@ mod tests {
         let ring = Ring::with_lanes(8 * BLOCK, 2);
         let mut held = begun(&ring, b"1");
         thread::scope(|scope| {
-            // Whoever insisted on this lane would wait for ever.
+            // A writer that waited for this lane would block forever.
             let busy = ring.lanes[0].0.lock();
             scope.spawn(|| put(&ring, &mut held, b"22")).join().expect("it is written");
             drop(busy);

@@ -1,7 +1,7 @@
 //! ITU-T G.711: encodes a 16-bit sample as one A-law or µ-law byte. There is no decoder, because the encoded bytes are
 //! compared.
 
-/// A-law with the even bits inverted, as it goes over the wire.
+/// Encodes A-law, with the even bits inverted as on the wire.
 pub(super) fn a_law(sample: i16) -> u8 {
     let sign = if sample >= 0 { 0x80 } else { 0 };
     let magnitude = (if sample >= 0 { i32::from(sample) } else { -1 - i32::from(sample) }) >> 4;
@@ -11,7 +11,7 @@ pub(super) fn a_law(sample: i16) -> u8 {
     (code as u8 | sign) ^ 0x55
 }
 
-/// µ-law with all bits inverted, as it goes over the wire.
+/// Encodes µ-law, with all bits inverted as on the wire.
 pub(super) fn mu_law(sample: i16) -> u8 {
     let sign = if sample < 0 { 0x80 } else { 0 };
     let magnitude = i32::from(sample).abs().min(32_635) + 132;

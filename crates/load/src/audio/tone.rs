@@ -7,12 +7,13 @@ use crate::Codec;
 
 /// The number of distinct frequencies: 300 Hz to 3,369 Hz, the telephone band, in steps of 3 Hz.
 const FREQUENCIES: u64 = 1024;
-/// A second of samples; every frequency is a whole number of hertz, so each table is a loop.
+/// The number of samples per second. Every frequency is a whole number of hertz, so one second of a tone loops
+/// seamlessly.
 pub(super) const SECOND: usize = 8000;
 /// The longest packet that can be compared: 60 ms.
 pub(super) const LONGEST: usize = 480;
 
-/// The sound of one direction of one call.
+/// The test tone for one direction of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tone {
     frequency: u64,

@@ -593,7 +593,7 @@ impl Agent {
     /// Cancels its last re-INVITE.
     ///
     /// # Panics
-    /// There is none that can be cancelled now.
+    /// Panics if no re-INVITE can be cancelled now.
     pub fn cancel_reinvite(&mut self, now: Now) {
         let at = self.clients.iter().rposition(|client| client.method == Method::Invite).expect("an INVITE");
         let branch = self.clients[at].branch.clone();

@@ -7,11 +7,11 @@ use std::time::Duration;
 pub struct Ring {
     /// Delay after the INVITE.
     pub after: Duration,
-    /// 101–199.
+    /// The status code, 101–199.
     pub code: u16,
-    /// With SDP.
+    /// Whether the response carries SDP.
     pub sdp: bool,
-    /// With `Require: 100rel`.
+    /// Whether the response carries `Require: 100rel`.
     pub reliable: bool,
     /// Which fork answers: each has a To tag of its own.
     pub fork: u8,
@@ -22,7 +22,7 @@ pub struct Ring {
 pub struct Answer {
     /// Delay after the INVITE.
     pub after: Duration,
-    /// 200–699.
+    /// The status code, 200–699.
     pub code: u16,
     /// Which fork answers.
     pub fork: u8,
@@ -67,7 +67,7 @@ pub struct Script {
     pub slow: Option<Duration>,
     /// Answers a re-INVITE only with 100 after this delay, and waits for its CANCEL.
     pub broods: Option<Duration>,
-    /// This many re-INVITEs are answered with 491.
+    /// The number of re-INVITEs to reject with 491.
     pub busy: u32,
     /// Status codes and headers for its responses to the next in-dialog INVITEs and offers.
     pub moves: Vec<(u16, &'static [(&'static str, &'static str)])>,

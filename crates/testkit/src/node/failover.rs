@@ -13,7 +13,7 @@ impl Node {
     /// is the assumed media gap.
     ///
     /// # Panics
-    /// A checkpoint cannot be read.
+    /// Panics if a checkpoint cannot be read.
     pub fn fail_over(&mut self, now: Now, net: &mut Net, address: SocketAddr, silent_for: Duration, unprotected: bool) {
         self.address = address;
         (self.is_dead, self.fuse, self.unprotected) = (false, None, unprotected);

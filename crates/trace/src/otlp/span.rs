@@ -19,7 +19,7 @@ use splitmix::mix;
 
 /// The trace is sampled (W3C Trace Context).
 const SAMPLED: u32 = 1;
-/// The first status that is our failure rather than an answer of the callee.
+/// The lowest status code that counts as our failure rather than the callee's response.
 const SERVER_ERROR: u16 = 500;
 
 /// Span keys within a call: the upper 32 bits are the kind, the lower 32 a counter.
