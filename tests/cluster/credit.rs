@@ -49,7 +49,20 @@ fn active(cluster: &Cluster<'_>) -> f64 {
 
 /// What the account has by the word of a node.
 fn balance(member: &Member) -> Option<i64> {
-    row(&member.json(&["accounts"]), "thrifty").and_then(|row| row["balance"].as_str().map(millionths))
+    balance_of(member, "thrifty")
+}
+
+fn balance_of(member: &Member, account: &str) -> Option<i64> {
+    row(&member.json(&["accounts"]), account).and_then(|row| row["balance"].as_str().map(millionths))
+}
+
+/// The sum of `sell_amount` in an account's export, and the export.
+fn exported(member: &Member, account: &str) -> (i64, String) {
+    let (_, export) = member.cli(&["cdr", "--payer", account, "--all", "--csv"]);
+    let mut lines = export.lines().map(|line| line.split(',').collect::<Vec<_>>());
+    let amount =
+        lines.next().and_then(|header| header.iter().position(|name| *name == "sell_amount")).expect("a header");
+    (lines.map(|row| millionths(row[amount])).sum(), export)
 }
 
 /// What all records of the account come to, once each call has its final one.
@@ -166,15 +179,49 @@ fn a_lowered_limit_binds_on_every_node_and_the_payer_export_adds_up() {
     let charged = charged(&cluster, &answered);
     let member = cluster.member("lon-1");
     wait_until("the calls are booked", WAIT, || balance(member) == Some(100_000_000 - charged));
-    let (_, export) = member.cli(&["cdr", "--payer", "thrifty", "--all", "--csv"]);
-    let mut lines = export.lines().map(|line| line.split(',').collect::<Vec<_>>());
-    let amount =
-        lines.next().and_then(|header| header.iter().position(|name| *name == "sell_amount")).expect("a header");
-    assert_eq!(lines.map(|row| millionths(row[amount])).sum::<i64>(), charged, "{export}");
+    let (exported, export) = exported(member, "thrifty");
+    assert_eq!(exported, charged, "{export}");
     assert!(charged > 0 && !export.contains("alpha") && !export.contains("buy_"), "{export}");
 
     limit("50");
     assert!(dial_everywhere().iter().all(Result::is_ok), "{}", cluster.logs());
+}
+
+#[test]
+fn caller_and_forwarder_are_each_charged_once_although_a_node_dies() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    // A call costs the caller 0.30 and the forwarder 0.70, however long this test takes.
+    let forwarder = "[[account]]\nname = \"shop\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"100\"\n\
+                     sell_deck = \"shop\"\nplan = \"retail\"\n[[deck]]\nname = \"shop\"\ncurrency = \"EUR\"\n\
+                     rate = [{ prefix = \"44\", rate = \"0.07\", initial = 600 }]\n\
+                     [[number]]\nnumber = \"+441632960001\"\naccount = \"shop\"\nto = \"number:+4420123456\"\n";
+    let caller = thrifty(&lab, "1.00", 3).replace("[[trunk]]", "initial = 600\n[[trunk]]");
+    let revision = cluster.apply("fra-1", &(caller + forwarder));
+    cluster.wait_revision(revision, Duration::from_secs(2));
+    let (_, route) = cluster.member("fra-1").cli(&["route", "thrifty", "+441632960001"]);
+    for charge in ["caller thrifty pays 0.03 EUR per minute", "forwarder shop pays 0.07 EUR per minute"] {
+        assert!(route.contains(charge), "{route}");
+    }
+
+    let (pbx, _carrier) = (Agent::bind(&lab, THRIFTY, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
+    let dial = |node: &String| pbx.dial(node, "441632960001", WAIT);
+    let answered: Vec<String> = cluster.sip().iter().map(|node| dial(node).expect("both have credit")).collect();
+    assert_eq!(dial(&cluster.member("fra-1").sip()), Err(402), "the caller has only 0.10 left");
+    wait_until("each call has a copy", WAIT, || all(&cluster, "tandem_checkpoints_kept", "") >= active(&cluster));
+    cluster.kill("lon-1");
+    cluster.restart("lon-1");
+    cluster.wait_formed();
+    wait_until("the call is taken over", WAIT, || active(&cluster) == 3.0);
+    assert!(pbx.hang_up_all(WAIT));
+
+    assert_eq!(charged(&cluster, &answered), 2_100_000, "`sell_amount` is the forwarder's\n{}", cluster.logs());
+    let member = cluster.member("ams-1");
+    for (account, opening, charges) in [("thrifty", 1_000_000, 900_000), ("shop", 100_000_000, 2_100_000)] {
+        wait_until("the charges are posted", WAIT, || balance_of(member, account) == Some(opening - charges));
+        let (exported, export) = exported(member, account);
+        assert_eq!(exported, charges, "{export}");
+    }
 }
 
 /// Three rounds of calls of an account that has money for all of them.

@@ -79,9 +79,9 @@ impl Call {
                 core.resources.seized(&mut core.out, attempt, result.is_ok());
                 Some(Event::Seized { attempt, result })
             }
-            Input::Reserved { attempt, total } => {
+            Input::Reserved { attempt, account, total } => {
                 let call = self.state.answered_mut();
-                if call.is_some_and(|call| call.reserved(now.mono, attempt, total)) {
+                if call.is_some_and(|call| call.reserved(now.mono, attempt, &account, total)) {
                     // Replicate the reservation, so that a node that takes over reserves the same amount.
                     core.out.push_back(Effect::Checkpoint(Point::C4));
                 }

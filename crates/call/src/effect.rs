@@ -51,8 +51,9 @@ pub enum Effect {
         seed: u64,
         /// Whether other attempts remain, and whether this is an emergency call.
         urge: AttemptFlags,
-        /// The credit that the paying account must have. Otherwise the result is [`crate::input::Refused::Credit`].
-        wants: Option<Reservation>,
+        /// The credit that each paying account must have. Otherwise the result is
+        /// [`crate::input::Refused::Credit`].
+        wants: Reservations,
     },
     /// Reserve more credit for an answered leg. Answered by [`crate::Input::Reserved`]. The leg's CDR releases the
     /// unused part.
@@ -122,6 +123,9 @@ pub struct Absent {
     /// How long to watch for a new registration.
     pub patience: Duration,
 }
+
+/// One reservation per paying account that is under credit control.
+pub type Reservations = SmallVec<[Reservation; 1]>;
 
 /// The total credit to reserve from an account for an attempt.
 #[derive(Clone, PartialEq, Eq, Debug)]

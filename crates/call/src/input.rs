@@ -36,7 +36,9 @@ pub enum Input {
     Reserved {
         /// The attempt number.
         attempt: u32,
-        /// The total credit reserved for the attempt.
+        /// The paying account.
+        account: Arc<str>,
+        /// The total credit reserved from it for the attempt.
         total: Money,
     },
     /// Answers [`crate::Effect::Anchor`]: our media address for each stream towards leg A and leg B, or `None` if no

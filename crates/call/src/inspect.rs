@@ -4,7 +4,6 @@ use crate::call::Call;
 use crate::effect::Event;
 use crate::identity::source::Source;
 use crate::records::answered::{Connected, answered_legs};
-use crate::records::charging::Callee;
 use crate::state::State;
 use credit::Money;
 use model::Trunk;
@@ -36,10 +35,8 @@ impl Call {
     #[must_use]
     pub fn reservations(&self) -> Vec<(u32, Arc<str>, Money)> {
         let callees = self.state.answered().into_iter().flat_map(Connected::callees);
-        let reserved = |callee: &Callee| {
-            Some((callee.attempt, callee.deal.as_ref()?.payer.clone(), callee.meter.as_ref()?.reserved()))
-        };
-        callees.filter_map(reserved).collect()
+        let meters = callees.flat_map(|callee| callee.meters.iter().map(|meter| (callee.attempt, meter)));
+        meters.map(|(attempt, meter)| (attempt, meter.account().clone(), meter.reserved())).collect()
     }
 
     /// The caller's INVITE, until its final response. Messages of its transaction belong to this call.

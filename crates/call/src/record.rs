@@ -1,8 +1,10 @@
 //! Call detail records (CDRs): one row per attempt, and exactly one row per call with `is_final`.
 
 mod extension;
+mod stored_charge;
 
 pub use extension::Extension;
+pub use stored_charge::StoredCharge;
 
 use crate::id::CallId;
 use clock::Wall;
@@ -118,7 +120,7 @@ pub struct Row {
     /// Call-ID of leg B.
     #[serde(deserialize_with = "text")]
     pub egress_call_id: Arc<str>,
-    /// The sell and buy rates; `None` if the call was not answered or neither side has a rate. The row format is
+    /// The charges; `None` if the call was not answered or no party has a rate. The row format is
     /// positional, so code that stores a row appends this after it.
     #[serde(skip)]
     pub deal: Option<Arc<Deal>>,

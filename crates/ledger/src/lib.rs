@@ -14,7 +14,7 @@ mod worth;
 
 pub use change::{Booking, Change, Charge, Outcome};
 pub use payment::{BadPayment, Payment, amount, shown};
-pub use worth::{cost, worth};
+pub use worth::{costs, worth};
 
 use credit::{Book, Books, Entry, Money, Settled};
 use model::{Name, Tables};

@@ -1,9 +1,9 @@
-//! The cost of a call in its account's currency.
+//! The cost of a call in the currency of each paying account.
 
 use clock::Wall;
 use credit::Money;
-use model::{Currency, Tables};
-use rating::{Deal, exchange};
+use model::{Currency, Name, Tables};
+use rating::{Deal, Tariff, exchange};
 use rust_decimal::Decimal;
 
 /// Converts an amount at the exchange rate in effect at `at`; `None` if there is no rate.
@@ -17,17 +17,23 @@ fn counted(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at: W
     worth(tables, amount, from, to, at).unwrap_or_else(|| Money::of_charge(amount))
 }
 
-/// The cost of a call of this duration in the paying account's currency; `None` if it is free. An account that was
-/// deleted meanwhile is still charged.
-#[must_use]
-pub fn cost(tables: &Tables, deal: &Deal, duration_ms: u64, at: Wall) -> Option<Money> {
-    let sold = deal.sold.as_ref()?;
-    let amount = sold.charge(duration_ms).amount;
-    let worth = match tables.accounts().get(&deal.payer) {
-        Some(account) => counted(tables, amount, sold.currency, account.currency, at),
-        None => Money::of_charge(amount),
-    };
-    (!amount.is_zero()).then_some(worth)
+/// What a call of this duration costs each paying account, in that account's currency. Accounts for which it is free
+/// are left out. An account that was deleted meanwhile is still charged.
+pub fn costs<'a>(
+    tables: &'a Tables,
+    deal: &'a Deal,
+    duration_ms: u64,
+    at: Wall,
+) -> impl Iterator<Item = (&'a Name, Money)> {
+    deal.payers().filter_map(move |payer| {
+        let currency = tables.accounts().get(payer).map(|account| account.currency);
+        let cost = |tariff: &Tariff| {
+            let amount = tariff.charge(duration_ms).amount;
+            counted(tables, amount, tariff.currency, currency.unwrap_or(tariff.currency), at)
+        };
+        let total: Money = deal.tariffs_of(payer).map(cost).sum();
+        (total != Money::ZERO).then_some((payer, total))
+    })
 }
 
 #[cfg(test)]

@@ -1,15 +1,18 @@
-//! Both sides of a call's rating: sell price, buy price and profit.
+//! The rating of a call leg: sell price, buy price, profit and the charges of other accounts.
 
 use crate::tariff::rounded;
-use crate::{Charge, Tariff};
+use crate::{Billed, Charge, Tariff};
 use model::{Breakout, Currency, Name, Prefix};
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
 
-/// A call's tariffs, fixed when it starts. A side without a rate is `None`.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+/// The charges of a call leg, fixed when it starts. A side without a rate is `None`.
+///
+/// Nearly all legs have only a payer and a vendor, so those two are stored inline, without an allocation. Code that
+/// handles balances must use [`Deal::payers`] and [`Deal::tariffs_of`], which cover all charges.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Deal {
-    /// The account that pays; empty if there is none.
+    /// The account that pays for the number that is finally called; empty if there is none.
     pub payer: Name,
     /// The tariff from that account's sell deck.
     pub sold: Option<Tariff>,
@@ -19,6 +22,9 @@ pub struct Deal {
     /// is unknown.
     #[serde(with = "crate::packed::optional")]
     pub exchange: Option<Decimal>,
+    /// All further charges. The positional encoding is frozen, so they are stored in the extension blocks.
+    #[serde(skip)]
+    pub other_charges: Box<[Charge]>,
 }
 
 /// A rated call. The fields are the CDR columns of the same name.
@@ -53,9 +59,27 @@ pub struct Bill {
 }
 
 impl Deal {
+    /// The account and tariff of each charge that is taken from a balance.
+    fn debits(&self) -> impl Iterator<Item = (&Name, &Tariff)> {
+        let others = self.other_charges.iter().filter(|charge| charge.role.pays());
+        self.sold.iter().map(|sold| (&self.payer, sold)).chain(others.map(|charge| (&charge.account, &charge.tariff)))
+    }
+
+    /// The accounts that pay, each once.
+    pub fn payers(&self) -> impl Iterator<Item = &Name> {
+        let accounts = || self.debits().map(|(account, _)| account);
+        let is_first = move |(at, account): &(usize, &Name)| !accounts().take(*at).any(|earlier| earlier == *account);
+        accounts().enumerate().filter(is_first).map(|(_, account)| account)
+    }
+
+    /// The tariffs that an account pays. There are several if the call was forwarded back through that account.
+    pub fn tariffs_of<'a>(&'a self, account: &'a str) -> impl Iterator<Item = &'a Tariff> {
+        self.debits().filter(move |(payer, _)| ***payer == *account).map(|(_, tariff)| tariff)
+    }
+
     /// The profit from a sell and a buy charge.
     #[must_use]
-    pub fn profit(&self, sold: &Charge, bought: &Charge) -> Option<Decimal> {
+    pub fn profit(&self, sold: &Billed, bought: &Billed) -> Option<Decimal> {
         let cost = bought.amount.checked_mul(self.exchange?)?;
         sold.amount.checked_sub(cost).map(rounded)
     }
@@ -111,6 +135,7 @@ mod tests {
             sold: Some(tariff("EUR", "0.06", (60, 60), "")),
             bought: Some(tariff("USD", "0.03", (1, 1), "UK mobile")),
             exchange: Some("0.9".parse().expect("a decimal")),
+            other_charges: Box::default(),
         }
     }
 
@@ -164,6 +189,7 @@ mod tests {
                 sold: Some(tariff("EUR", &price(sold), steps, "")),
                 bought: Some(tariff("USD", &price(bought), (1, 1), "")),
                 exchange: Some(Decimal::new(exchange, 4)),
+                other_charges: Box::default(),
             };
             let seconds = 1 + below(3_600);
             let bill = Bill::of(Some(&deal), seconds * 1000);

@@ -1,7 +1,7 @@
-//! Call rating: a rate deck, a number and a time give a [`Tariff`]; a tariff and a duration give a [`Charge`].
+//! Call rating: a rate deck, a number and a time give a [`Tariff`]; a tariff and a duration give a [`Billed`].
 //!
-//! Selling and buying are separate charges, each with its own billed seconds and currency. A [`Deal`] fixes both
-//! tariffs when the call starts, so later configuration changes do not affect its price.
+//! A call leg has one [`Charge`] per party that pays or is paid, each with its own billed seconds and currency. A
+//! [`Deal`] fixes all their tariffs when the call starts, so later configuration changes do not affect its price.
 //!
 //! **Rounding.** Duration is rounded up to whole seconds, then to the billing increments: `initial`, then multiples of
 //! `next`. The amount is computed exactly and rounded once, at the end, to [`PLACES`] decimal places, half away from
@@ -9,10 +9,12 @@
 //!
 //! Pure: no clock or file access. Tables and times are passed in as values.
 
+mod charge;
 mod deal;
 pub mod exchange;
 mod packed;
 mod tariff;
 
+pub use charge::{Charge, Role};
 pub use deal::{Bill, Deal};
-pub use tariff::{Charge, PLACES, Quote, Tariff, USUAL_MS};
+pub use tariff::{Billed, PLACES, Quote, Tariff, USUAL_MS};

@@ -36,9 +36,9 @@ pub struct Tariff {
     pub next: u32,
 }
 
-/// The charge for one side of a call.
+/// What a tariff bills for one call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Charge {
+pub struct Billed {
     /// Billed seconds, in whole increments.
     pub seconds: u64,
     /// The amount, with [`PLACES`] decimal places.
@@ -96,10 +96,10 @@ impl Tariff {
     /// The charge for an answered call. A zero duration is free: the call ended immediately, or its end time is
     /// unknown.
     #[must_use]
-    pub fn charge(&self, duration_ms: u64) -> Charge {
+    pub fn charge(&self, duration_ms: u64) -> Billed {
         match self.billed(duration_ms) {
-            0 => Charge { seconds: 0, amount: Decimal::new(0, PLACES) },
-            seconds => Charge { seconds, amount: self.amount(seconds) },
+            0 => Billed { seconds: 0, amount: Decimal::new(0, PLACES) },
+            seconds => Billed { seconds, amount: self.amount(seconds) },
         }
     }
 

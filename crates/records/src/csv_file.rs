@@ -2,6 +2,7 @@
 
 use super::csv_cell::csv_cell;
 use super::finished::{Finished, Origin};
+use super::other_charges;
 use call::record::EndedBy;
 use clock::Wall;
 use csv::ByteRecord;
@@ -13,7 +14,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 /// The columns, in their fixed order.
-pub const COLUMNS: [&str; 49] = [
+pub const COLUMNS: [&str; 50] = [
     "id",
     "call_id",
     "attempt",
@@ -63,6 +64,7 @@ pub const COLUMNS: [&str; 49] = [
     "buy_prefix",
     "attestation",
     "payer",
+    "other_charges",
 ];
 
 /// The extension of a file while it is being written.
@@ -210,6 +212,7 @@ impl Line {
         // STIR/SHAKEN attestation is not implemented yet.
         self.text("");
         self.text(row.deal.as_deref().map_or("", |deal| &deal.payer));
+        self.text(&other_charges::written(row));
         &self.columns
     }
 

@@ -4,8 +4,11 @@
 //! The node that answers the request applies this to the rows of all nodes. Nodes of an older release ignore the
 //! `payer` and `carrier` filters, so those are checked here again.
 
+use crate::csv_cell::csv_cell;
 use crate::csv_file::COLUMNS;
+use crate::other_charges;
 use crate::read::{Columns, Filter};
+use rust_decimal::Decimal;
 
 /// Columns that reveal nothing about the other party of a call.
 const NEUTRAL: [&str; 10] =
@@ -57,9 +60,40 @@ fn has_column(filter: &Filter, column: &str) -> bool {
             && (filter.carrier.is_none() || CARRIER.contains(&column))
 }
 
+/// Moves an account's entries of `other_charges` into the sell columns, so that `sell_amount` is all that it paid for the
+/// row, and drops the entries of other accounts. A customer does not learn where another account forwarded its call.
+fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
+    let others = row.get_mut(other_charges::COLUMN).map(std::mem::take).unwrap_or_default();
+    let charges = other_charges::paid_by(&others, account);
+    let Some(first) = charges.first() else { return };
+    let is_payer = row.get("payer").is_some_and(|payer| payer == account);
+    let sold = row.get("sell_amount").filter(|amount| is_payer && !amount.is_empty());
+    let is_single = charges.len() == 1 && sold.is_none();
+    let amounts = charges.iter().map(|charge| &charge.amount).chain(sold);
+    let total = amounts.filter_map(|amount| amount.parse().ok()).fold(Decimal::ZERO, Decimal::saturating_add);
+    // No one rate explains the sum of several charges.
+    let of_single = |value: &str| if is_single { value.to_owned() } else { String::new() };
+    let columns = [
+        ("payer", account.to_owned()),
+        ("sell_amount", total.to_string()),
+        ("currency", first.currency.clone()),
+        ("billed_seconds", first.billed_seconds.to_string()),
+        ("destination", csv_cell(&first.destination).into_owned()),
+        ("sell_rate", of_single(&first.rate)),
+        ("sell_prefix", of_single(&first.prefix)),
+        ("exchange_rate", String::new()),
+        ("profit", String::new()),
+    ];
+    let called = is_for_customer.then(|| ("called_out", csv_cell(&first.number).into_owned()));
+    row.extend(columns.into_iter().chain(called).map(|(column, value)| (column.to_owned(), value)));
+}
+
 /// The row as an export with this filter shows it; `None` if it belongs to another payer or carrier.
 #[must_use]
 pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
+    if let Some(account) = filter.payer.as_ref().or(filter.account.as_ref()) {
+        show_charges_of(account, &mut row, filter.payer.is_some());
+    }
     let value = |column: &str| row.get(column).map_or("", String::as_str);
     let differs = |wanted: &Option<String>, column| wanted.as_deref().is_some_and(|wanted| wanted != value(column));
     if differs(&filter.payer, "payer") || differs(&filter.carrier, "egress_trunk") {

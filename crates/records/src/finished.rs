@@ -2,10 +2,11 @@
 //! and the extension block. Older releases stop reading after the last field they know.
 
 use crate::error::{Error, failed};
-use call::record::{Extension, Row};
+use call::record::{Extension, Row, StoredCharge};
 use call::tail::{Block, Tail};
 use rating::Deal;
 use serde::{Deserialize, Serialize};
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Initial buffer capacity, enough for most rows.
@@ -39,9 +40,11 @@ impl Finished {
     pub(super) fn read(bytes: &[u8]) -> Result<Self, call::Error> {
         let (mut row, mut tail) = Tail::after::<Row>(bytes)?;
         let origin = tail.field::<Origin>()?.filter(|origin| !origin.node.is_empty());
-        row.deal = tail.field::<Deal>()?.filter(|deal| *deal != no_deal()).map(Arc::new);
+        let deal = tail.field::<Deal>()?;
         let is_booked = tail.field()?.unwrap_or(false);
         row.extension = tail.block()?;
+        let other_charges = StoredCharge::read(&std::mem::take(&mut row.extension.other_charges))?;
+        row.deal = deal.map(|deal| Deal { other_charges, ..deal }).filter(|deal| *deal != no_deal()).map(Arc::new);
         Ok(Self { row, origin, is_booked })
     }
 
@@ -64,7 +67,11 @@ impl Finished {
 /// Writes the tail up to its last field that has a value; earlier fields without one get placeholders.
 fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Result<Vec<u8>> {
     let is_booked = is_booked && row.deal.is_some();
-    let has_extension = row.extension != Extension::default();
+    let mut extension = Cow::Borrowed(&row.extension);
+    if let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) {
+        extension.to_mut().other_charges = StoredCharge::of(deal);
+    }
+    let has_extension = *extension != Extension::default();
     let mut bytes = postcard::to_extend(row, Vec::with_capacity(TYPICAL))?;
     if origin.is_some() || row.deal.is_some() || has_extension {
         bytes = postcard::to_extend(origin.unwrap_or(&Origin::own()), bytes)?;
@@ -78,14 +85,14 @@ fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Resu
         bytes = postcard::to_extend(&is_booked, bytes)?;
     }
     if has_extension {
-        bytes = postcard::to_extend(&Block(&row.extension), bytes)?;
+        bytes = postcard::to_extend(&Block(&*extension), bytes)?;
     }
     Ok(bytes)
 }
 
 /// Placeholder for the prices of an unpriced CDR. An older release reads it as a call with no payer and no price.
 fn no_deal() -> Deal {
-    Deal { payer: Arc::default(), sold: None, bought: None, exchange: None }
+    Deal::default()
 }
 
 /// Encodes a row of this node for storage.

@@ -20,6 +20,7 @@ mod lag;
 mod legacy;
 mod log;
 mod op;
+mod other_charges;
 mod outbox;
 pub mod read;
 mod recall;

@@ -1,7 +1,7 @@
 //! Reads exported CSV files for `tandem cdr` and the API, in write order. A reader keeps a cursor ([`Place`]), so it
 //! sees every row exactly once, regardless of when the call ended.
 
-use super::csv_file;
+use super::{csv_file, other_charges};
 use csv::StringRecord;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -240,6 +240,7 @@ struct Wanted<'f> {
     trunks: [Option<usize>; 2],
     accounts: [Option<usize>; 3],
     payer: Option<usize>,
+    other_charges: Option<usize>,
     carrier: Option<usize>,
     numbers: [Option<usize>; 4],
 }
@@ -255,6 +256,7 @@ impl<'f> Wanted<'f> {
             trunks: ["ingress_trunk", "egress_trunk"].map(at),
             accounts: ["ingress_account", "egress_account", "payer"].map(at),
             payer: at("payer"),
+            other_charges: at(other_charges::COLUMN),
             carrier: at("egress_trunk"),
             numbers: ["caller_in", "called_in", "caller_out", "called_out"].map(at),
             header,
@@ -268,11 +270,14 @@ impl<'f> Wanted<'f> {
         let is_any = |wanted: &Option<String>, places: &[Option<usize>]| {
             wanted.as_deref().is_none_or(|wanted| places.iter().any(|at| value(*at) == wanted))
         };
+        let has_other_charge = |account: &Option<String>| {
+            account.as_deref().is_some_and(|name| !other_charges::paid_by(value(self.other_charges), name).is_empty())
+        };
         filter.since.as_deref().is_none_or(|since| value(self.ended) >= since)
             && filter.until.as_deref().is_none_or(|until| value(self.ended) < until)
             && is_any(&filter.trunk, &self.trunks)
-            && is_any(&filter.account, &self.accounts)
-            && is_any(&filter.payer, &[self.payer])
+            && (is_any(&filter.account, &self.accounts) || has_other_charge(&filter.account))
+            && (is_any(&filter.payer, &[self.payer]) || has_other_charge(&filter.payer))
             && is_any(&filter.carrier, &[self.carrier])
             && (!filter.failed || value(self.closes) == "true" && value(self.answered).is_empty())
             && self.number.as_deref().is_none_or(|wanted| {

@@ -24,6 +24,7 @@ use crate::view::Sale;
 use clock::Wall;
 use model::digits::{E164, Prefix};
 use model::{Destination, Name, Number, Numbering, Trunk, User};
+use rating::Role;
 use smallvec::SmallVec;
 use std::fmt;
 use std::sync::Arc;
@@ -199,19 +200,39 @@ pub struct BillTo {
     pub account: Name,
     /// The number that determines the sell price.
     pub number: Arc<str>,
+    /// Whether the account placed the call or forwarded it.
+    pub role: Role,
+    /// The account that sent the call to this one, and pays for that too. Accounts without a sell deck are left out.
+    pub previous: Option<Arc<BillTo>>,
+}
+
+impl BillTo {
+    /// This payer and all earlier ones, latest first.
+    pub fn chain(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |later| later.previous.as_deref())
+    }
 }
 
 impl Attempt {
+    /// Who pays for this leg. `originator` is the account that placed the call, or empty.
+    pub(crate) fn payer(&self, originator: &str) -> BillTo {
+        let dialled =
+            || BillTo { account: originator.into(), number: self.called.clone(), role: Role::Caller, previous: None };
+        self.bill_to.as_deref().cloned().unwrap_or_else(dialled)
+    }
+
     /// The parties and numbers that price this leg. `originator` is the account that placed the call, or empty.
     #[must_use]
     pub fn sale<'a>(&'a self, originator: &'a str, at: Wall) -> Sale<'a> {
-        let (payer, sold_as) = match self.bill_to.as_deref() {
-            Some(BillTo { account, number }) => (&**account, &**number),
+        let bill_to = self.bill_to.as_deref();
+        let (payer, sold_as) = match bill_to {
+            Some(BillTo { account, number, .. }) => (&**account, &**number),
             None => (originator, &*self.called),
         };
         let callee = self.target.as_origin();
         let taker = callee.account().map_or("", |account| account);
-        Sale { payer, taker, trunk: callee.trunk(), called: &self.called, sold_as, at, is_ours: self.plan.is_none() }
+        let is_ours = self.plan.is_none();
+        Sale { payer, taker, trunk: callee.trunk(), called: &self.called, sold_as, at, is_ours, bill_to }
     }
 }
 

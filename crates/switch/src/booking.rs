@@ -4,19 +4,11 @@ use crate::calls::Calls;
 use crate::cdr::{Booked, Heard, Ledger, Scale};
 use crate::credit::settling;
 use ::call::record::Row;
-use clock::Wall;
-use credit::{Calendar, Money, Run};
+use credit::{Calendar, Run};
 use ledger::{Booking, Change};
 use model::Name;
 use placement::NodeId;
-use rating::Deal;
-use routing::View;
 use std::collections::BTreeMap;
-
-/// Calls [`ledger::cost`] with a view's tables.
-pub(crate) fn cost(view: &View, deal: &Deal, duration_ms: u64, at: Wall) -> Option<Money> {
-    ledger::cost(view.tables(), deal, duration_ms, at)
-}
 
 impl Ledger for Calls {
     fn run(&self) -> Option<Run> {
@@ -34,17 +26,14 @@ impl Ledger for Calls {
     fn scale(&self) -> Scale {
         let view = self.contexts.tables.view();
         let mut calendars = BTreeMap::<Name, Calendar>::new();
-        Box::new(move |row: &Row| {
-            let deal = row.deal.as_deref()?;
-            let amount = cost(&view, deal, row.duration_ms, row.started)?;
-            let payer = &deal.payer;
-            if !calendars.contains_key(payer) {
+        Box::new(move |row: &Row, post| {
+            let Some(deal) = row.deal.as_deref() else { return };
+            for (payer, amount) in ledger::costs(view.tables(), deal, row.duration_ms, row.started) {
                 // An account deleted in the meantime uses UTC.
-                let zone = view.account(payer).and_then(|account| account.timezone.as_deref());
-                calendars.insert(payer.clone(), Calendar::of(zone));
+                let zone = || view.account(payer).and_then(|account| account.timezone.as_deref());
+                let calendar = calendars.entry(payer.clone()).or_insert_with(|| Calendar::of(zone()));
+                post(payer.clone(), calendar.day(row.ended), amount);
             }
-            let day = calendars.get_mut(payer)?.day(row.ended);
-            Some((payer.clone(), day, amount))
         })
     }
 

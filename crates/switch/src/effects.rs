@@ -17,7 +17,7 @@ use crate::registrations::{self, Registrar, trunk_aor, user_aor};
 use crate::transport::{Sender, Sent};
 use crate::trunks::{self, Acquired, Trunks, Waiter};
 use ::call::effect::Delivery;
-use ::call::effect::{Absent, AttemptFlags, Direction, Event, Reservation};
+use ::call::effect::{Absent, AttemptFlags, Direction, Event, Reservations};
 use ::call::input::Refused;
 use ::call::record::Record;
 use ::call::{CallId, Effect, Input};
@@ -64,8 +64,8 @@ pub(crate) enum Purpose {
         seed: u64,
         /// The attempt's flags: emergency, and whether other attempts remain.
         urge: AttemptFlags,
-        /// The credit to reserve from the payer.
-        wants: Option<Reservation>,
+        /// The credit that is still to be reserved from the payers.
+        wants: Reservations,
     },
 }
 
@@ -76,7 +76,7 @@ pub(crate) enum Step {
     Channel,
     /// A channel of the account.
     Pool,
-    /// The account's credit.
+    /// The credit of one paying account.
     Money,
 }
 
@@ -316,9 +316,8 @@ impl CallEffects {
     pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: Waited) -> Performed {
         let Waited { purpose, step, result } = waited;
         match result {
-            Ok(()) if step == Step::Money => self.placed(me, now, purpose),
-            Ok(()) if step == Step::Pool => self.admitted(me, now, purpose),
-            Ok(()) => self.seized(me, now, purpose),
+            Ok(()) if step == Step::Channel => self.seized(me, now, purpose),
+            Ok(()) => self.admitted(me, now, purpose),
             Err(why) => {
                 if step != Step::Channel {
                     self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
@@ -336,7 +335,7 @@ impl CallEffects {
         }
     }
 
-    /// Continues with the payer's credit, after all channels.
+    /// Continues with the credit of the remaining payers, after all channels.
     fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         match self.enter_credit(me, purpose) {
             ControlFlow::Continue(purpose) => self.placed(me, now, purpose),

@@ -52,6 +52,8 @@ pub struct Policy {
     pub down: Vec<&'static str>,
     /// Credit available per call to an account with credit control.
     pub credit: Option<Money>,
+    /// The only account to which `credit` applies; if absent, it applies to all.
+    pub credit_account: Option<&'static str>,
     /// No media port is free.
     pub no_ports: bool,
     /// The relay also has an IPv6 address.
@@ -400,13 +402,15 @@ impl Node {
                 }
             })),
             Effect::AcquireEgress { attempt, target, urge, wants, .. } => {
-                let has_credit = |wants: &Reservation| self.policy.credit.is_none_or(|credit| wants.least <= credit);
-                let is_paid = wants.as_ref().is_none_or(has_credit);
+                let has_credit = |wants: &Reservation| self.credit(wants).is_none_or(|credit| wants.least <= credit);
+                let is_paid = wants.iter().all(has_credit);
                 let result = if is_paid { self.seize(&target, urge) } else { Err(Refused::Credit) };
                 self.books.seized += i64::from(result.is_ok() && is_counted(&target));
                 Some(Input::Seized { attempt, result })
             }
-            Effect::Reserve { attempt, wants } => Some(Input::Reserved { attempt, total: self.reserve(&wants) }),
+            Effect::Reserve { attempt, wants } => {
+                Some(Input::Reserved { attempt, total: self.reserve(&wants), account: wants.account })
+            }
             Effect::AwaitReconnect(absent) => self.returned(absent.mark),
             Effect::ReleaseIngress { .. } => {
                 self.books.admitted -= 1;
@@ -489,8 +493,12 @@ impl Node {
         self.policy.nat.filter(|(address, _)| *address == party).map(|(_, edge)| edge)
     }
 
+    fn credit(&self, wants: &Reservation) -> Option<Money> {
+        self.policy.credit.filter(|_| self.policy.credit_account.is_none_or(|account| *account == *wants.account))
+    }
+
     fn reserve(&mut self, wants: &Reservation) -> Money {
-        let total = self.policy.credit.map_or(wants.most, |credit| wants.most.min(credit));
+        let total = self.credit(wants).map_or(wants.most, |credit| wants.most.min(credit));
         self.reserved.push(total);
         total
     }

@@ -1,6 +1,6 @@
 //! Resources that a call holds and must release on every code path: channels, ports and its open CDR.
 
-use crate::effect::{AttemptFlags, Effect, Reservation, Wanted};
+use crate::effect::{AttemptFlags, Effect, Reservations, Wanted};
 use model::Trunk;
 use routing::Target;
 use smallvec::SmallVec;
@@ -40,7 +40,7 @@ impl Resources {
         out: &mut VecDeque<Effect>,
         attempt: u32,
         target: Target,
-        (seed, urge, wants): (u64, AttemptFlags, Option<Reservation>),
+        (seed, urge, wants): (u64, AttemptFlags, Reservations),
     ) {
         self.seizing.push((attempt, target.clone(), false));
         out.push_back(Effect::AcquireEgress { attempt, target, seed, urge, wants });
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_channel_that_comes_too_late_goes_back_at_once() {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
-        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, AttemptFlags::default(), None));
+        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, AttemptFlags::default(), Reservations::new()));
         resources.forget_seizing(1);
         assert!(resources.is_waiting());
         out.clear();
@@ -202,7 +202,7 @@ mod tests {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
         resources.admit(&mut out, Target::Trunk(trunk()));
         resources.admitted(true);
-        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, AttemptFlags::default(), None));
+        resources.seize(&mut out, 1, Target::Trunk(trunk()), (0, AttemptFlags::default(), Reservations::new()));
         resources.seized(&mut out, 1, true);
         resources.anchor(&mut out, Wanted::new());
         resources.anchored(true);

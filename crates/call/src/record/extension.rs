@@ -1,7 +1,13 @@
 //! The extension block of a stored CDR ([`crate::tail`]).
 
+use super::StoredCharge;
+
 /// CDR fields added since the positional layout was frozen.
 ///
 /// A tag is never reused. Each field's default must describe a CDR from a release that does not write the field.
 #[derive(Clone, PartialEq, prost::Message)]
-pub struct Extension {}
+pub struct Extension {
+    /// [`rating::Deal::other_charges`]. Filled only while a row is encoded or decoded.
+    #[prost(message, repeated, tag = "40")]
+    pub other_charges: Vec<StoredCharge>,
+}

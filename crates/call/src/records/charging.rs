@@ -7,7 +7,7 @@ use crate::core::caller::Caller;
 use crate::effect::{Direction, Effect, Event as Count, Point};
 use crate::input::MediaStats;
 use crate::record::{EndedBy, Record, Row};
-use crate::records::meter::Meter;
+use crate::records::meter::Meters;
 use clock::{Instant, Wall};
 use rating::Deal;
 use routing::Sale;
@@ -77,9 +77,9 @@ pub(crate) struct Callee {
     /// The rates, set at the answer. Stored separately, at the end of a checkpoint.
     #[serde(skip)]
     pub(crate) deal: Option<Arc<Deal>>,
-    /// The leg's credit reservation, if the paying account has a credit limit.
+    /// The leg's credit reservations from the paying accounts that have a credit limit.
     #[serde(skip)]
-    pub(crate) meter: Option<Box<Meter>>,
+    pub(crate) meters: Meters,
 }
 
 impl Callee {
@@ -108,7 +108,7 @@ impl Callee {
             call_id: attempt.call_id.clone(),
             payer: payer.map(Box::new),
             deal: None,
-            meter: None,
+            meters: Meters::default(),
         }
     }
 
@@ -145,9 +145,9 @@ impl Callee {
         let trunk = env.view.trunk(&self.trunk).map(|trunk| &**trunk);
         let (payer, at) = (caller.source.account(), caller.started);
         let is_ours = trunk.is_none();
-        env.view
-            .deal(&Sale { payer: &payer, taker: &self.account, trunk, called, sold_as: called, at, is_ours })
-            .map(Arc::new)
+        let taker = &self.account;
+        let sale = Sale { payer: &payer, taker, trunk, called, sold_as: called, at, is_ours, bill_to: None };
+        env.view.deal(&sale).map(Arc::new)
     }
 
     /// The time from the answer to `now`.
@@ -235,13 +235,14 @@ impl Core {
     /// Records a carrier's 2xx to an INVITE that was already cancelled or timed out. The leg is released at once and no
     /// account pays for it, but the carrier may bill its first increment, so it gets a row of its own with that cost.
     pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, attempt: &Try) {
-        let Some(deal) = env.view.deal(&attempt.plan.sale("", attempt.started.wall)) else { return };
+        let deal = env.view.deal(&attempt.plan.sale("", attempt.started.wall));
+        let Some(bought) = deal.and_then(|deal| deal.bought) else { return };
         self.attempts += 1;
         let callee = Callee {
             attempt: self.attempts,
             answered: Some(env.now.wall),
             answered_mono: Some(env.now.mono),
-            deal: Some(Arc::new(Deal { payer: Arc::default(), sold: None, exchange: None, ..deal })),
+            deal: Some(Arc::new(Deal { bought: Some(bought), ..Deal::default() })),
             ..Callee::of(attempt)
         };
         // Use a non-zero duration, so that the first billing increment is charged.

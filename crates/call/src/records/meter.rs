@@ -4,9 +4,11 @@ use crate::context::Env;
 use crate::effect::Reservation;
 use clock::{Instant, Wall};
 use credit::{Money, Terms};
+use model::Name;
 use rating::{Deal, Tariff, exchange};
 use rust_decimal::Decimal;
-use std::sync::Arc;
+use smallvec::SmallVec;
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 /// How many seconds of talk time each credit request covers, rounded up to whole billing increments.
@@ -22,55 +24,85 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// A duration in seconds that no call reaches.
 const LONGEST: u64 = 7 * 86_400;
 
-/// What an account pays for a call.
-#[derive(Clone, Copy, PartialEq, Debug)]
+/// What one account pays for a call leg.
+#[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Price {
-    tariff: Tariff,
-    /// The exchange rate from the tariff's currency to the account's.
-    worth: Decimal,
+    account: Name,
+    /// Each of its tariffs, with the exchange rate from the tariff's currency to the account's.
+    tariffs: SmallVec<[(Tariff, Decimal); 1]>,
 }
 
 impl Price {
-    /// `None` if the paying account has no credit limit or the call is free.
-    pub(crate) fn of(env: &Env<'_>, deal: &Deal, at: Wall) -> Option<Self> {
-        let payer = env.view.account(&deal.payer).filter(|payer| Terms::may_hold(payer))?;
-        let tariff = deal.sold?;
-        let worth = exchange::rate(env.view.tables(), tariff.currency, payer.currency, at).unwrap_or(Decimal::ONE);
-        Some(Self { tariff, worth }).filter(|price| price.cost(LONGEST) > Money::ZERO)
+    /// The price for each paying account, except those without a credit limit and those for which the call is free.
+    pub(crate) fn all<'a>(env: &'a Env<'_>, deal: &'a Deal, at: Wall) -> impl Iterator<Item = Self> {
+        let view = env.view;
+        deal.payers().filter_map(move |account| {
+            let payer = view.account(account).filter(|payer| Terms::may_hold(payer))?;
+            let worth = |tariff: &Tariff| exchange::rate(view.tables(), tariff.currency, payer.currency, at);
+            let tariffs = deal.tariffs_of(account).map(|tariff| (*tariff, worth(tariff).unwrap_or(Decimal::ONE)));
+            Some(Self { account: account.clone(), tariffs: tariffs.collect() })
+                .filter(|price| price.cost(LONGEST) > Money::ZERO)
+        })
     }
 
     /// The cost of a call of this many seconds.
     fn cost(&self, seconds: u64) -> Money {
-        let amount = self.tariff.charge(seconds.saturating_mul(1000)).amount;
-        Money::of_charge(amount.checked_mul(self.worth).unwrap_or(Decimal::MAX))
+        let cost = |(tariff, worth): &(Tariff, Decimal)| {
+            let amount = tariff.charge(seconds.saturating_mul(1000)).amount;
+            Money::of_charge(amount.checked_mul(*worth).unwrap_or(Decimal::MAX))
+        };
+        self.tariffs.iter().map(cost).sum()
     }
 
-    /// How many seconds this amount pays for, in whole billing increments; `None` for unlimited.
+    /// How many seconds this amount pays for, which ends on a billing increment; `None` for unlimited.
     fn lasts(&self, money: Money) -> Option<u64> {
-        let (initial, next) = (u64::from(self.tariff.initial), u64::from(self.tariff.next.max(1)));
-        let length = |steps: u64| initial + steps * next;
         if self.cost(LONGEST) <= money {
             return None;
         }
-        if self.cost(length(0)) > money {
-            return Some(0);
+        let (mut paid, mut unpaid) = (0, STRETCH + 1);
+        while self.cost(unpaid) <= money {
+            (paid, unpaid) = (unpaid, unpaid * 2);
         }
-        let (mut paid, mut unpaid) = (0, LONGEST / next + 1);
         while unpaid - paid > 1 {
             let between = paid + (unpaid - paid) / 2;
-            if self.cost(length(between)) <= money { paid = between } else { unpaid = between }
+            if self.cost(between) <= money { paid = between } else { unpaid = between }
         }
-        Some(length(paid))
+        Some(paid)
     }
 
     /// The total reservation after `seconds` of talk time: at least one more second, and at most [`STRETCH`] more.
-    pub(crate) fn wants(&self, account: &Arc<str>, seconds: u64) -> Reservation {
+    pub(crate) fn wants(&self, seconds: u64) -> Reservation {
         let least = self.cost(seconds + 1);
-        Reservation { account: account.clone(), least, most: self.cost(seconds + STRETCH).max(least) }
+        Reservation { account: self.account.clone(), least, most: self.cost(seconds + STRETCH).max(least) }
     }
 }
 
-/// The credit reserved for an answered leg, and how long it lasts.
+/// The meters of a leg, one per account under credit control. Most legs have none, so this is a single pointer.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub(crate) struct Meters(Option<Box<SmallVec<[Meter; 1]>>>);
+
+impl FromIterator<Meter> for Meters {
+    fn from_iter<I: IntoIterator<Item = Meter>>(meters: I) -> Self {
+        let meters: SmallVec<_> = meters.into_iter().collect();
+        Self((!meters.is_empty()).then(|| Box::new(meters)))
+    }
+}
+
+impl Deref for Meters {
+    type Target = [Meter];
+
+    fn deref(&self) -> &[Meter] {
+        self.0.as_deref().map_or(&[], SmallVec::as_slice)
+    }
+}
+
+impl DerefMut for Meters {
+    fn deref_mut(&mut self) -> &mut [Meter] {
+        self.0.as_deref_mut().map_or(&mut [], SmallVec::as_mut_slice)
+    }
+}
+
+/// The credit that an answered leg has reserved from one account, and how long it lasts.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Meter {
     price: Price,
@@ -82,13 +114,13 @@ pub(crate) struct Meter {
 }
 
 impl Meter {
-    /// Creates the meter of a leg from its start and answer times and its reservation. `None` if [`Price::of`] returns
-    /// `None`.
-    pub(crate) fn new(env: &Env<'_>, deal: Option<&Deal>, since: (Wall, Instant), reserved: Money) -> Option<Self> {
-        let price = Price::of(env, deal?, since.0)?;
-        let mut meter = Self { price, reserved: Money::ZERO, ask_at: None, until: None };
-        meter.reserve(env.now.mono, since.1, reserved);
-        Some(meter)
+    /// A meter without a reservation or a deadline. [`Self::look`] or [`Self::reserve`] starts it.
+    pub(crate) const fn new(price: Price) -> Self {
+        Self { price, reserved: Money::ZERO, ask_at: None, until: None }
+    }
+
+    pub(crate) const fn account(&self) -> &Name {
+        &self.price.account
     }
 
     pub(crate) const fn reserved(&self) -> Money {
@@ -126,9 +158,9 @@ impl Meter {
     }
 
     /// The next reservation to request, for a call that has lasted `talked` seconds.
-    pub(crate) fn next(&mut self, now: Instant, account: &Arc<str>, talked: u64) -> Reservation {
+    pub(crate) fn next(&mut self, now: Instant, talked: u64) -> Reservation {
         self.ask_at = Some(now + PATIENCE);
         let paid = self.price.lasts(self.reserved).unwrap_or(talked);
-        self.price.wants(account, paid.max(talked))
+        self.price.wants(paid.max(talked))
     }
 }

@@ -1,15 +1,15 @@
 //! Credit control within a call. Credit is reserved for each attempt, and extended during the call before it runs out.
-//! The call ends at the moment that credit is exhausted.
+//! Each paying account has its own reservation, and the call ends at the moment that any of them is exhausted.
 //!
 //! Accounts without a credit limit and free calls are skipped.
 
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::caller::Caller;
-use crate::effect::{Effect, Reservation};
+use crate::effect::{Effect, Reservations};
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
-use crate::records::meter::{Meter, Price};
+use crate::records::meter::{Meter, Meters, Price};
 use clock::{Instant, Now, Wall};
 use credit::{Money, Terms};
 use routing::Attempt;
@@ -18,19 +18,20 @@ impl Callee {
     /// Starts reserving credit for a leg that was just answered. The total includes the attempt's reservation.
     pub(crate) fn begin_to_pay(&mut self, core: &mut Core, env: &Env<'_>) {
         let now = env.now.mono;
-        self.meter = Meter::new(env, self.deal.as_deref(), (self.started, now), Money::ZERO).map(Box::new);
-        if let Some(meter) = &mut self.meter {
-            meter.look(now);
-            self.ask(core, now);
-        }
+        self.meters = self.new_meters(env);
+        self.meters.iter_mut().for_each(|meter| meter.look(now));
+        self.ask(core, now);
     }
 
-    /// Requests the next reservation.
+    fn new_meters(&self, env: &Env<'_>) -> Meters {
+        self.deal.iter().flat_map(|deal| Price::all(env, deal, self.started)).map(Meter::new).collect()
+    }
+
+    /// Requests the next reservation from each account for which it is due.
     fn ask(&mut self, core: &mut Core, now: Instant) {
         let talked = self.duration(now).unwrap_or_default().as_secs();
-        if let (Some(meter), Some(deal)) = (&mut self.meter, &self.deal) {
-            let wants = meter.next(now, &deal.payer, talked);
-            core.out.push_back(Effect::Reserve { attempt: self.attempt, wants });
+        for meter in self.meters.iter_mut().filter(|meter| meter.is_due(now)) {
+            core.out.push_back(Effect::Reserve { attempt: self.attempt, wants: meter.next(now, talked) });
         }
     }
 }
@@ -47,13 +48,14 @@ impl Connected {
 
     /// When [`Self::pay`] is due.
     pub(crate) fn pays_at(&self) -> Option<Instant> {
-        self.callees().filter_map(|callee| callee.meter.as_deref()).flat_map(Meter::deadlines).min()
+        self.callees().flat_map(|callee| callee.meters.iter()).flat_map(Meter::deadlines).min()
     }
 
-    /// Sets a leg's total reservation and returns whether it increased.
-    pub(crate) fn reserved(&mut self, now: Instant, attempt: u32, total: Money) -> bool {
+    /// Sets a leg's total reservation from an account and returns whether it increased.
+    pub(crate) fn reserved(&mut self, now: Instant, attempt: u32, account: &str, total: Money) -> bool {
         let Some(callee) = self.callees_mut().find(|callee| callee.attempt == attempt) else { return false };
-        let (Some(meter), Some(answered)) = (&mut callee.meter, callee.answered_mono) else { return false };
+        let meter = callee.meters.iter_mut().find(|meter| **meter.account() == *account);
+        let (Some(meter), Some(answered)) = (meter, callee.answered_mono) else { return false };
         let before = meter.reserved();
         meter.reserve(now, answered, total);
         total > before
@@ -63,48 +65,44 @@ impl Connected {
     /// when the credit ran out, so the delay in noticing is not charged.
     pub(crate) fn pay(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
         let now = env.now.mono;
-        let ended = self.callees().filter_map(|callee| callee.meter.as_ref()?.ended(now)).min();
+        let ended = self.callees().flat_map(|callee| callee.meters.iter()).filter_map(|meter| meter.ended(now)).min();
         if let Some(end) = ended {
             let late = u64::try_from(now.since(end).as_millis()).unwrap_or(u64::MAX);
             let over = Now { mono: end, wall: Wall(env.now.wall.0.saturating_sub(late)) };
             self.over_since.get_or_insert_with(|| Box::new(over));
             return true;
         }
-        for callee in self.callees_mut().filter(|callee| callee.meter.as_ref().is_some_and(|meter| meter.is_due(now))) {
-            callee.ask(core, now);
-        }
+        self.callees_mut().for_each(|callee| callee.ask(core, now));
         false
     }
 
-    /// Restores the meters from a checkpoint, with the amount that was reserved for each row.
-    pub(crate) fn resume_paying(&mut self, env: &Env<'_>, reserved: &[Money]) {
+    /// Restores the meters from a checkpoint. `reserved` gives the amount for a row's position and an account.
+    pub(crate) fn resume_paying(&mut self, env: &Env<'_>, reserved: impl Fn(usize, &str) -> Money) {
         for (at, callee) in self.callees_mut().enumerate() {
-            let reserved = reserved.get(at).copied().unwrap_or_default();
-            let since = callee.answered_mono.map(|answered| (callee.started, answered));
-            let meter = since.and_then(|since| Meter::new(env, callee.deal.as_deref(), since, reserved));
-            callee.meter = meter.map(Box::new);
+            let Some(answered) = callee.answered_mono else { continue };
+            callee.meters = callee.new_meters(env);
+            for meter in callee.meters.iter_mut() {
+                meter.reserve(env.now.mono, answered, reserved(at, meter.account()));
+            }
         }
     }
 
     /// After a takeover, keeps the call from ending for lack of credit before this node has requested some.
     pub(crate) fn pay_here(&mut self, now: Instant) {
-        self.callees_mut().filter_map(|callee| callee.meter.as_mut()).for_each(|meter| meter.look(now));
+        self.callees_mut().flat_map(|callee| callee.meters.iter_mut()).for_each(|meter| meter.look(now));
     }
 }
 
-/// The reservation that an attempt needs before it starts. `payer` is the transferor; without one, the caller pays.
-pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Option<Reservation> {
-    let (caller, at) = match payer {
-        Some(payer) => (payer, env.now.wall),
-        None => core.caller.as_deref().map(|caller| (caller, caller.started))?,
+/// The reservations that an attempt needs before it starts. `payer` is the transferor; without one, the caller pays.
+pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Reservations {
+    let Some(caller) = payer.or(core.caller.as_deref()).filter(|caller| !caller.emergency) else {
+        return Reservations::new();
     };
-    if caller.emergency {
-        return None;
-    }
+    let at = if payer.is_some() { env.now.wall } else { caller.started };
     let account = caller.source.account();
     let sale = plan.sale(&account, at);
     // Most accounts have no credit limit, so their rates are not looked up before the answer.
-    env.view.account(sale.payer).filter(|payer| Terms::may_hold(payer))?;
-    let deal = env.view.deal(&sale)?;
-    Some(Price::of(env, &deal, at)?.wants(&deal.payer, 0))
+    let is_limited = sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| Terms::may_hold(payer));
+    let deal = is_limited.then(|| env.view.deal(&sale)).flatten();
+    deal.iter().flat_map(|deal| Price::all(env, deal, at)).map(|price| price.wants(0)).collect()
 }

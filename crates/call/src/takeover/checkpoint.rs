@@ -8,11 +8,12 @@ use crate::effect::MediaSide;
 use crate::error::Error;
 use crate::identity::source::Source;
 use crate::input::Hop;
+use crate::record::StoredCharge;
 use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::records::meter::Meter;
 use crate::state::State;
-use crate::takeover::extension::Extension;
+use crate::takeover::extension::{Extension, LegCharges, ReservedCredit};
 use crate::takeover::format::{
     AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TargetPart,
     TransferPart, TryPart, VERSION,
@@ -138,6 +139,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let security = core.media.security.clone().filter(|_| matches!(progress, Progress::Established(_)));
     let (deals, reserved) = (deals(&progress), reserved(&progress));
     let attempt_payers = if let Progress::Setup(setup) = &progress { setup.payers() } else { Vec::new() };
+    let leg_charges = leg_charges(&progress);
     Some(Snapshot {
         version: VERSION,
         id: core.id,
@@ -153,7 +155,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         deals,
         security,
         reserved,
-        extension: Extension { attempt_payers },
+        extension: Extension { attempt_payers, leg_charges },
     })
 }
 
@@ -169,9 +171,24 @@ fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
 fn reserved(progress: &Progress) -> Vec<Money> {
     let Progress::Established(held) = progress else { return Vec::new() };
     let callees = std::iter::once(&held.callee).chain(held.other.as_deref());
-    let is_held = callees.clone().any(|callee| callee.meter.is_some());
-    let reserved = |callee: &Callee| callee.meter.as_deref().map(Meter::reserved).unwrap_or_default();
-    callees.filter(|_| is_held).map(reserved).collect()
+    let is_held = callees.clone().any(|callee| !callee.meters.is_empty());
+    let reserved = |callee: &Callee| {
+        let payer = &callee.deal.as_ref()?.payer;
+        callee.meters.iter().find(|meter| meter.account() == payer).map(Meter::reserved)
+    };
+    callees.filter(|_| is_held).map(|callee| reserved(callee).unwrap_or_default()).collect()
+}
+
+fn leg_charges(progress: &Progress) -> Vec<LegCharges> {
+    let Progress::Established(held) = progress else { return Vec::new() };
+    let of_leg = |(index, callee): (u32, &Callee)| {
+        let deal = callee.deal.as_deref().filter(|deal| !deal.other_charges.is_empty())?;
+        let credit =
+            |meter: &Meter| ReservedCredit { account: meter.account().to_string(), amount: meter.reserved().0 };
+        let reserved = callee.meters.iter().map(credit).collect();
+        Some(LegCharges { index, charges: StoredCharge::of(deal), reserved })
+    };
+    (0..).zip(std::iter::once(&held.callee).chain(held.other.as_deref())).filter_map(of_leg).collect()
 }
 
 /// The outstanding INVITEs.

@@ -1,16 +1,45 @@
 //! The extension block of a call checkpoint ([`crate::tail`]).
 
+use crate::record::StoredCharge;
+
 /// Checkpoint fields added since the positional layout was frozen.
 ///
 /// A tag is never reused. Each field's default must describe a call from a release that does not write the field.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Extension {
-    /// Payers of the forwarded and redirected attempts of an unanswered call.
+    /// Payers of the forwarded and redirected attempts of an unanswered call. An attempt's payers are listed latest
+    /// first, because a node with protocol 8 reads only the first.
     #[prost(message, repeated, tag = "25")]
     pub(crate) attempt_payers: Vec<AttemptPayer>,
+    /// The further charges of an answered call, for each open CDR that has any.
+    #[prost(message, repeated, tag = "40")]
+    pub(crate) leg_charges: Vec<LegCharges>,
 }
 
-/// The [`routing::BillTo`] of one attempt.
+/// The [`rating::Deal::other_charges`] of one open CDR.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct LegCharges {
+    /// Position among the open CDRs.
+    #[prost(uint32, tag = "1")]
+    pub(crate) index: u32,
+    #[prost(message, repeated, tag = "2")]
+    pub(crate) charges: Vec<StoredCharge>,
+    /// The credit reserved from each account.
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) reserved: Vec<ReservedCredit>,
+}
+
+/// The credit that a leg has reserved from one account.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(crate) struct ReservedCredit {
+    #[prost(string, tag = "1")]
+    pub(crate) account: String,
+    /// As [`credit::Money`].
+    #[prost(int64, tag = "2")]
+    pub(crate) amount: i64,
+}
+
+/// One [`routing::BillTo`] of an attempt.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct AttemptPayer {
     /// Position among the current attempt and the remaining ones.
@@ -20,4 +49,7 @@ pub(crate) struct AttemptPayer {
     pub(crate) account: String,
     #[prost(string, tag = "3")]
     pub(crate) number: String,
+    /// The account placed the call; otherwise it forwarded it.
+    #[prost(bool, tag = "4")]
+    pub(crate) is_caller: bool,
 }

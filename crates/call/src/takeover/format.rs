@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Hop;
 use crate::media::{Media, Security};
+use crate::record::StoredCharge;
 use crate::records::charging::Callee;
 use crate::tail::{Tail, write_block};
 use crate::takeover::extension::{AttemptPayer, Extension};
@@ -18,7 +19,7 @@ use bytes::Bytes;
 use clock::Wall;
 use credit::Money;
 use model::{E164, Prefix};
-use rating::Deal;
+use rating::{Deal, Role};
 use routing::BillTo;
 use serde::{Deserialize, Serialize};
 use sip::Flow;
@@ -55,7 +56,7 @@ pub(crate) struct Snapshot {
     /// SRTP state of an answered call; absent if keys pass end to end.
     #[serde(skip_deserializing)]
     pub(crate) security: Option<Box<Security>>,
-    /// Credit reserved for the same CDRs; empty if none is.
+    /// Credit reserved from the `payer` of the same CDRs; empty if none is.
     #[serde(skip_deserializing)]
     pub(crate) reserved: Vec<Money>,
     /// Always last. New fields go in here.
@@ -71,7 +72,7 @@ impl Snapshot {
             return Err(Error::Version(version));
         }
         let (fixed, mut tail) = Tail::after::<Self>(bytes)?;
-        Ok(Self {
+        let mut snapshot = Self {
             signatures: tail.field()?.unwrap_or_default(),
             is_reinvite_news: tail.field()?.unwrap_or_default(),
             deals: tail.field()?.unwrap_or_default(),
@@ -79,7 +80,13 @@ impl Snapshot {
             reserved: tail.field()?.unwrap_or_default(),
             extension: tail.block()?,
             ..fixed
-        })
+        };
+        for leg in &snapshot.extension.leg_charges {
+            if let Some(Some(deal)) = snapshot.deals.get_mut(leg.index as usize) {
+                Arc::make_mut(deal).other_charges = StoredCharge::read(&leg.charges)?;
+            }
+        }
+        Ok(snapshot)
     }
 }
 
@@ -215,19 +222,27 @@ impl Setup {
     /// The payers of the attempts that have one of their own, for the extension block.
     pub(crate) fn payers(&self) -> Vec<AttemptPayer> {
         let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
-        let payer = |(index, attempt): (u32, &AttemptPart)| {
-            let BillTo { account, number } = attempt.bill_to.as_deref()?;
-            Some(AttemptPayer { index, account: account.to_string(), number: number.to_string() })
-        };
-        (0..).zip(attempts).filter_map(payer).collect()
+        let mut payers = Vec::new();
+        for (index, attempt) in (0..).zip(attempts) {
+            payers.extend(attempt.bill_to.iter().flat_map(|latest| latest.chain()).map(|payer| AttemptPayer {
+                index,
+                account: payer.account.to_string(),
+                number: payer.number.to_string(),
+                is_caller: payer.role == Role::Caller,
+            }));
+        }
+        payers
     }
 
     /// The reverse of [`Self::payers`].
     pub(crate) fn set_payers(&mut self, payers: &[AttemptPayer]) {
         let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
         for (index, attempt) in (0..).zip(attempts) {
-            attempt.bill_to = payers.iter().find(|payer| payer.index == index).map(|payer| {
-                Arc::new(BillTo { account: payer.account.as_str().into(), number: payer.number.as_str().into() })
+            let earliest_first = payers.iter().rev().filter(|payer| payer.index == index);
+            attempt.bill_to = earliest_first.fold(None, |previous, payer| {
+                let (account, number) = (payer.account.as_str().into(), payer.number.as_str().into());
+                let role = if payer.is_caller { Role::Caller } else { Role::Forwarder };
+                Some(Arc::new(BillTo { account, number, role, previous }))
             });
         }
     }

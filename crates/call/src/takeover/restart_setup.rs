@@ -14,6 +14,7 @@ use crate::takeover::past;
 use crate::takeover::restore::{restore_leg, restore_target};
 use crate::takeover::undo::{Restored, Undone, moved, recall, surrender_spare};
 use clock::{Instant, Now, Wall};
+use rating::Role;
 use routing::{Attempt, BillTo};
 use sip::{Flow, Message, Method, Name, Transport};
 use std::net::SocketAddr;
@@ -152,7 +153,7 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart) -> Attempt {
     // An older release does not store the payer. Its rule was that the account of a forwarding DID pays.
     let by_forwarder = || {
         let account = forwarded_by.as_ref().filter(|_| part.plan.is_some())?.account.clone()?;
-        Some(Arc::new(BillTo { account, number: part.called.clone() }))
+        Some(Arc::new(BillTo { account, number: part.called.clone(), role: Role::Forwarder, previous: None }))
     };
     Attempt {
         target: restore_target(&part.target, env),

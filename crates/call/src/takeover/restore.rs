@@ -14,10 +14,12 @@ use crate::records::answered::Connected;
 use crate::records::charging::Callee;
 use crate::setup::write_invite;
 use crate::state::{Admitting, State};
+use crate::takeover::extension::LegCharges;
 use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot, TargetPart};
 use crate::takeover::past;
 use crate::takeover::undo::Undone;
 use clock::Instant;
+use credit::Money;
 use model::{CallerPolicy, Ingress, Trunk};
 use rating::Deal;
 use routing::Target;
@@ -70,7 +72,8 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
             undone.answer = held.answer.take();
             restore_deals(&mut held, snapshot.deals, &caller, env);
             let mut call = restore_held(&mut core, env, *held, age, admitted);
-            call.resume_paying(env, &snapshot.reserved);
+            let legs = &snapshot.extension.leg_charges;
+            call.resume_paying(env, |leg, account| reserved(&snapshot.reserved, legs, leg, account));
             core.media.security = snapshot.security;
             core.media.identify(env.settings.fingerprint.clone());
             if let Some(reinvite) = &mut core.reinvite {
@@ -83,6 +86,15 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     core.codecs_to = codecs_between(&core);
     let undone = Some(Box::new(undone)).filter(|undone| !undone.is_empty());
     Parts { core, state, undone }
+}
+
+/// The credit that a leg had reserved from an account. A leg that is not in `legs` has only one payer.
+fn reserved(of_payers: &[Money], legs: &[LegCharges], leg: usize, account: &str) -> Money {
+    let reserved = match legs.iter().find(|known| known.index as usize == leg) {
+        Some(leg) => leg.reserved.iter().find(|credit| credit.account == account).map(|credit| Money(credit.amount)),
+        None => of_payers.get(leg).copied(),
+    };
+    reserved.unwrap_or_default()
 }
 
 /// Restores the rates that applied when the call began.

@@ -3,6 +3,7 @@
 //! The oracle knows nothing of normalisation: it assumes a carrier that completes any request whose digits contain the
 //! destination, however they are decorated.
 
+use crate::payers::charged;
 use credit::Money;
 use proptest::prelude::*;
 use routing::{Origin, Query};
@@ -29,6 +30,8 @@ enum Flow {
     Dialled,
     /// bravo's DID forwards when its PBX is busy.
     Forwarded,
+    /// bravo's DID always forwards.
+    AlwaysForwarded,
     /// bravo answers 302, as a PBX known by its address or as a registered phone.
     PbxRedirect,
     PhoneRedirect,
@@ -36,6 +39,13 @@ enum Flow {
     /// acme sends REFER in a call to the local carrier, with `refer = "follow"` or `"pass"`.
     Transfer,
     PassedRefer,
+}
+
+impl Flow {
+    /// Whether acme calls the DID of bravo, and bravo asks for the leg.
+    const fn is_forwarded(self) -> bool {
+        matches!(self, Self::Forwarded | Self::AlwaysForwarded | Self::PbxRedirect | Self::PhoneRedirect)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -57,7 +67,7 @@ enum Rate {
     Missing,
 }
 
-/// What the tables say of the party that asks for the leg. The other customer has no restrictions.
+/// What the tables say of the party that asks for the leg. The other customer has at most a credit limit.
 #[derive(Clone, Debug)]
 struct Case {
     flow: Flow,
@@ -72,44 +82,54 @@ struct Case {
     has_code_routes: bool,
     has_margin: bool,
     did_has_account: bool,
+    /// The credit of acme when it calls the DID of bravo; `None` if it has no limit.
+    caller_credit: Option<Money>,
 }
 
 fn cases() -> impl Strategy<Value = Case> {
     use proptest::bool::weighted;
     use proptest::sample::select;
     use {Flow as F, Spelling as S};
-    let flows =
-        [F::Dialled, F::Forwarded, F::PbxRedirect, F::PhoneRedirect, F::CarrierRedirect, F::Transfer, F::PassedRefer];
+    let flows = [
+        F::Dialled,
+        F::Forwarded,
+        F::AlwaysForwarded,
+        F::PbxRedirect,
+        F::PhoneRedirect,
+        F::CarrierRedirect,
+        F::Transfer,
+        F::PassedRefer,
+    ];
     let spellings =
         [S::Plus, S::Dialled, S::Terminated, S::HiddenCaller, S::GsmCode, S::Overlong, S::StarInside, S::StarBehind];
     let limits =
         ["", "", "billing = \"prepaid\"\nbalance = \"1\"", "credit_limit = \"5\"", "daily_spend_limit = \"5\""];
     let call = (select(flows.to_vec()), select(spellings.to_vec()), select(DESTINATIONS.to_vec()));
     let money = (select(vec![Rate::Priced, Rate::Priced, Rate::Closed, Rate::Missing]), select(limits.to_vec()));
-    (call, money, [weighted(0.2); 3], any::<[bool; 4]>()).prop_map(|(call, (rate, limit), bars, keys)| Case {
+    let switches = ([weighted(0.2); 3], any::<[bool; 4]>());
+    let caller_credit = select(vec![None, Some(Money(1_000_000)), Some(Money::ZERO)]);
+    (call, money, switches, caller_credit).prop_map(|(call, (rate, limit), (bars, keys), caller_credit)| Case {
         flow: call.0,
         // The tables hold a forwarding target in E.164.
-        spelling: if call.0 == F::Forwarded { S::Plus } else { call.1 },
+        spelling: if matches!(call.0, F::Forwarded | F::AlwaysForwarded) { S::Plus } else { call.1 },
         destination: call.2,
         rate,
         limit,
-        // A user has no `deny`.
-        is_denied: bars[0] && call.0 != F::PhoneRedirect,
+        // Only a trunk has `deny`.
+        is_denied: bars[0] && !matches!(call.0, F::PhoneRedirect | F::AlwaysForwarded),
         is_screened: bars[1],
         is_broke: bars[2] && !limit.is_empty(),
         has_country: keys[0],
         has_code_routes: keys[1],
         has_margin: keys[2],
-        did_has_account: keys[3],
+        did_has_account: keys[3] || call.0 == F::AlwaysForwarded,
+        caller_credit: caller_credit.filter(|_| call.0.is_forwarded()),
     })
 }
 
 impl Case {
     const fn payer(&self) -> &'static str {
-        match self.flow {
-            Flow::Forwarded | Flow::PbxRedirect | Flow::PhoneRedirect => "bravo",
-            Flow::Dialled | Flow::CarrierRedirect | Flow::Transfer | Flow::PassedRefer => "acme",
-        }
+        if self.flow.is_forwarded() { "bravo" } else { "acme" }
     }
 
     fn dial_string(&self) -> String {
@@ -138,7 +158,7 @@ impl Case {
             Rate::Closed => format!(", {{ prefix = \"{prefix}\", closed = true }}"),
             Rate::Missing => String::new(),
         };
-        let limit = if is_payer { self.limit } else { "" };
+        let limit = if is_payer { self.limit } else { self.caller_credit.map_or("", |_| "credit_limit = \"5\"") };
         let deny = if is_payer && self.is_denied { format!("\"{prefix}\"") } else { String::new() };
         let numbering = if self.has_country { "numbering = { country = \"GB\" }" } else { "" };
         let refer = if self.flow == Flow::Transfer { "follow" } else { "pass" };
@@ -161,7 +181,9 @@ impl Case {
         let route =
             |prefix: &str, trunk: &str| format!("[[plan.route]]\nprefix = \"{prefix}\"\ntrunks = [\"{trunk}\"]\n");
         let when = |is_set: bool, text: String| if is_set { text } else { String::new() };
+        let outside = format!("number:+{country}{national}");
         let to = if self.flow == Flow::PhoneRedirect { "user:desk" } else { "trunk:bravo" };
+        let to = if self.flow == Flow::AlwaysForwarded { &outside } else { to };
         [
             self.customer("acme", 1),
             self.customer("bravo", 2),
@@ -175,7 +197,7 @@ impl Case {
             when(self.has_code_routes, route("*67", "carrier") + &route("#31#", "carrier")),
             format!("[[number]]\nnumber = \"{DID}\"\nto = \"{to}\"\n"),
             when(self.did_has_account, "account = \"bravo\"\n".to_owned()),
-            when(self.flow == Flow::Forwarded, format!("on_busy = \"number:+{country}{national}\"\n")),
+            when(self.flow == Flow::Forwarded, format!("on_busy = \"{outside}\"\n")),
             when(
                 self.is_screened,
                 format!("[[screen]]\nname = \"s\"\nblock_called = [\"{country}{}\"]\n", &national[..2]),
@@ -191,9 +213,10 @@ impl Case {
         let mut world = World::new(7, Faults::default(), Script::default(), vec![Script::default(); 3]);
         world.node.view = view(&self.tables());
         world.node.policy.contacts = vec![world.agents[BRAVO].address];
-        let credit = self.is_broke.then_some(Money::ZERO);
+        let credit = if self.is_broke { Some(Money::ZERO) } else { self.caller_credit };
+        world.node.policy.credit_account = Some(if self.is_broke { self.payer() } else { "acme" });
         match self.flow {
-            Flow::Dialled | Flow::Transfer | Flow::PassedRefer => {}
+            Flow::Dialled | Flow::AlwaysForwarded | Flow::Transfer | Flow::PassedRefer => {}
             Flow::Forwarded => world.agents[BRAVO].script = Script::refuses(486),
             Flow::PbxRedirect | Flow::PhoneRedirect => world.agents[BRAVO].script = redirect,
             Flow::CarrierRedirect => world.agents[LOCAL_CARRIER].script = redirect,
@@ -232,7 +255,8 @@ impl Case {
 
     fn is_forbidden(&self) -> bool {
         let is_unpriced = self.rate == Rate::Missing && !self.limit.is_empty();
-        self.is_denied || self.is_screened || self.rate == Rate::Closed || is_unpriced || self.is_broke
+        let lacks_credit = self.is_broke || self.caller_credit == Some(Money::ZERO);
+        self.is_denied || self.is_screened || self.rate == Rate::Closed || is_unpriced || lacks_credit
     }
 
     /// Whether nothing stands in the way of the call.
@@ -276,6 +300,15 @@ proptest! {
             let sold = deal.sold.map(|tariff| tariff.rate.normalize().to_string());
             prop_assert_eq!((&*deal.payer, sold.as_deref()), (case.payer(), rate), "{}", trace);
             prop_assert_eq!(deal.bought.map(|tariff| tariff.rate), Some(1.into()), "{}", trace);
+            // The caller of a forwarded call pays for the DID, whatever the forwarder pays.
+            let of_caller = case.flow.is_forwarded().then(|| format!("acme {LOCAL_RATE}"));
+            let all = of_caller.into_iter().chain(rate.map(|rate| format!("{} {rate}", case.payer())));
+            prop_assert_eq!(charged(&world), all.collect::<Vec<_>>().join(", "), "{}", trace);
+            let reserved = world.node.calls[0].reservations();
+            let of_payer = (!case.limit.is_empty()).then_some(case.payer());
+            let limited: Vec<_> = of_payer.into_iter().chain(case.caller_credit.map(|_| "acme")).collect();
+            let of_leg = reserved.iter().filter(|(attempt, _, amount)| *attempt == row.attempt && *amount > Money::ZERO);
+            prop_assert_eq!(of_leg.map(|(_, account, _)| &**account).collect::<Vec<_>>(), limited, "{}", trace);
         }
     }
 }

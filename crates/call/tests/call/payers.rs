@@ -1,6 +1,8 @@
 //! Who pays for forwarded and redirected legs, and what the outbound gate does in particular cases.
 
 use call::record::Row;
+use call::{Call, Context};
+use credit::Money;
 use sip::{Method, Name};
 use std::time::Duration;
 use testkit::agent::{Answer, Ring};
@@ -68,12 +70,14 @@ fn redirect(number: &str) -> Script {
     Script { headers: vec![("Contact", format!("<sip:{number}@192.0.2.100>"))], ..Script::refuses(302) }
 }
 
-/// The payer and the sell rate of the answered leg.
+/// Each account that pays for the answered leg with its sell rate, from the caller on.
 #[track_caller]
-fn charged(world: &World) -> String {
+pub(crate) fn charged(world: &World) -> String {
     let deal = world.node.opened.last().and_then(|row| row.deal.as_deref());
     let deal = deal.unwrap_or_else(|| panic!("no priced leg\n{}", world.trace()));
-    format!("{} {}", deal.payer, deal.sold.expect("a price").rate.normalize())
+    let others = deal.other_charges.iter().map(|charge| (&charge.account, charge.tariff));
+    let all = others.chain(deal.sold.map(|sold| (&deal.payer, sold)));
+    all.map(|(account, tariff)| format!("{account} {}", tariff.rate.normalize())).collect::<Vec<_>>().join(", ")
 }
 
 fn did(number: &str, account: &str, to: &str) -> String {
@@ -83,7 +87,7 @@ fn did(number: &str, account: &str, to: &str) -> String {
 #[test]
 fn forwarding_to_a_premium_did_never_raises_the_price_of_the_caller() {
     for (owner, expected) in
-        [("account = \"bravo\"", "bravo 3"), ("account = \"carol\"", "acme 0.01"), ("", "acme 0.01")]
+        [("account = \"bravo\"", "acme 0.01, bravo 3"), ("account = \"carol\"", "acme 0.01"), ("", "acme 0.01")]
     {
         let world = call(world(&tables("", &did("+13125550101", owner, "+19005550100"))), "3125550101");
         assert!(world.agents[CAROL].is_talking(), "{}", world.trace());
@@ -91,7 +95,7 @@ fn forwarding_to_a_premium_did_never_raises_the_price_of_the_caller() {
     }
     let mut world = world(&tables("", ""));
     world.agents[BRAVO].script = redirect("9005550100");
-    assert_eq!(charged(&call(world, "3125550100")), "bravo 3");
+    assert_eq!(charged(&call(world, "3125550100")), "acme 0.01, bravo 3");
 }
 
 #[test]
@@ -103,7 +107,68 @@ fn the_payer_of_a_ringing_redirected_leg_survives_a_takeover() {
     assert!(world.node.opened.is_empty());
     world.fail_over(SECOND);
     world.run_for(SECOND * 10);
-    assert_eq!(charged(&world), "bravo 3");
+    assert_eq!(charged(&world), "acme 0.01, bravo 3");
+}
+
+/// bravo forwards to a premium DID of carol, which forwards to a DID of acme, which forwards outside.
+fn round_trip(acme: &str) -> World {
+    let hops = [
+        did("+13125550101", "account = \"bravo\"", "+19005550101"),
+        did("+19005550101", "account = \"carol\"", "+13125550102"),
+        did("+13125550102", "account = \"acme\"", "+19005550199"),
+    ];
+    world(&tables(acme, &hops.concat()))
+}
+
+#[test]
+fn every_account_in_a_forwarding_chain_pays_for_its_own_number_also_after_takeovers() {
+    let mut world = round_trip("");
+    world.agents[CARRIER].script.answers = vec![Answer { after: SECOND * 4, code: 200, fork: 0 }];
+    let mut world = call(world, "3125550101");
+    for _ in ["ringing", "answered"] {
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 10);
+        assert_eq!(charged(&world), "acme 0.01, bravo 3, carol 0.01, acme 3");
+    }
+    world.act(0, Agent::hang_up);
+    world.run_for(SECOND * 60);
+    let row = world.node.rows.last().expect("a final CDR");
+    let others = &row.deal.as_deref().expect("charges").other_charges;
+    let parties: Vec<_> = others.iter().map(|charge| (charge.role.name(), &*charge.number, &*charge.deck)).collect();
+    let expected = [("caller", "+13125550101"), ("forwarder", "+19005550101"), ("forwarder", "+13125550102")];
+    assert_eq!((row.takeovers, parties), (2, expected.map(|(role, number)| (role, number, "sell")).to_vec()));
+}
+
+#[test]
+fn an_account_with_two_charges_pays_both_from_one_reservation() {
+    let mut world = round_trip("credit_limit = \"10\"");
+    world.node.policy.credit = Some(Money(6_020_000));
+    let mut world = call(world, "3125550101");
+    world.run_for(SECOND * 200);
+    let row = world.node.rows.last().expect("a final CDR");
+    assert_eq!((row.duration_ms, &*row.reason), (120_000, "no credit left"));
+}
+
+#[test]
+fn a_forwarded_call_ends_when_either_account_runs_out_also_after_a_takeover() {
+    let limit = "credit_limit = \"10\"";
+    let tables = tables(limit, &did("+13125550101", "account = \"bravo\"", "+19005550199"))
+        .replace("name = \"bravo\"\ncurrency", &format!("name = \"bravo\"\n{limit}\ncurrency"));
+    for (account, three_minutes) in [("acme", 30_000), ("bravo", 9_000_000)] {
+        let mut world = world(&tables);
+        (world.node.policy.credit, world.node.policy.credit_account) = (Some(Money(three_minutes)), Some(account));
+        let mut world = call(world, "3125550101");
+        let reserved = [(1, "bravo".into(), Money(3_000_000)), (1, "acme".into(), Money(10_000))];
+        let node = &world.node;
+        let context = Context { view: &node.view, settings: &node.settings, locals: &node.locals };
+        let restored = Call::restore(&node.calls[0].checkpoint(world.now), Duration::ZERO, &context, world.now);
+        assert_eq!(restored.expect("readable").reservations(), reserved);
+        world.fail_over(SECOND);
+        world.run_for(SECOND * 300);
+        let row = world.node.rows.last().expect("a final CDR");
+        assert_eq!((row.takeovers, &*row.reason), (1, "no credit left"), "{account}");
+        assert!(row.duration_ms.abs_diff(180_000) < 1_500, "{account}: {}", row.duration_ms);
+    }
 }
 
 #[test]
@@ -129,7 +194,7 @@ fn a_redirect_that_is_passed_to_a_carrier_is_screened_or_followed() {
     };
     assert_eq!(redirected("", "+14155550123").agents[0].seen.finals, [302]);
     assert_eq!(redirected("", "+19765550100").agents[0].seen.finals, [403]);
-    assert_eq!(charged(&redirected("credit_limit = \"10\"", "+19005550100")), "bravo 3");
+    assert_eq!(charged(&redirected("credit_limit = \"10\"", "+19005550100")), "acme 0.01, bravo 3");
 }
 
 #[test]
@@ -213,6 +278,7 @@ fn assert_one_late_answer(rows: &[Row]) {
     let (bill, payer) = (row.bill(), &*row.deal.as_deref().expect("a cost").payer);
     assert_eq!((&*row.egress_trunk, row.is_final, payer), ("first", false, ""));
     assert_eq!((bill.sell_amount, bill.buy_billed_seconds), (None, Some(60)));
+    assert_eq!(row.deal.iter().flat_map(|deal| deal.payers()).count(), 0);
 }
 
 #[test]

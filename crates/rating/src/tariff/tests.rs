@@ -17,7 +17,7 @@ fn tariff(rate: &str, connect_fee: &str, initial: u32, next: u32) -> Tariff {
 
 /// Seconds and amount.
 fn charged(tariff: &Tariff, seconds: u64) -> (u64, String) {
-    let Charge { seconds, amount } = tariff.charge(seconds * 1000);
+    let Billed { seconds, amount } = tariff.charge(seconds * 1000);
     (seconds, amount.to_string())
 }
 

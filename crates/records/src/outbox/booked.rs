@@ -29,12 +29,12 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The delay before an earlier process's credit is released. Older releases do not confirm that they have reported
 /// taken-over calls to the ledger, but do report them within this time.
 const SETTLING: Duration = Duration::from_secs(5);
-/// The most account totals per posting, and the most rows read for it.
+/// A posting ends after the row with which it reaches this many account totals or rows.
 const CHARGES: usize = 2_000;
 const ROWS: usize = 10_000;
 
-/// Returns a row's account, day and amount; `None` if the call is free.
-pub type Scale = Box<dyn FnMut(&Row) -> Option<(Name, Day, Money)> + Send>;
+/// Calls its second argument with the account, day and amount of each of a row's charges.
+pub type Scale = Box<dyn FnMut(&Row, &mut dyn FnMut(Name, Day, Money)) + Send>;
 
 /// Tracks which finished rows are posted to the ledger.
 #[derive(Debug, Default)]
@@ -184,16 +184,15 @@ impl Outbox {
         }
         let (mut sums, mut rows, mut pace) = (BTreeMap::<(Name, Option<Run>, Day), Money>::new(), 0, Pace::steady());
         let mut take = |number: u64, value: &[u8]| {
-            if rows == ROWS || sums.len() == CHARGES {
+            if rows == ROWS || sums.len() >= CHARGES {
                 return false;
             }
             rows += 1;
             pace.step();
             // The export quarantines unreadable rows.
-            let found = Finished::read(value).ok().filter(|found| !found.is_booked);
-            if let Some((account, day, amount)) = found.and_then(|found| scale(&found.row)) {
+            if let Some(found) = Finished::read(value).ok().filter(|found| !found.is_booked) {
                 let run = own.is_own(number).then_some(run);
-                *sums.entry((account, run, day)).or_default() += amount;
+                scale(&found.row, &mut |account, day, amount| *sums.entry((account, run, day)).or_default() += amount);
             }
             true
         };

@@ -112,9 +112,10 @@ impl Ledger for Node {
     }
 
     fn scale(&self) -> Scale {
-        Box::new(|row| {
-            let amount = row.bill().sell_amount?;
-            Some((row.deal.as_ref()?.payer.clone(), Day(1), Money::of_charge(amount)))
+        Box::new(|row, post| {
+            if let (Some(deal), Some(amount)) = (&row.deal, row.bill().sell_amount) {
+                post(deal.payer.clone(), Day(1), Money::of_charge(amount));
+            }
         })
     }
 

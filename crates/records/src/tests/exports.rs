@@ -3,7 +3,8 @@
 use super::prices::priced;
 use super::*;
 use crate::export;
-use rating::Deal;
+use crate::finished::Finished;
+use rating::{Charge, Deal, Role, Tariff};
 use std::sync::Arc;
 
 /// A call between two trunks that are named like their accounts. It sells for 0.06, and costs 0.002 if a carrier takes it.
@@ -23,14 +24,38 @@ fn leg(call: u64, from: &str, to: &str, payer: &str) -> Row {
     }
 }
 
+/// A call from hotel that shop and then `payer` forward. hotel pays 0.50 for it, and shop 0.20.
+fn forwarded_twice(call: u64, payer: &str) -> Row {
+    let mut row = Row { called_out: "+447700900123".into(), ..leg(call, "hotel", "carrier-a", payer) };
+    let deal = Arc::make_mut(row.deal.as_mut().expect("prices"));
+    let sold = deal.sold.expect("a price");
+    let charge = |role, account: &str, number: &str, rate: &str| Charge {
+        role,
+        account: account.into(),
+        number: number.into(),
+        deck: "retail".into(),
+        tariff: Tariff { rate: rate.parse().expect("a decimal"), ..sold },
+    };
+    deal.other_charges = [
+        charge(Role::Caller, "hotel", "+441632960001", "0.5"),
+        charge(Role::Forwarder, "shop", "+441632960002", "0.2"),
+    ]
+    .into();
+    row
+}
+
 fn exported(filter: &read::Filter) -> Vec<read::Columns> {
-    let dir = tempfile::tempdir().expect("a folder");
-    let outbox = Outbox::open(options(dir.path())).expect("opens");
     let dialled = leg(1, "shop", "carrier-a", "shop");
     let forwarded = leg(2, "carrier-a", "carrier-b", "shop");
     let received = leg(3, "hotel", "shop", "hotel");
-    for row in [dialled, forwarded, received] {
-        outbox.put_closed(&row).expect("kept");
+    export_of(&[dialled, forwarded, received], filter)
+}
+
+fn export_of(rows: &[Row], filter: &read::Filter) -> Vec<read::Columns> {
+    let dir = tempfile::tempdir().expect("a folder");
+    let outbox = Outbox::open(options(dir.path())).expect("opens");
+    for row in rows {
+        outbox.put_closed(row).expect("kept");
     }
     outbox.export(Pace::hurried()).expect("exports");
     let rows = read::rows(&dir.path().join("cdr"), &read::Filter { limit: 10, ..filter.clone() }).expect("readable");
@@ -73,4 +98,43 @@ fn rows_from_a_node_that_ignores_the_payer_filter_are_dropped() {
     let filter = read::Filter { payer: Some("hotel".into()), ..read::Filter::default() };
     let unfiltered = exported(&read::Filter::default());
     assert_eq!(unfiltered.into_iter().filter_map(|row| export::row(&filter, row)).count(), 1);
+}
+
+#[test]
+fn each_account_of_a_forwarded_call_exports_its_own_charges_only() {
+    let rows = [forwarded_twice(1, "garage"), forwarded_twice(2, "hotel")];
+    for (account, amounts) in
+        [("hotel", &["0.500000", "0.560000"][..]), ("shop", &["0.200000"; 2]), ("garage", &["0.060000"])]
+    {
+        let (name, all) = (Some(account.to_owned()), read::Filter::default());
+        for filter in [read::Filter { payer: name.clone(), ..all.clone() }, read::Filter { account: name, ..all }] {
+            let rows = export_of(&rows, &filter);
+            assert_eq!(column(&rows, "sell_amount"), amounts, "{filter:?}");
+            assert!(!format!("{rows:?}").contains("retail"), "{rows:?}");
+        }
+    }
+    let of_caller = export_of(&rows[..1], &read::Filter { payer: Some("hotel".into()), ..read::Filter::default() });
+    assert_eq!([column(&of_caller, "called_out"), column(&of_caller, "sell_rate")], [["+441632960001"], ["0.5"]]);
+    assert!(["shop", "garage", "7700900123"].iter().all(|secret| !format!("{of_caller:?}").contains(secret)));
+}
+
+#[test]
+fn other_charges_are_in_their_column_and_leave_the_released_ones_unchanged() {
+    let row = &export_of(&[forwarded_twice(1, "garage")], &read::Filter::default())[0];
+    assert_eq!([&row["payer"], &row["sell_amount"], &row["profit"]], ["garage", "0.060000", "0.058200"]);
+    let expected = serde_json::json!({
+        "role": "caller", "account": "hotel", "number": "+441632960001", "deck": "retail", "prefix": "44",
+        "destination": "UK, mobile", "rate": "0.5", "billed_seconds": 60, "amount": "0.500000", "currency": "EUR",
+    });
+    assert_eq!(serde_json::from_str::<serde_json::Value>(&row["other_charges"]).expect("JSON")[0], expected);
+}
+
+#[test]
+fn other_charges_are_stored_behind_all_that_an_older_release_reads() {
+    let row = forwarded_twice(1, "garage");
+    let mut older = row.clone();
+    Arc::make_mut(older.deal.as_mut().expect("prices")).other_charges = Box::default();
+    let [bytes, known] = [&row, &older].map(|row| Finished::bytes(row, None).expect("encodes"));
+    assert!(bytes.starts_with(&known));
+    assert_eq!(Finished::read(&bytes).expect("decodes").row, row);
 }

@@ -20,7 +20,7 @@ fn tariff(currency: &str, rate: &str, step: u32) -> Tariff {
 
 pub(super) fn priced(call: u64) -> Row {
     let (sold, bought) = (Some(tariff("EUR", "0.0600", 60)), Some(tariff("USD", "0.0300", 1)));
-    let deal = Deal { payer: "acme".into(), sold, bought, exchange: Some("0.9".parse().expect("a decimal")) };
+    let deal = Deal { payer: "acme".into(), sold, bought, exchange: "0.9".parse().ok(), ..Deal::default() };
     Row { deal: Some(Arc::new(deal)), ..row(call, 1) }
 }
 

@@ -2,7 +2,7 @@
 //! screening, and authorisation by the payer's sell deck. The planner applies them to each number that it follows.
 
 use super::trade::{Buyer, Trade};
-use super::{Attempt, BillTo, Origin, Refusal};
+use super::{Attempt, Origin, Refusal};
 use crate::called::{Called, Kind, NotANumber};
 use crate::view::View;
 use clock::Wall;
@@ -107,7 +107,7 @@ impl View {
         let sale = redirected.sale(originator, at);
         let forwarder = redirected.forwarded_by.as_ref().filter(|_| sale.payer != originator);
         screen(self, forwarder.map_or(origin.trunk(), |row| home_trunk(self, row)), &called)?;
-        let bill_to = BillTo { account: sale.payer.into(), number: sale.sold_as.into() };
+        let bill_to = redirected.payer(originator);
         if let Some(trunk) = redirected.target.trunk()
             && !is_internal(sale.payer, Origin::Trunk(trunk))
         {

@@ -12,6 +12,7 @@ use model::country::Country;
 use model::digits::{E164, Prefix};
 use model::tables::Opening;
 use model::{Currency, Destination, Emergency, MAX_CHAIN, Name, Number, Order, RouteTrunk, Trunk};
+use rating::Role;
 use rust_decimal::Decimal;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -36,10 +37,12 @@ pub(crate) fn plan(
     let mut planner = Planner { view, query, country, plan, chain, numbers: 0, rows, requests, is_redirect };
     let dialled: Arc<str> = query.called.into();
     match redirected {
-        None => planner.request(query.origin.account().cloned().unwrap_or_default(), dialled.clone()),
+        None => {
+            let account = query.origin.account().cloned().unwrap_or_default();
+            planner.requests.push(BillTo { account, number: dialled.clone(), role: Role::Caller, previous: None });
+        }
         Some((attempt, originator)) => {
-            let sale = attempt.sale(originator, query.at);
-            planner.request(sale.payer.into(), sale.sold_as.into());
+            planner.requests.push(attempt.payer(originator));
             let of_number = || gate::owner(view, attempt.forwarded_by.as_ref()?);
             if let Some(account) = query.origin.account().or_else(of_number) {
                 planner.request(account.clone(), dialled.clone());
@@ -142,8 +145,14 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
+    /// Adds the request of an account that forwards the call. The previous requester still pays for its own request, if
+    /// that left its account.
     fn request(&mut self, account: Name, number: Arc<str>) {
-        self.requests.push(BillTo { account, number });
+        let last = self.requester();
+        let has_deck = || self.view.account(&last.account).is_some_and(|account| account.sell_deck.is_some());
+        let previous =
+            if last.account != account && has_deck() { Some(Arc::new(last.clone())) } else { last.previous.clone() };
+        self.requests.push(BillTo { account, number, role: Role::Forwarder, previous });
     }
 
     /// The latest request: the caller's, or that of the last account that forwarded the call.
@@ -151,8 +160,8 @@ impl<'a> Planner<'a> {
         &self.requests[self.requests.len() - 1]
     }
 
-    /// The paying account and billed number: the last account that sent the call outside itself pays for the number
-    /// that it requested. Forwarding or redirecting therefore never changes the caller's price.
+    /// The paying accounts and billed numbers: each account that sent the call outside itself pays for the number that
+    /// it requested. Forwarding or redirecting therefore never changes the caller's price.
     fn bill_to(&self, target: &Target, called: &str) -> Option<Arc<BillTo>> {
         let pays = |request: &BillTo| !gate::is_internal(&request.account, target.as_origin());
         let index = self.requests.iter().rposition(pays).unwrap_or(0);
@@ -162,7 +171,7 @@ impl<'a> Planner<'a> {
 
     /// A call to a DID of another account is sold like any other call.
     fn authorize_on_net(&mut self, row: &Number) -> Result<(), Refusal> {
-        let BillTo { account, number } = self.requester();
+        let BillTo { account, number, .. } = self.requester();
         if account.is_empty() || gate::owner(self.view, row) == Some(account) {
             return Ok(());
         }
@@ -331,7 +340,7 @@ impl<'a> Planner<'a> {
         let before = self.plan.attempts.len();
         // If a DID without an owner forwards the call, the caller requested a different number, so that leg is at our
         // cost.
-        let BillTo { account, number } = self.requester();
+        let BillTo { account, number, .. } = self.requester();
         let payer = (!account.is_empty() && Called::parse(number).as_ref() == Ok(called)).then(|| account.clone());
         // Blocked prefixes are left to `by_money`, which reports them.
         let unpriced = payer.as_deref().filter(|payer| {

@@ -40,6 +40,8 @@ struct Way {
     target: String,
     payer: Name,
     bill: Bill,
+    /// What other accounts pay for the same call.
+    other_revenue: Vec<(Currency, Decimal)>,
 }
 
 /// The values with the current and with the proposed tables.
@@ -76,8 +78,12 @@ fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result
     let plan = view.plan(&query)?;
     let first = plan.attempts.first().ok_or(Refusal::NoRoute)?;
     let sale = first.sale(origin.account().map_or("", |account| account), at);
-    let bill = Bill::of(view.deal(&sale).as_ref(), call.talked_ms);
-    Ok(Way { target: first.target.to_string(), bill, payer: sale.payer.into() })
+    let deal = view.deal(&sale);
+    let bill = Bill::of(deal.as_ref(), call.talked_ms);
+    let others = deal.iter().flat_map(|deal| &deal.other_charges).filter(|charge| charge.role.pays());
+    let other_revenue =
+        others.map(|charge| (charge.tariff.currency, charge.tariff.charge(call.talked_ms).amount)).collect();
+    Ok(Way { target: first.target.to_string(), bill, other_revenue, payer: sale.payer.into() })
 }
 
 /// Adds an amount to one side of the per-currency sums.
@@ -92,9 +98,12 @@ impl Outcome {
     fn count(&mut self, ways: [Result<Way, Refusal>; 2]) {
         self.calls += 1;
         for (side, way) in ways.iter().enumerate() {
-            let Ok(Way { bill, .. }) = way else { continue };
+            let Ok(Way { bill, other_revenue, .. }) = way else { continue };
             add(&mut self.costs, side, bill.buy_currency, bill.buy_amount);
             add(&mut self.profits, side, bill.currency, bill.profit);
+            for (currency, amount) in other_revenue {
+                add(&mut self.profits, side, Some(*currency), Some(*amount));
+            }
         }
         let [was, is] = ways;
         if let Ok(Way { bill, payer, .. }) = &is

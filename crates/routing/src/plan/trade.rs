@@ -5,7 +5,7 @@ use crate::view::{Cost, Margin, PlanIndex, View};
 use clock::Wall;
 use model::tables::DeckRows;
 use model::{Currency, Name, Order, Prefix, Trunk};
-use rating::{Charge, Quote, USUAL_MS, exchange};
+use rating::{Billed, Quote, USUAL_MS, exchange};
 use rust_decimal::Decimal;
 use smallvec::SmallVec;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ enum Sold {
     Freely,
     /// The sell deck has no rate for this number.
     Unpriced,
-    At(Charge, Currency),
+    At(Billed, Currency),
 }
 
 /// The buyer's sell deck blocks the number with this prefix.

@@ -1,11 +1,12 @@
-//! Looks up the sell and buy tariffs of an answered call.
+//! Looks up the charges of a call leg.
 
 use super::View;
 use crate::called::{Called, Kind};
+use crate::plan::BillTo;
 use clock::Wall;
 use model::digits::Prefix;
 use model::{Name, Trunk};
-use rating::{Deal, Quote, exchange};
+use rating::{Charge, Deal, Quote, Role, Tariff, exchange};
 
 /// The details of a call that determine its rates.
 #[derive(Clone, Copy, Debug)]
@@ -25,6 +26,29 @@ pub struct Sale<'a> {
     pub at: Wall,
     /// Whether it goes directly to one of our DIDs or SIP users, so that no carrier is paid.
     pub is_ours: bool,
+    /// How the call came to `payer`, if it was forwarded or redirected.
+    pub bill_to: Option<&'a BillTo>,
+}
+
+impl<'a> Sale<'a> {
+    /// The accounts that sent the call on before `payer` did, latest first.
+    fn earlier(&self) -> impl Iterator<Item = &'a BillTo> + use<'a> {
+        self.bill_to.into_iter().flat_map(BillTo::chain).skip(1)
+    }
+
+    /// The accounts that may be charged. It needs no rate lookup.
+    pub fn accounts(&self) -> impl Iterator<Item = &'a str> + use<'a> {
+        std::iter::once(self.payer).chain(self.earlier().map(|earlier| &*earlier.account))
+    }
+
+    fn buy_deck(&self) -> Option<&'a Name> {
+        self.trunk?.egress.as_ref()?.buy_deck.as_ref()
+    }
+
+    /// Whether the leg stays within the payer's account and uses no paid carrier.
+    fn is_internal(&self) -> bool {
+        self.payer == self.taker && self.buy_deck().is_none()
+    }
 }
 
 impl View {
@@ -37,23 +61,54 @@ impl View {
         }
     }
 
-    /// The tariffs of a call. `None` if neither side has a rate, or the call stays within one account.
+    fn tariff(&self, deck: &str, number: &str, at: Wall) -> Option<Tariff> {
+        let deck = self.deck(deck)?;
+        let (digits, is_short) = self.rated_digits(&Called::parse(number).ok()?);
+        Quote::of(deck, digits, is_short, at).tariff()
+    }
+
+    /// An account's charge for a number, by its sell deck.
+    fn sell(&self, role: Role, account: &str, number: &str, at: Wall) -> Option<Charge> {
+        let account = self.account(account)?;
+        let deck = account.sell_deck.clone()?;
+        let tariff = self.tariff(&deck, number, at)?;
+        Some(Charge { role, account: account.name.clone(), number: number.into(), deck, tariff })
+    }
+
+    /// The charges beyond the payer's and the vendor's, in the order in which the call passed their accounts.
+    fn other_charges(&self, sale: &Sale<'_>) -> Vec<Charge> {
+        let charge = |earlier: &BillTo| self.sell(earlier.role, &earlier.account, &earlier.number, sale.at);
+        let mut charges: Vec<_> = sale.earlier().filter_map(charge).collect();
+        charges.reverse();
+        charges
+    }
+
+    /// All charges of [`View::deal`] as one list, from the caller's to the vendor's.
+    #[must_use]
+    pub fn charges(&self, sale: &Sale<'_>) -> Vec<Charge> {
+        let Some(deal) = self.deal(sale) else { return Vec::new() };
+        let role = sale.bill_to.map_or(Role::Caller, |bill_to| bill_to.role);
+        let sold = deal.sold.and_then(|_| self.sell(role, sale.payer, sale.sold_as, sale.at));
+        let bought = deal.bought.zip(sale.buy_deck()).map(|(tariff, deck)| Charge {
+            role: Role::Vendor,
+            account: sale.taker.into(),
+            number: sale.called.into(),
+            deck: deck.clone(),
+            tariff,
+        });
+        deal.other_charges.into_iter().chain(sold).chain(bought).collect()
+    }
+
+    /// The charges of a call leg. `None` if no party has a rate, or the call stays within one account.
     #[must_use]
     pub fn deal(&self, sale: &Sale<'_>) -> Option<Deal> {
-        let Sale { payer, taker, trunk, called, sold_as, at, is_ours } = *sale;
-        let quote = |deck: Option<&Name>, number: &str| {
-            let deck = self.deck(deck?)?;
-            let (digits, is_short) = self.rated_digits(&Called::parse(number).ok()?);
-            Quote::of(deck, digits, is_short, at).tariff()
-        };
-        let buy_deck = trunk.and_then(|trunk| trunk.egress.as_ref()?.buy_deck.as_ref());
-        if payer == taker && buy_deck.is_none() {
-            return None;
-        }
-        let account = self.account(payer);
-        let sold = quote(account.and_then(|account| account.sell_deck.as_ref()), sold_as);
-        let bought = quote(buy_deck, called);
-        if sold.is_none() && bought.is_none() {
+        let Sale { payer, called, sold_as, at, is_ours, .. } = *sale;
+        let account = (!sale.is_internal()).then(|| self.account(payer)).flatten();
+        let sold = account.and_then(|account| self.tariff(account.sell_deck.as_ref()?, sold_as, at));
+        let buy_deck = sale.buy_deck();
+        let bought = buy_deck.and_then(|deck| self.tariff(deck, called, at));
+        let other_charges = self.other_charges(sale).into_boxed_slice();
+        if sold.is_none() && bought.is_none() && other_charges.is_empty() {
             return None;
         }
         let bought_in = bought.or(sold.filter(|_| is_ours && buy_deck.is_none())).map(|tariff| tariff.currency);
@@ -64,6 +119,7 @@ impl View {
             exchange: sold
                 .zip(bought_in)
                 .and_then(|(sold, from)| exchange::rate(self.tables(), from, sold.currency, at)),
+            other_charges,
         })
     }
 }

@@ -147,7 +147,7 @@ impl<'t> Balances<'t> {
 
     /// Charges a call as it is booked when its record is final; by hand at what one unit was worth when it began, and nobody pays less than it costs.
     fn charge(&mut self, customer: usize, (deal, sold): (Option<&Deal>, i128), talked_ms: u64, at: u64) {
-        if let Some(amount) = deal.and_then(|deal| ledger::cost(self.tables, deal, talked_ms, Wall(at))) {
+        if let Some((_, amount)) = deal.and_then(|deal| ledger::costs(self.tables, deal, talked_ms, Wall(at)).next()) {
             let account = format!("customer{customer}").into();
             let charge = Change::Enter(vec![Entry::Charge { account, run: None, day: Day::default(), amount }]);
             self.ledger.apply(&charge, Around { tables: self.tables, cluster: &Cluster::default() }, &[]);
@@ -212,6 +212,7 @@ fn a_month_of_calls_comes_to_what_whole_numbers_say() {
             sold_as: &called,
             at: Wall(at),
             is_ours: false,
+            bill_to: None,
         };
         let deal = view.deal(&sale);
         let bill = Bill::of(deal.as_ref(), talked_ms);

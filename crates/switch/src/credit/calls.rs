@@ -1,7 +1,6 @@
 //! Credit control for calls: each attempt reserves credit first, an answered leg extends its reservation periodically,
 //! and closing the CDR releases the unspent part.
 
-use crate::booking;
 use crate::calls::message::CallMessage;
 use crate::calls::place::CallRef;
 use crate::calls::slot::CallSlot;
@@ -9,9 +8,9 @@ use crate::credit::{Reserved, Stakes, Waiter};
 use crate::effects::{CallEffects, Performed, Purpose, Step, Waited};
 use ::call::effect::Reservation;
 use ::call::input::Refused;
-use ::call::record::{NO_CREDIT, Record, Row};
+use ::call::record::{NO_CREDIT, Record};
 use ::call::{Call, Input};
-use ::credit::{Money, Refusal, Stake, Want};
+use ::credit::{Money, Refusal, Stake, Terms, Want};
 use model::Name;
 use std::ops::ControlFlow;
 
@@ -26,6 +25,7 @@ struct Attempt {
 struct Talking {
     call: CallRef,
     attempt: u32,
+    account: Name,
 }
 
 impl Waiter for Attempt {
@@ -36,7 +36,7 @@ impl Waiter for Attempt {
         if unclaimed.is_some() || call.tell(waited(purpose, Ok(()))) {
             return unclaimed;
         }
-        call.slot.stakes(|stakes| stakes.take(number)).map(|(_, stake)| stake)
+        call.slot.stakes(|stakes| stakes.take(number, account))
     }
 
     fn refused(self: Box<Self>, why: Refusal) {
@@ -61,8 +61,7 @@ impl Waiter for Talking {
 impl Talking {
     /// Reports the leg's total reservation to the call, which continues on that amount.
     fn tell(&self) {
-        let total = reserved(&self.call.slot, self.attempt);
-        self.call.tell(CallMessage::Input(Box::new(Input::Reserved { attempt: self.attempt, total })));
+        self.call.tell(CallMessage::Input(Box::new(reserved(&self.call.slot, self.attempt, &self.account))));
     }
 }
 
@@ -88,46 +87,52 @@ fn count(why: Refusal) {
 }
 
 impl CallEffects {
-    /// Reserves the payer's credit, if it is under credit control, once an attempt has all its channels. If it is not
-    /// granted immediately, returns the effect's result instead of the purpose.
-    pub(crate) fn enter_credit(&self, me: &CallRef, purpose: Purpose) -> ControlFlow<Performed, Purpose> {
-        let Purpose::Seize { attempt, wants: Some(wants), .. } = &purpose else {
-            return ControlFlow::Continue(purpose);
-        };
-        let (number, want) = (*attempt, missing(&me.slot, *attempt, wants));
-        let wait = || -> Box<dyn Waiter> { Box::new(Attempt { call: me.clone(), purpose: purpose.clone(), number }) };
-        match self.credit.reserve(&wants.account, want, wait) {
-            Reserved::Now(stake) => {
-                self.credit.begun.kept.increment(1);
-                self.note_stake(&me.slot, number, &wants.account, stake);
-                ControlFlow::Continue(purpose)
-            }
-            Reserved::Uncounted => ControlFlow::Continue(purpose),
-            Reserved::Refused(why) => {
-                self.leave(&me.slot, purpose.leg(), false);
-                ControlFlow::Break(Performed::Answer(purpose.refusal().input(refused(why))))
-            }
-            Reserved::Later => {
-                self.credit.begun.asked.increment(1);
-                ControlFlow::Break(Performed::Done)
+    /// Reserves credit from each payer in turn, once an attempt has all its channels. If one is not granted immediately,
+    /// returns the effect's result instead of the purpose. After a refusal, the attempt's CDR releases the others.
+    pub(crate) fn enter_credit(&self, me: &CallRef, mut purpose: Purpose) -> ControlFlow<Performed, Purpose> {
+        while let Purpose::Seize { attempt, wants, .. } = &mut purpose
+            && let Some(wants) = wants.pop()
+        {
+            let number = *attempt;
+            let wait =
+                || -> Box<dyn Waiter> { Box::new(Attempt { call: me.clone(), purpose: purpose.clone(), number }) };
+            match self.credit.reserve(&wants.account, missing(&me.slot, number, &wants), wait) {
+                Reserved::Now(stake) => {
+                    self.credit.begun.kept.increment(1);
+                    self.note_stake(&me.slot, number, &wants.account, stake);
+                }
+                Reserved::Uncounted => {}
+                Reserved::Refused(why) => {
+                    self.leave(&me.slot, purpose.leg(), false);
+                    return ControlFlow::Break(Performed::Answer(purpose.refusal().input(refused(why))));
+                }
+                Reserved::Later => {
+                    self.credit.begun.asked.increment(1);
+                    return ControlFlow::Break(Performed::Done);
+                }
             }
         }
+        ControlFlow::Continue(purpose)
     }
 
     /// Extends an answered leg's reservation. A call that has ended keeps what it has.
     pub(crate) fn reserve(&self, slot: &CallSlot, me: Option<CallRef>, attempt: u32, wants: &Reservation) -> Performed {
         let want = missing(slot, attempt, wants);
         if let Some(me) = me.filter(|_| want.most > Money::ZERO) {
-            let wait = || -> Box<dyn Waiter> { Box::new(Talking { call: me, attempt }) };
+            let wait =
+                || -> Box<dyn Waiter> { Box::new(Talking { call: me, attempt, account: wants.account.clone() }) };
             match self.credit.reserve(&wants.account, want, wait) {
                 Reserved::Now(stake) => self.note_stake(slot, attempt, &wants.account, stake),
                 // Report enough for the next period; with nothing, the call would end immediately.
-                Reserved::Uncounted => return Performed::Answer(Input::Reserved { attempt, total: wants.most }),
+                Reserved::Uncounted => {
+                    let account = wants.account.clone();
+                    return Performed::Answer(Input::Reserved { attempt, account, total: wants.most });
+                }
                 Reserved::Refused(why) => count(why),
                 Reserved::Later => return Performed::Done,
             }
         }
-        Performed::Answer(Input::Reserved { attempt, total: reserved(slot, attempt) })
+        Performed::Answer(reserved(slot, attempt, &wants.account))
     }
 
     fn note_stake(&self, slot: &CallSlot, attempt: u32, account: &Name, stake: Stake) {
@@ -142,22 +147,23 @@ impl CallEffects {
         if row.answered.is_some() && *row.reason == *NO_CREDIT {
             metrics::counter!("tandem_credit_ended_total").increment(1);
         }
-        let (payer, cost) = self.cost(row).unwrap_or_default();
-        match slot.stakes(|stakes| stakes.take(row.attempt)) {
-            Some((account, stake)) => self.credit.release(&account, stake, cost),
-            None => self.credit.release(&payer, Stake::default(), cost),
+        if let Some(deal) = row.deal.as_deref().filter(|_| row.answered.is_some()) {
+            let view = self.trunks.view();
+            let is_limited = |payer: &Name| view.account(payer).is_some_and(|account| Terms::may_hold(account));
+            // Most accounts have no credit limit, so their amounts are not computed here.
+            let costs =
+                deal.payers().any(is_limited).then(|| ledger::costs(view.tables(), deal, row.duration_ms, row.started));
+            for (payer, cost) in costs.into_iter().flatten().filter(|(payer, _)| is_limited(payer)) {
+                let stake = slot.stakes(|stakes| stakes.take(row.attempt, payer));
+                self.credit.release(payer, stake.unwrap_or_default(), cost);
+            }
         }
         if row.is_final {
-            self.return_stakes(slot);
+            return self.return_stakes(slot);
         }
-    }
-
-    /// A leg's payer and cost, as the ledger counts it.
-    fn cost(&self, row: &Row) -> Option<(Name, Money)> {
-        let deal = row.deal.as_deref().filter(|_| row.answered.is_some())?;
-        let view = self.trunks.view();
-        view.account(&deal.payer).filter(|account| ::credit::Terms::may_hold(account))?;
-        Some((deal.payer.clone(), booking::cost(&view, deal, row.duration_ms, row.started)?))
+        for (account, stake) in slot.stakes(|stakes| stakes.take_leg(row.attempt)) {
+            self.credit.release(&account, stake, Money::ZERO);
+        }
     }
 
     /// Releases all of a call's remaining reservations.
@@ -176,14 +182,14 @@ impl CallEffects {
     }
 }
 
-/// The total reserved for a leg.
-fn reserved(slot: &CallSlot, attempt: u32) -> Money {
-    slot.stakes(|stakes| stakes.total(attempt))
+/// Reports the total that a leg has reserved from an account.
+fn reserved(slot: &CallSlot, attempt: u32, account: &Name) -> Input {
+    Input::Reserved { attempt, account: account.clone(), total: slot.stakes(|stakes| stakes.total(attempt, account)) }
 }
 
 /// The amount that a leg still needs beyond its reservation.
 fn missing(slot: &CallSlot, attempt: u32, wants: &Reservation) -> Want {
-    let total = reserved(slot, attempt);
+    let total = slot.stakes(|stakes| stakes.total(attempt, &wants.account));
     let rest = |amount: Money| (amount - total).max(Money::ZERO);
     Want { least: rest(wants.least), most: rest(wants.most) }
 }

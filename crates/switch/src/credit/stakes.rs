@@ -4,37 +4,47 @@
 use ::credit::{Money, Stake};
 use model::Name;
 
-/// A call's reservations, by leg.
+/// A call's reservations, by leg and account.
 #[derive(Default)]
 pub(crate) struct Stakes(Vec<Leg>);
 
-/// One leg's reservation, identified by its attempt number.
+/// One leg's reservation from one account. The attempt number identifies the leg.
 struct Leg {
     attempt: u32,
     account: Name,
     stake: Stake,
 }
 
+impl Leg {
+    fn is(&self, attempt: u32, account: &str) -> bool {
+        self.attempt == attempt && *self.account == *account
+    }
+}
+
 impl Stakes {
     /// Adds to a leg's reservation. [`CallSlot::stake`](crate::calls::slot::CallSlot::stake) first checks that the call
     /// still exists.
     pub(crate) fn add(&mut self, attempt: u32, account: &Name, stake: Stake) {
-        match self.0.iter_mut().find(|leg| leg.attempt == attempt) {
+        match self.0.iter_mut().find(|leg| leg.is(attempt, account)) {
             Some(leg) => leg.stake = leg.stake.with(stake),
             None => self.0.push(Leg { attempt, account: account.clone(), stake }),
         }
     }
 
-    /// The total reserved for a leg.
-    pub(super) fn total(&self, attempt: u32) -> Money {
-        self.0.iter().filter(|leg| leg.attempt == attempt).map(|leg| leg.stake.amount).sum()
+    /// The total that a leg has reserved from an account.
+    pub(super) fn total(&self, attempt: u32, account: &str) -> Money {
+        self.0.iter().find(|leg| leg.is(attempt, account)).map_or(Money::ZERO, |leg| leg.stake.amount)
     }
 
-    /// Removes a leg's reservation and returns it with its account.
-    pub(super) fn take(&mut self, attempt: u32) -> Option<(Name, Stake)> {
-        let at = self.0.iter().position(|leg| leg.attempt == attempt)?;
-        let leg = self.0.swap_remove(at);
-        Some((leg.account, leg.stake))
+    /// Removes a leg's reservation from an account.
+    pub(super) fn take(&mut self, attempt: u32, account: &str) -> Option<Stake> {
+        let at = self.0.iter().position(|leg| leg.is(attempt, account))?;
+        Some(self.0.swap_remove(at).stake)
+    }
+
+    /// Removes all reservations of a leg.
+    pub(super) fn take_leg(&mut self, attempt: u32) -> Vec<(Name, Stake)> {
+        self.0.extract_if(.., |leg| leg.attempt == attempt).map(|leg| (leg.account, leg.stake)).collect()
     }
 
     /// Removes all remaining reservations.
@@ -57,9 +67,11 @@ mod tests {
     fn a_leg_gives_back_once_what_it_has() {
         let (mut stakes, account) = (Stakes::default(), Name::from("a"));
         [(1, 5), (1, 2), (2, 1)].into_iter().for_each(|(leg, amount)| stakes.add(leg, &account, stake(amount)));
-        assert_eq!((stakes.total(1), stakes.total(3)), (Money(7), Money::ZERO));
-        assert_eq!(stakes.take(1).map(|(_, stake)| stake.amount), Some(Money(7)));
-        assert!(stakes.take(1).is_none());
+        stakes.add(1, &"b".into(), stake(3));
+        assert_eq!([(1, "a"), (1, "b"), (3, "a")].map(|(leg, account)| stakes.total(leg, account).0), [7, 3, 0]);
+        assert_eq!(stakes.take(1, "a").map(|stake| stake.amount), Some(Money(7)));
+        assert!(stakes.take(1, "a").is_none());
+        assert_eq!(stakes.take_leg(1), [("b".into(), stake(3))]);
         assert_eq!((stakes.take_all().len(), stakes.take_all().len()), (1, 0));
     }
 }

@@ -1,7 +1,6 @@
 //! The accrued cost of established calls. CDRs only show it when a call ends, which may take hours and is too late for
 //! fraud detection.
 
-use crate::booking::cost;
 use crate::calls::Calls;
 use ::call::record::Record;
 use ::credit::Money;
@@ -36,7 +35,7 @@ impl Unbilled {
     pub(crate) fn follow(&mut self, record: &Record, now: Instant) {
         match record {
             Record::Open(row) => {
-                let Some(deal) = row.deal.as_ref().filter(|deal| deal.sold.is_some()) else { return };
+                let Some(deal) = row.deal.as_ref().filter(|deal| deal.payers().next().is_some()) else { return };
                 let lasted = Duration::from_millis(row.duration_ms);
                 let leg = Leg { attempt: row.attempt, deal: Arc::clone(deal), opened: now, lasted };
                 // A leg that stays while the other is transferred has its CDR opened again.
@@ -63,8 +62,8 @@ impl Calls {
             }
             slot.unbilled(|unbilled| {
                 for leg in &unbilled.0 {
-                    if let Some(cost) = cost(&view, &leg.deal, leg.lasts_ms(now.mono), now.wall) {
-                        *all.entry(Arc::clone(&leg.deal.payer)).or_default() += cost;
+                    for (payer, cost) in ledger::costs(view.tables(), &leg.deal, leg.lasts_ms(now.mono), now.wall) {
+                        *all.entry(Arc::clone(payer)).or_default() += cost;
                     }
                 }
             });

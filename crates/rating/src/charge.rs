@@ -1,0 +1,60 @@
+//! One party's charge for a call leg.
+
+use crate::Tariff;
+use model::Name;
+use std::sync::Arc;
+
+/// Why a party is charged or paid.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Role {
+    /// It dialled the number, or transferred the call to it.
+    Caller,
+    /// It forwarded or redirected the call to the number.
+    Forwarder,
+    /// It carries the call, and is paid for that.
+    Vendor,
+}
+
+impl Role {
+    const ALL: [Self; 3] = [Self::Caller, Self::Forwarder, Self::Vendor];
+
+    /// The name in CDRs, checkpoints and the API. Released names never change.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Caller => "caller",
+            Self::Forwarder => "forwarder",
+            Self::Vendor => "vendor",
+        }
+    }
+
+    /// The role with this [`Role::name`].
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|role| role.name() == name)
+    }
+
+    /// Whether the charge is taken from the account's balance.
+    #[must_use]
+    pub const fn pays(self) -> bool {
+        match self {
+            Self::Caller | Self::Forwarder => true,
+            Self::Vendor => false,
+        }
+    }
+}
+
+/// One party's charge for a call leg. The amount follows from the tariff once the duration is known.
+#[derive(Clone, PartialEq, Debug)]
+pub struct Charge {
+    /// Why the party is charged or paid.
+    pub role: Role,
+    /// The party's account; empty for a vendor's trunk without one.
+    pub account: Name,
+    /// The number that is rated.
+    pub number: Arc<str>,
+    /// The rate deck in which it was looked up.
+    pub deck: Name,
+    /// The matched rate.
+    pub tariff: Tariff,
+}

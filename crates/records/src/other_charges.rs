@@ -1,0 +1,55 @@
+//! The CDR column `other_charges`: a JSON array of the charges beyond those in the sell and buy columns.
+
+use call::record::Row;
+use rating::{Charge, Role};
+use serde::{Deserialize, Serialize};
+
+/// The name of the column.
+pub(crate) const COLUMN: &str = "other_charges";
+
+/// One element of the array. Amounts are strings, so that no reader rounds them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct OtherCharge {
+    role: String,
+    account: String,
+    pub(crate) number: String,
+    deck: String,
+    pub(crate) prefix: String,
+    pub(crate) destination: String,
+    pub(crate) rate: String,
+    pub(crate) billed_seconds: u64,
+    pub(crate) amount: String,
+    pub(crate) currency: String,
+}
+
+/// The column's value for a row; empty if it has no other charges.
+pub(crate) fn written(row: &Row) -> String {
+    let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) else { return String::new() };
+    let rated = |Charge { role, account, number, deck, tariff }: &Charge| {
+        let billed = tariff.charge(row.duration_ms);
+        OtherCharge {
+            role: role.name().to_owned(),
+            account: account.to_string(),
+            number: number.to_string(),
+            deck: deck.to_string(),
+            prefix: tariff.prefix.to_string(),
+            destination: tariff.destination.as_str().to_owned(),
+            rate: tariff.rate.to_string(),
+            billed_seconds: billed.seconds,
+            amount: billed.amount.to_string(),
+            currency: tariff.currency.to_string(),
+        }
+    };
+    // Strings and integers always serialise.
+    serde_json::to_string(&deal.other_charges.iter().map(rated).collect::<Vec<_>>()).unwrap_or_default()
+}
+
+/// The charges in a value of the column that `account` pays.
+pub(crate) fn paid_by(value: &str, account: &str) -> Vec<OtherCharge> {
+    if value.is_empty() {
+        return Vec::new();
+    }
+    let mut charges: Vec<OtherCharge> = serde_json::from_str(value).unwrap_or_default();
+    charges.retain(|charge| charge.account == account && Role::named(&charge.role).is_some_and(Role::pays));
+    charges
+}
