@@ -117,3 +117,15 @@ fn a_customer_whose_certificate_has_ended_is_nobody() {
     let ends = |file: &str| node.metric("tandem_certificate_expiry_timestamp_seconds", file) > 0.0;
     assert!(ends("/node.pem") && !ends("/ca.pem"));
 }
+
+#[test]
+fn phone_without_a_supported_cipher_suite_is_logged_with_the_suites_that_it_needs() {
+    let lab = Lab::shared();
+    Certificates::make(&lab);
+    let node = certificates::start(&lab, &Tables::usual(&lab));
+    let mut phone = std::process::Command::new("openssl");
+    phone.args(["s_client", "-tls1_2", "-cipher", "ECDHE-ECDSA-AES256-SHA:AES256-SHA256", "-connect", &tls(&lab)]);
+    assert!(!phone.stdin(std::process::Stdio::null()).output().expect("openssl runs").status.success());
+    let advice = "TLS 1.2 with ECDHE and AES-GCM or ChaCha20";
+    wait_until("the log names the supported suites", LIMIT, || node.log().contains(advice));
+}

@@ -436,3 +436,23 @@ fn websocket_is_not_trusted_by_its_source_address() {
         assert!(world.agents[1].seen.invite.is_none() && world.node.rows.is_empty(), "{}", world.trace());
     }
 }
+
+#[test]
+fn anonymous_display_name_with_the_account_name_in_from_asks_for_privacy() {
+    for (display_name, user, privacy) in
+        [("Anonymous", "office", Some("id")), ("Anonymous", "700123", Some("id")), ("Reception", "700123", None)]
+    {
+        let login = format!("username = \"{user}\"\npassword = \"x\"\ncaller_policy");
+        let caller = Script { display_name, user, password: Some((user, "x")), ..Script::hanging_up(500) };
+        let with_login = |toml: String| toml.replacen("caller_policy", &login, 1);
+        let world = play(with_login, caller, vec![Script::default()], "442071230000");
+        let invite = world.agents[1].seen.invite.as_ref().unwrap_or_else(|| panic!("no INVITE\n{}", world.trace()));
+        assert_eq!(invite.get(Name::Privacy), privacy, "{display_name} {user}");
+    }
+}
+
+#[test]
+fn challenge_of_a_peer_without_credentials_is_not_reported_as_a_wrong_password() {
+    let world = play(unchanged, Script::default(), vec![Script::refuses(401); 2], "442071230010");
+    assert_eq!(&*world.node.rows[0].reason, "challenged but no credentials are configured");
+}

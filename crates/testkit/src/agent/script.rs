@@ -77,6 +77,8 @@ pub struct Script {
     pub forgets: bool,
     /// As caller: the user part of From.
     pub user: &'static str,
+    /// The display name in the From header of its INVITE.
+    pub display_name: &'static str,
     /// As caller: name and password for a digest.
     pub password: Option<(&'static str, &'static str)>,
     /// As caller: the INVITE's Max-Forwards.
@@ -112,6 +114,7 @@ impl Default for Script {
             mute: false,
             forgets: false,
             user: "+442071230001",
+            display_name: "Agent",
             password: None,
             max_forwards: 70,
             headers: Vec::new(),
