@@ -1,6 +1,6 @@
 apiVersion: v2
 name: tandem
-description: A softswitch cluster, a site a zone. Every node has the network of its host.
+description: A softswitch cluster with one site per zone. Every node uses host networking.
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -1,10 +1,10 @@
 #!/usr/bin/env python3
-"""Writes table.rs from the metadata of Google's libphonenumber (Apache-2.0), which the package `phonenumbers` of PyPI carries.
+"""Generates table.rs from the metadata of Google's libphonenumber (Apache-2.0), via the PyPI package `phonenumbers`.
 
     pip install phonenumbers && ./generate.py > table.rs
 
-Change this file, never the table. Of each country it takes what a number needs that is dialled there: the country code, the
-prefixes before a foreign number and before one of the country, and how long numbers are.
+Edit this file, not the table. For each country it extracts the dialling rules: the country code, the international
+prefixes, the trunk prefix and the number lengths.
 """
 
 import re._parser as parser
@@ -17,7 +17,7 @@ MOST_EXITS = 16  # some countries have one for each carrier
 
 
 def expand(nodes):
-    """Every text that a parsed pattern of digits matches."""
+    """Every string that a parsed digit pattern matches."""
     found = [""]
     for op, value in nodes:
         found = [head + tail for head in found for tail in ways(str(op), value)]
@@ -79,7 +79,7 @@ def shape(op, value):
 
 
 def exits(country):
-    """The prefixes before a foreign number, the usual one first."""
+    """The international prefixes, the usual one first."""
     usual = country.preferred_international_prefix
     if usual:
         return usual.replace("~", "")
@@ -96,7 +96,7 @@ def row(region):
     code = str(country.country_code)
     lengths = [length for length in country.general_desc.possible_length if length + len(code) <= LONGEST]
     if code == "1":
-        lengths = [10]  # a few Canadian ones of seven digits are dialled as local ones
+        lengths = [10]  # a few seven-digit Canadian numbers are dialled as local numbers
     pattern = parser.parse(country.general_desc.national_number_pattern)
     ten = [int(first) for first, length in shapes(pattern) if length + len(code) == 10]
     texts = ", ".join(f'"{text}"' for text in (region, code, exits(country), country.national_prefix or ""))

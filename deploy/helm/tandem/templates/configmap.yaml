@@ -57,7 +57,7 @@ data:
         value=$(printf %s "$2" | tr -d '[:space:]')
         case $value in
         '' | *[\|\&\"\\]*)
-            echo "tandem: key $1 of secret {{ .Values.tokenSecret }} is no token: make one of 16 or more letters, digits, - and _" >&2
+            echo "tandem: key $1 of secret {{ .Values.tokenSecret }} is not a valid token: use 16 or more letters, digits, - and _" >&2
             exit 2
             ;;
         esac
