@@ -3,7 +3,7 @@
 use crate::binding::Binding;
 use crate::request::{Accepted, Contact, Contacts, Register, Reject};
 use crate::row::Row;
-use crate::{Error, Limits, MAX_CALL_ID_BYTES, MAX_URI_BYTES, Overflow};
+use crate::{Error, Limits, MAX_CALL_ID_BYTES, MAX_URI_BYTES, Overflow, SPREAD_FROM};
 use clock::{Instant, Now};
 use sip::uri::Uri;
 use sip::{Flow, Transport};
@@ -264,7 +264,9 @@ fn granted(request: &Register<'_>, contact: &Contact<'_>, limits: &Limits) -> Re
     if wished > 0 && wished < limits.min_expires {
         return Err(Reject { min_expires: Some(limits.min_expires), ..Reject::new(423, "expiry too brief") });
     }
-    Ok(wished.min(limits.max_expires))
+    let seconds = wished.min(limits.max_expires);
+    let spread = if seconds < SPREAD_FROM { 0 } else { seconds.saturating_mul(limits.shorten_permille.into()) / 1_000 };
+    Ok(seconds.saturating_sub(spread))
 }
 
 fn check_lengths(request: &Register<'_>, contacts: &[Contact<'_>]) -> Result<(), Reject> {

@@ -27,6 +27,9 @@ pub const MAX_CALL_ID_BYTES: usize = 256;
 /// Maximum stored length of a User-Agent, in bytes.
 pub const MAX_USER_AGENT_BYTES: usize = 128;
 
+/// The shortest expiry that [`Limits::shorten_permille`] applies to, in seconds.
+pub const SPREAD_FROM: u32 = 900;
+
 /// How a new contact is handled when an AoR is at its contact limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Overflow {
@@ -47,6 +50,9 @@ pub struct Limits {
     pub max_expires: u32,
     /// The expiry granted if the request has none, in seconds.
     pub default_expires: u32,
+    /// By how many thousandths an expiry of [`SPREAD_FROM`] or more is shortened. A different value for each request
+    /// keeps phones that registered together from refreshing together.
+    pub shorten_permille: u16,
     /// The policy when `max_contacts` is exceeded.
     pub overflow: Overflow,
 }
@@ -58,6 +64,7 @@ impl Default for Limits {
             min_expires: 60,
             max_expires: 7200,
             default_expires: 3600,
+            shorten_permille: 0,
             overflow: Overflow::ReplaceOldest,
         }
     }

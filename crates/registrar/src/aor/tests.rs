@@ -6,8 +6,14 @@ use proptest::prelude::*;
 use sip::Flow;
 use std::time::Duration;
 
-const LIMITS: Limits =
-    Limits { max_contacts: 3, min_expires: 60, max_expires: 7200, default_expires: 3600, overflow: Overflow::Refuse };
+const LIMITS: Limits = Limits {
+    max_contacts: 3,
+    min_expires: 60,
+    max_expires: 7200,
+    default_expires: 3600,
+    shorten_permille: 0,
+    overflow: Overflow::Refuse,
+};
 
 fn flow(port: u16, connection: u64) -> Flow {
     let transport = if connection == 0 { Transport::Udp } else { Transport::Tcp };
@@ -333,5 +339,15 @@ proptest! {
                 aor = Aor::wake("sip:alice@example.net", &row, at(now)).unwrap();
             }
         }
+    }
+}
+
+#[test]
+fn only_long_expiries_are_shortened() {
+    let limits = Limits { shorten_permille: 100, ..LIMITS };
+    for (wished, granted) in [(60, 60), (899, 899), (3_600, 3_240), (90_000, 6_480)] {
+        let contacts = [Contact { expires: Some(wished), ..contact("sip:alice@192.0.2.7") }];
+        let accepted = alice().register(at(0), &request(&contacts, "call", 1), &limits).expect("accepted");
+        assert_eq!(accepted.bindings[0].expires, granted);
     }
 }

@@ -18,6 +18,10 @@ use tokio::task::JoinHandle;
 /// later does not.
 const IDLE: Duration = Duration::from_secs(5);
 
+/// The most by which an expiry is shortened. It is small because some phones ignore the granted expiry, and refresh
+/// shortly before the one that they requested.
+const SPREAD_PERMILLE: u64 = 100;
+
 pub(super) struct AorActor;
 
 pub(super) enum Act {
@@ -88,7 +92,8 @@ impl State {
                 let before = placed::edges(&self.aor);
                 let flow = placed::absolute(&self.registrar.cluster, *flow);
                 let outcome = reader::with_register(request, flow, (&name, grant), |register| {
-                    self.aor.register(now, register, &Limits::default())
+                    let shorten_permille = (chance::seed() % (SPREAD_PERMILLE + 1)) as u16;
+                    self.aor.register(now, register, &Limits { shorten_permille, ..Limits::default() })
                 });
                 let turn = placed::turn(&self.registrar.cluster, self.aor.name());
                 let stored = self.registrar.contacts.store(&self.aor, turn, now);

@@ -132,10 +132,13 @@ async fn an_expiry_that_makes_no_sense_is_an_hour_and_a_huge_one_the_longest() {
     for (value, granted) in [("soon", 3_600), ("99999999999999", 7_200)] {
         let response = register(&phone, &bench, "alice", "s3cret", &[contact(&phone, ""), expires(value)]).await;
         assert_eq!(response.code(), Some(200));
-        assert_eq!(listed(&bench), [("alice".to_owned(), granted)], "Expires: {value}");
+        // Long expiries are shortened by up to a tenth.
+        let is_granted =
+            || matches!(listed(&bench)[..], [(_, seconds)] if (granted / 10 * 9..=granted).contains(&seconds));
+        assert!(is_granted(), "Expires: {value}: {:?}", listed(&bench));
         let parameter = format!(";expires={value}");
         register(&phone, &bench, "alice", "s3cret", &[contact(&phone, &parameter)]).await;
-        assert_eq!(listed(&bench), [("alice".to_owned(), granted)], "{parameter}");
+        assert!(is_granted(), "{parameter}: {:?}", listed(&bench));
     }
     bench.stop().await;
 }
