@@ -20,6 +20,7 @@ mod ladder;
 mod limits;
 mod newer;
 mod nights;
+mod overload;
 mod phones;
 mod raw;
 mod records;

@@ -83,10 +83,8 @@ pub(crate) const GAUGES: &[(&str, &str)] = &[
         "tandem_registrations_lacking",
         "Addresses of record whose latest state has not reached the standby node or, after isolation, their owner",
     ),
-    (
-        "tandem_overload_level",
-        "Share of new calls rejected because of overload; always 0, because overload control is not implemented",
-    ),
+    ("tandem_overload_level", "Share of new calls rejected because of overload"),
+    ("tandem_queue_delay_seconds", "Longest time that new requests waited for processing in the last half second"),
     ("tandem_calls_unprotected", "Calls that are not replicated to another site"),
     ("tandem_checkpoints_kept", "Calls of other nodes that are replicated to this node"),
     ("tandem_takeover_waiting", "Calls queued for takeover on this node"),

@@ -293,6 +293,13 @@ impl View {
         self.screening.emergency(dialled, None).is_some()
     }
 
+    /// Like [`Self::is_emergency`], but also true for the well-known numbers that reach a caller's local emergency
+    /// service from any country.
+    #[must_use]
+    pub fn may_be_emergency(&self, dialled: &str) -> bool {
+        screening::KNOWN_ABROAD.contains(&dialled) || self.is_emergency(dialled)
+    }
+
     /// Plans a call's attempts, in order.
     ///
     /// # Errors

@@ -1,5 +1,9 @@
 //! Extracts the values needed to dispatch a message, without parsing or allocating.
 
+mod rejection;
+
+pub use rejection::Rejection;
+
 use crate::method::Method;
 use crate::param::{decimal, find_outside_quotes_in};
 use memchr::memchr;
@@ -12,6 +16,8 @@ pub struct Peek<'a> {
     pub method: Option<Method>,
     /// The status code of a response.
     pub code: Option<u16>,
+    /// The Request-URI of a request.
+    uri: &'a [u8],
     /// What follows the first line.
     rest: &'a [u8],
     /// The cached values of [`ALL`], in its order, if they were scanned together.
@@ -82,6 +88,12 @@ impl<'a> Peek<'a> {
         &[]
     }
 
+    /// The Request-URI; empty for a response.
+    #[must_use]
+    pub const fn uri(&self) -> &'a [u8] {
+        self.uri
+    }
+
     /// The branch of the topmost Via; empty if there is none.
     #[must_use]
     pub fn branch(&self) -> &'a [u8] {
@@ -145,9 +157,9 @@ impl<'a> Peek<'a> {
             let code = std::str::from_utf8(rest.get(1..4)?).ok().and_then(decimal)?;
             return Some(Self { code: Some(code), ..Self::default() });
         }
-        let version = &line[memchr::memrchr(b' ', line)? + 1..];
+        let (uri, version) = rest.split_at(memchr::memrchr(b' ', rest)? + 1);
         let is_sip = version.len() > 4 && version[..4].eq_ignore_ascii_case(b"SIP/");
-        is_sip.then(|| Self { method: Some(Method::of(first)), ..Self::default() })
+        is_sip.then(|| Self { method: Some(Method::of(first)), uri: uri.trim_ascii(), ..Self::default() })
     }
 
     fn top_via(&self) -> &'a [u8] {
@@ -220,7 +232,7 @@ mod tests {
               f: \"x;tag=no\" <sip:a@h;tag=no>;tag=yes\r\nTo: <sip:b@h>\r\ni: id@h\r\nCSeq:  7\tINVITE\r\n\r\n",
         )
         .expect("sip");
-        assert_eq!(peek.method, Some(Method::Invite));
+        assert_eq!((peek.method, peek.uri()), (Some(Method::Invite), &b"sip:b@h"[..]));
         assert_eq!((peek.branch(), peek.sent_by()), (&b"z9hG4bKa"[..], &b"h:5060"[..]));
         assert_eq!((peek.from_tag(), peek.to_tag()), (&b"yes"[..], &b""[..]));
         assert_eq!((peek.call_id(), peek.cseq(), peek.cseq_method()), (&b"id@h"[..], Some(7), Some(Method::Invite)));

@@ -26,6 +26,7 @@ use crate::contexts::Contexts;
 use crate::effects::CallEffects;
 use crate::error::Error;
 use crate::forward_invite::Elsewhere;
+use crate::overload::Overload;
 use crate::replication::Replication;
 use crate::replication::store::Store;
 use crate::supervise::{Child, Plan, Strategy};
@@ -70,6 +71,8 @@ pub struct Calls {
     pub(crate) elsewhere: Arc<Elsewhere>,
     /// Detects whether the process has just stalled.
     pub(crate) stall: Arc<Stall>,
+    /// Decides which new requests to reject.
+    pub(crate) overload: Overload,
     /// The node is shutting down and accepts no new calls.
     pub(crate) stopping: AtomicBool,
     /// The node is about to close its connections: new calls over them are not passed to other nodes either.
@@ -107,6 +110,7 @@ impl Calls {
             takeover: Takeover::default(),
             elsewhere: Arc::default(),
             stall,
+            overload: Overload::default(),
             stopping: AtomicBool::new(false),
             closing: AtomicBool::new(false),
             shards: (0..SHARDS).map(|_| Mutex::new(None)).collect(),

@@ -3,6 +3,8 @@
 //! Order matters: messages of live calls bypass the rate limiter, so a flood of new requests never costs an established
 //! call its BYE. A message whose call is on another node is forwarded there.
 
+mod shedding;
+
 use crate::calls::directory::Entry;
 use crate::calls::message::CallMessage;
 use crate::calls::place::Place;
@@ -27,6 +29,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// The supported methods, for the response to OPTIONS.
 const ALLOW: &str =
@@ -43,6 +46,8 @@ const REGISTRATION: [&str; 3] = ["path", "outbound", "gin"];
 struct Arrival {
     flow: Flow,
     handling: Handling,
+    /// Its time in the socket's queue.
+    waited: Duration,
 }
 
 /// Routes each incoming SIP message to its call, registration or subscription.
@@ -71,17 +76,18 @@ impl Dispatcher {
             return between::deliver(&self.calls, bytes, &tried);
         }
         let Some(peek) = Peek::of(&bytes) else { return counters::reject("not_sip") };
+        let arrival = Arrival { flow, handling: Handling::Inline, waited: Duration::ZERO };
         match peek.method {
             Some(method @ (Method::Invite | Method::Message | Method::Cancel))
                 if peek.to_tag().is_empty() && peek.replaced_tag().is_empty() =>
             {
-                self.request(method, &peek, &bytes, Arrival { flow, handling: Handling::Inline }, &tried);
+                self.request(method, &peek, &bytes, arrival, &tried);
             }
             Some(method) => {
                 let tag = Some(peek.to_tag()).filter(|tag| !tag.is_empty()).unwrap_or_else(|| peek.replaced_tag());
-                self.in_dialog(method, tag, &bytes, Arrival { flow, handling: Handling::Inline }, &tried)
+                self.in_dialog(method, tag, &bytes, arrival, &tried)
             }
-            None => self.response(&peek, &bytes, Arrival { flow, handling: Handling::Inline }, &tried),
+            None => self.response(&peek, &bytes, arrival, &tried),
         }
     }
 
@@ -109,7 +115,7 @@ impl Dispatcher {
         self.calls.directory.find(id).filter(|call| !call.slot().has_left())
     }
 
-    fn hand(&self, id: CallId, call: &Place, bytes: &[u8], Arrival { flow, handling }: Arrival) {
+    fn hand(&self, id: CallId, call: &Place, bytes: &[u8], Arrival { flow, handling, .. }: Arrival) {
         let message = CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
         // A dropped message is retransmitted.
         call.hand(&self.calls, id, message, handling);
@@ -120,6 +126,9 @@ impl Dispatcher {
         let tag = peek.to_tag();
         if method == Method::Subscribe && DialogEvents::is_ours(tag) {
             return self.alone(method, bytes, flow);
+        }
+        if method == Method::Ack && tag.starts_with(shedding::TAG.as_bytes()) {
+            return;
         }
         if !tag.is_empty() {
             return self.in_dialog(method, tag, bytes, arrival, &[]);
@@ -134,13 +143,18 @@ impl Dispatcher {
             },
             // An ACK that matches nothing.
             Method::Ack => counters::reject("stray_ack"),
-            Method::Register | Method::Options => self.alone(method, bytes, flow),
-            Method::Bye
+            Method::Register | Method::Subscribe => {
+                let peek = &peek.whole();
+                if self.admit(flow) && !self.shed(directory.key(peek), peek, bytes, arrival) {
+                    self.admitted(method, bytes, flow);
+                }
+            }
+            Method::Options
+            | Method::Bye
             | Method::Prack
             | Method::Update
             | Method::Info
             | Method::Refer
-            | Method::Subscribe
             | Method::Notify
             | Method::Publish
             | Method::Other => self.alone(method, bytes, flow),
@@ -197,6 +211,9 @@ impl Dispatcher {
         if !replaced.is_empty() {
             drop(place);
             return self.in_dialog(Method::Invite, replaced, bytes, arrival, &[]);
+        }
+        if self.shed(key, peek, bytes, arrival) {
+            return;
         }
         // A standby that does not hold the floating address cannot send from it, so it could reach no carrier.
         let is_standby = !tried.is_empty() && !calls.effects.outlet.transports.has_address();
@@ -256,9 +273,13 @@ impl Dispatcher {
 
     /// Handles a request that needs no call.
     fn alone(&self, method: Method, bytes: &[u8], flow: Flow) {
-        if !self.admit(flow) {
-            return;
+        if self.admit(flow) {
+            self.admitted(method, bytes, flow);
         }
+    }
+
+    /// Like [`Self::alone`], for a request that has passed the bans and the rate limit.
+    fn admitted(&self, method: Method, bytes: &[u8], flow: Flow) {
         match method {
             Method::Register => self.parsed(bytes, flow, |request| match unsupported(&request, &REGISTRATION) {
                 Some(extensions) => self.refuse_extensions(&request, flow, extensions),
@@ -369,7 +390,7 @@ fn unsupported(request: &Message, known: &[&str]) -> Option<String> {
 }
 
 impl Inbox for Dispatcher {
-    fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling) {
+    fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling, waited: Duration) {
         if flow.is_between_calls() {
             // Messages from the network must not use the internal call-to-call flow.
             return counters::reject("malformed");
@@ -386,14 +407,15 @@ impl Inbox for Dispatcher {
             }
             return;
         };
+        let arrival = Arrival { flow, handling, waited };
         match (peek.method, peek.code) {
             (Some(method), _) => {
                 self.calls.effects.outlet.messages.count(Way::In, method, None);
-                self.request(method, &peek, bytes, Arrival { flow, handling }, &[]);
+                self.request(method, &peek, bytes, arrival, &[]);
             }
             (None, code) => {
                 self.calls.effects.outlet.messages.count(Way::In, peek.cseq_method().unwrap_or(Method::Other), code);
-                self.response(&peek, bytes, Arrival { flow, handling }, &[]);
+                self.response(&peek, bytes, arrival, &[]);
             }
         }
     }

@@ -23,6 +23,7 @@ mod hops;
 mod media;
 pub mod node;
 mod outlet;
+mod overload;
 mod parts;
 mod pools;
 pub mod registrations;

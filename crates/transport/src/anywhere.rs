@@ -1,11 +1,14 @@
 //! A UDP socket bound to the wildcard address. The kernel would pick the source address by route, but a response must
 //! be sent from the address that received the request (RFC 3581 §4), or the peer's firewall drops it.
 
+use super::backlog;
 use super::net::Datagrams;
 use relay::pktinfo;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::os::fd::AsFd;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
@@ -22,6 +25,10 @@ impl Anywhere {
 impl Datagrams for Anywhere {
     fn local(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
+    }
+
+    fn queue_delay(&self) -> Duration {
+        backlog::of_datagrams(self.0.as_fd())
     }
 
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

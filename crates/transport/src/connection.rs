@@ -8,6 +8,7 @@ use super::silence::Silence;
 use super::tls::Names;
 use super::{Handling, Inbox, Outgoing, Transports, WRITES, web};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, MessagingErr};
 use rustc_hash::FxHashMap;
@@ -23,6 +24,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 /// Write timeout, after which the peer is considered dead.
 const STALL: Duration = Duration::from_secs(10);
+/// Messages read from a connection with a backlog before its loop yields.
+const BURST: usize = 16;
 /// Timeout for a graceful close.
 const FAREWELL: Duration = Duration::from_secs(1);
 
@@ -373,8 +376,18 @@ async fn read(
     let mut buffer = vec![0_u8; 8192];
     let (mut partial, mut is_first) = (false, true);
     let mut deadline = Instant::now() + patience.idle;
+    // Streams have no arrival times. No message has waited longer than since the connection was last empty.
+    let (mut emptied, mut burst) = (Instant::now(), 0);
     loop {
-        let length = match timeout_at(deadline, reader.read(&mut buffer)).await {
+        let read = match reader.read(&mut buffer).now_or_never() {
+            Some(read) => Ok(read),
+            None => {
+                let read = timeout_at(deadline, reader.read(&mut buffer)).await;
+                (emptied, burst) = (Instant::now(), 0);
+                read
+            }
+        };
+        let length = match read {
             Ok(Ok(0)) => return,
             Ok(Err(error)) => return silence.fail(inbox, transports.broken(flow, &error)),
             Ok(Ok(length)) => length,
@@ -387,7 +400,7 @@ async fn read(
         }
         silence.is_broken();
         framer.push(&buffer[..length]);
-        let Ok(messages) = take(&mut framer, flow, inbox, pongs) else { return reject("framing") };
+        let Ok(messages) = take(&mut framer, flow, inbox, pongs, emptied.elapsed()) else { return reject("framing") };
         // An incomplete message keeps the deadline set at its first byte.
         if !framer.is_partial() {
             deadline = Instant::now() + patience.idle;
@@ -395,6 +408,11 @@ async fn read(
             deadline = Instant::now() + patience.message;
         }
         partial = framer.is_partial();
+        burst += messages;
+        if burst >= BURST {
+            burst = 0;
+            tokio::task::yield_now().await;
+        }
     }
 }
 
@@ -431,7 +449,7 @@ async fn listen(
         if message[..] == *b"\r\n\r\n" {
             pongs.ask();
         } else if !message.is_empty() {
-            inbox.receive(&message, flow, Handling::Inline);
+            inbox.receive(&message, flow, Handling::Inline, Duration::ZERO);
         }
     }
 }
@@ -441,12 +459,18 @@ fn reject(reason: &'static str) {
 }
 
 /// Delivers every complete message to the inbox and returns the count.
-fn take(framer: &mut Framer, flow: Flow, inbox: &dyn Inbox, pongs: &Pongs) -> Result<usize, FrameError> {
+fn take(
+    framer: &mut Framer,
+    flow: Flow,
+    inbox: &dyn Inbox,
+    pongs: &Pongs,
+    waited: Duration,
+) -> Result<usize, FrameError> {
     let mut messages = 0;
     while let Some(frame) = framer.next_frame()? {
         match frame {
             Frame::Message(bytes) => {
-                inbox.receive(&bytes, flow, Handling::Inline);
+                inbox.receive(&bytes, flow, Handling::Inline, waited);
                 messages += 1;
             }
             Frame::Ping => pongs.ask(),

@@ -5,6 +5,7 @@
 //! interpret them and knows nothing of calls.
 
 mod anywhere;
+mod backlog;
 mod connection;
 mod error;
 pub mod gate;
@@ -34,6 +35,7 @@ pub use socket::may_be_cut;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 use supervise::{ActorHandle, Child, Plan, Strategy};
 pub use system::System;
 use tls::{Certificates, Names};
@@ -58,8 +60,9 @@ impl Default for Limits {
 
 /// The receiver of incoming messages.
 pub trait Inbox: Send + Sync + 'static {
-    /// Delivers one datagram or one framed message. Called from a read loop, so it must not block.
-    fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling);
+    /// Delivers one datagram or one framed message. Called from a read loop, so it must not block. `waited` estimates
+    /// its time in the socket's queue, and is zero without a backlog.
+    fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling, waited: Duration);
     /// A message could not be delivered; `tls` is the cause if TLS failed.
     fn unreachable(&self, sender: Sender, tls: Option<TlsFault>);
     /// A connection that delivered messages to [`Inbox::receive`] has closed.

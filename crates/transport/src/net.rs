@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 /// A factory for UDP sockets.
 pub trait Net: Debug + Send + Sync + 'static {
@@ -31,6 +32,11 @@ pub trait Datagrams: Send + Sync + 'static {
     /// Whether the address that it is bound to is assigned to this machine now. With `ip_nonlocal_bind` it need not be.
     fn has_address(&self) -> bool {
         true
+    }
+
+    /// How long the datagram that was last received had waited in the socket. Costs two system calls.
+    fn queue_delay(&self) -> Duration {
+        Duration::ZERO
     }
 
     /// Polls for read readiness, which may be spurious.

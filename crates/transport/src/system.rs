@@ -2,11 +2,13 @@
 
 use crate::anywhere::Anywhere;
 use crate::net::{Datagrams, Net};
-use crate::socket;
+use crate::{backlog, socket};
 use socket2::SockRef;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr};
+use std::os::fd::AsFd;
 use std::task::{Context, Poll};
+use std::time::Duration;
 use tokio::net::UdpSocket;
 
 /// The [`Net`] implementation that uses OS sockets.
@@ -43,6 +45,10 @@ impl Datagrams for UdpSocket {
 
     fn has_address(&self) -> bool {
         self.local_addr().is_ok_and(is_assigned)
+    }
+
+    fn queue_delay(&self) -> Duration {
+        backlog::of_datagrams(self.as_fd())
     }
 
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

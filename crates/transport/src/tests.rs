@@ -23,7 +23,7 @@ struct Memory {
 }
 
 impl Inbox for Memory {
-    fn receive(&self, bytes: &[u8], flow: Flow, _: Handling) {
+    fn receive(&self, bytes: &[u8], flow: Flow, _: Handling, _: std::time::Duration) {
         let _ = self.received.send((Bytes::copy_from_slice(bytes), flow));
     }
 

@@ -7,6 +7,7 @@ use sip::{Flow, Transport};
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 use supervise::Task;
 
 /// Messages read before the loop yields.
@@ -14,6 +15,12 @@ const BURST: usize = 64;
 /// Consecutive messages that the loop processes inline. Further ones are queued for other workers, since a single
 /// sender may be saturating this socket.
 const ALONE: usize = 8;
+/// While the socket is not empty, its queue delay is measured once per this many messages.
+const MEASURE: usize = 8;
+/// The queue delay from which the loop yields after [`SHORT_BURST`] messages. Heartbeats and lease renewals share its
+/// threads, and must not wait for a full burst at each step.
+const BACKLOG: Duration = Duration::from_millis(20);
+const SHORT_BURST: usize = 16;
 
 /// The sockets of one address.
 pub(super) struct Listener {
@@ -100,21 +107,27 @@ impl Actor for Udp {
 
 async fn read(socket: &dyn Datagrams, local: SocketAddr, inbox: &dyn Inbox, helped: bool) -> io::Error {
     let mut buffer = vec![0_u8; 65_536];
+    let mut waited = Duration::ZERO;
     loop {
         if let Err(error) = readable(socket).await {
             return error;
         }
         let mut is_empty = false;
-        for nth in 0..BURST {
+        let burst = if waited < BACKLOG { BURST } else { SHORT_BURST };
+        for nth in 0..burst {
             match socket.try_receive_at(&mut buffer) {
                 Ok((length, remote, at)) => {
+                    if nth % MEASURE == 0 && (nth > 0 || !waited.is_zero()) {
+                        waited = socket.queue_delay();
+                    }
                     let local = at.map_or(local, |ip| SocketAddr::new(ip, local.port()));
                     let flow = Flow::new(Transport::Udp, local, remote);
-                    let handling = if helped && nth >= ALONE { Handling::Queued } else { Handling::Inline };
-                    inbox.receive(&buffer[..length], flow, handling);
+                    let is_shared = helped && (nth >= ALONE || waited >= BACKLOG);
+                    let handling = if is_shared { Handling::Queued } else { Handling::Inline };
+                    inbox.receive(&buffer[..length], flow, handling, waited);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    is_empty = true;
+                    (is_empty, waited) = (true, Duration::ZERO);
                     break;
                 }
                 // An ICMP error of an earlier datagram: the socket itself is fine.

@@ -8,7 +8,7 @@ use model::{Emergency, Screen};
 use std::collections::BTreeSet;
 
 /// Well-known emergency numbers that people dial in any country.
-const KNOWN_ABROAD: [&str; 3] = ["112", "911", "999"];
+pub(super) const KNOWN_ABROAD: [&str; 3] = ["112", "911", "999"];
 
 /// The blocked called and calling prefixes, and the emergency numbers.
 #[derive(Debug, Default)]

@@ -22,6 +22,13 @@ const STRIPES: usize = 64;
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct InviteKey(u64, u64);
 
+impl InviteKey {
+    /// Half of the hash.
+    pub(crate) const fn bits(self) -> u64 {
+        self.1
+    }
+}
+
 /// The keys of an initial INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Keys {

@@ -1,0 +1,76 @@
+//! Rejects new requests before they are parsed, while the node is overloaded.
+
+use super::{Arrival, Dispatcher};
+use crate::calls::directory::InviteKey;
+use crate::counters;
+use memchr::memmem::Finder;
+use protection::overload::{Decision, Request, Source};
+use routing::View;
+use sip::peek::{Peek, Rejection};
+use sip::uri::Uri;
+use sip::{Flow, Method};
+use std::sync::LazyLock;
+
+/// How the To tag of these rejections begins, so that their ACKs can be dropped at once.
+pub(super) const TAG: &str = "overload";
+/// Retry-After for calls. A peer sends nothing at all for this long (RFC 3261 §21.5.4), so it is short.
+const CALL_RETRY_S: u32 = 1;
+/// The longest Retry-After for registrations. Each gets a random value, which spreads a storm.
+const REGISTRATION_RETRY_S: u32 = 10;
+/// The most digits of an emergency number with a country code or a service code in front, such as `*67112`.
+const EMERGENCY_DIGITS: usize = 7;
+
+static CREDENTIALS: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"Authorization:"));
+
+impl Dispatcher {
+    /// Responds 503 if overload control rejects this out-of-dialog request, and returns whether it did.
+    pub(super) fn shed(&self, key: InviteKey, peek: &Peek<'_>, bytes: &[u8], arrival: Arrival) -> bool {
+        let is_call = matches!(peek.method, Some(Method::Invite | Method::Message));
+        let classify = |delay| {
+            let source = if is_call { self.caller(peek, &arrival.flow)? } else { Source::Registrations };
+            let needs_challenge = !matches!(source, Source::Trunk(_)) && CREDENTIALS.find(bytes).is_none();
+            Some(Request { source, delay, needs_challenge })
+        };
+        let Decision::Reject { loss_percent } = self.calls.overload.decide(key.bits(), arrival.waited, classify) else {
+            return false;
+        };
+        // Tag and Retry-After come from the key, so that retransmissions get the same response.
+        let random = (key.bits() >> 32) as u32;
+        let retry_after_s = if is_call { CALL_RETRY_S } else { 1 + random % REGISTRATION_RETRY_S };
+        let tag = format!("{TAG}{random:x}");
+        let rejection = Rejection { tag: &tag, retry_after_s, loss_percent, now: supervise::now().wall };
+        if let Some((response, flow)) = peek.reject(arrival.flow, rejection) {
+            self.calls.effects.outlet.send(response, &flow);
+        }
+        counters::reject(if is_call { "overload" } else { "overload_registration" });
+        true
+    }
+
+    /// The share that a new call is counted in; `None` for an emergency call.
+    fn caller(&self, peek: &Peek<'_>, flow: &Flow) -> Option<Source> {
+        let view = self.calls.contexts.tables.load();
+        let names = self.calls.effects.outlet.transports.names(flow);
+        let certified = names.and_then(|names| names.iter().find_map(|name| view.trunk_by_certificate(name)));
+        let trunks = certified.map_or_else(|| view.trunks_from(flow.remote.ip()), std::slice::from_ref);
+        let prefixes = trunks.iter().filter_map(|trunk| Some(trunk.ingress.as_ref()?.tech_prefix.len()));
+        if may_be_emergency(&view, peek.uri(), prefixes.max()) {
+            return None;
+        }
+        Some(trunks.first().map_or(Source::Unidentified, |trunk| Source::Trunk(trunk.name.clone())))
+    }
+}
+
+/// Whether a Request-URI may be an emergency call, without the caller's dialling rules. `tech_prefix` is the length of
+/// the caller's tech prefix, if the caller is known. In doubt the answer is yes.
+fn may_be_emergency(view: &View, uri: &[u8], tech_prefix: Option<usize>) -> bool {
+    let Some(uri) = std::str::from_utf8(uri).ok().and_then(Uri::parse) else { return false };
+    if uri.is_emergency() {
+        return true;
+    }
+    let mut digits = uri.number().unwrap_or_default();
+    digits.retain(|sign| sign.is_ascii_digit());
+    if tech_prefix.is_some_and(|length| digits.len() > length + EMERGENCY_DIGITS) {
+        return false;
+    }
+    (digits.len().saturating_sub(EMERGENCY_DIGITS)..digits.len()).any(|from| view.may_be_emergency(&digits[from..]))
+}

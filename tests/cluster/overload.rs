@@ -1,0 +1,246 @@
+//! Overload trials: more calls or registrations than a node can process.
+//!
+//! The node gets one core and the load generators another, so the peak is that of one core. Each trial measures it
+//! first, which makes the offered load an overload on any machine and with any build.
+
+mod storm;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use load::{Options, Progress, Report};
+use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
+use tests::datagram::{Datagrams, request};
+use tests::process::{report, wait_until};
+use tests::tables::{CALLER, GATEWAY, PORT, Tables};
+use tests::{Cluster, Lab, Node};
+
+/// A second calling trunk, which sends little.
+const OTHER: u8 = 11;
+/// Overload control starts after a second, and the backlog of that second must drain.
+const SETTLE: Duration = Duration::from_secs(4);
+const RECOVERY: Duration = Duration::from_secs(5);
+/// The most calls per second that a trial offers.
+const MAX_RATE: f64 = 100_000.0;
+
+/// A load generator in its own thread.
+struct Generator {
+    progress: Arc<Progress>,
+    thread: JoinHandle<Report>,
+}
+
+impl Generator {
+    fn start(options: Options, run: fn(&Options, &Progress) -> Result<Report, load::Error>) -> Self {
+        let progress = Arc::new(Progress::default());
+        let shared = Arc::clone(&progress);
+        let thread = std::thread::spawn(move || {
+            // On a machine with one core, everything shares it.
+            let _ = load::pin_to_core(1);
+            run(&options, &shared).expect("the addresses are free")
+        });
+        Self { progress, thread }
+    }
+
+    /// Calls answered per second during the next `time`.
+    fn answer_rate(&self, time: Duration) -> f64 {
+        let (before, began) = (self.progress.snapshot().answered, Instant::now());
+        std::thread::sleep(time);
+        (self.progress.snapshot().answered - before) as f64 / began.elapsed().as_secs_f64()
+    }
+
+    fn stop(self) -> Report {
+        self.progress.stop();
+        self.finish()
+    }
+
+    fn finish(self) -> Report {
+        self.thread.join().expect("the generator does not panic")
+    }
+}
+
+/// A node with two calling trunks, each of which has its own gateway.
+struct Trial<'lab> {
+    lab: &'lab Lab,
+    node: Node<'lab>,
+}
+
+impl<'lab> Trial<'lab> {
+    fn start(lab: &'lab Lab, more: &str) -> Self {
+        let tables = Tables::default()
+            .account("acme", "retail")
+            .ingress("pbx", lab.host(CALLER), "")
+            .ingress("other", lab.host(OTHER), "")
+            .egress("alpha", lab.host(GATEWAY), "udp")
+            .egress("beta", lab.host(GATEWAY + 1), "udp")
+            .plan("retail", &["alpha"])
+            .with("[[plan.route]]\nprefix = \"49\"\ntrunks = [\"beta\"]")
+            .with("[[screen]]\nname = \"sos\"\n[[screen.emergency]]\nnumber = \"112\"\ntrunks = [\"alpha\"]")
+            .with(more);
+        // The node inherits the affinity of the thread that starts it.
+        let start = || {
+            let _ = load::pin_to_core(0);
+            Node::start(lab, &tables)
+        };
+        Self { lab, node: std::thread::scope(|scope| scope.spawn(start).join()).expect("the node starts") }
+    }
+
+    fn options(&self, (caller, gateway): (u8, u8), rate: f64, duration: Duration) -> Options {
+        let at = |host, port| SocketAddr::new(self.lab.host(host), port);
+        let target = self.node.sip().parse().expect("an address");
+        let defaults = Options::new(at(caller, 0), Some(at(gateway, PORT)), target);
+        Options { rate: rate.min(MAX_RATE), duration, hold: Duration::from_millis(200), ..defaults }
+    }
+
+    fn flood(&self, rate: f64, duration: Duration) -> Generator {
+        Generator::start(self.options((CALLER, GATEWAY), rate, duration), load::run)
+    }
+
+    /// Five calls per second from the other trunk, with audio. They last long enough to span the start of a flood.
+    fn bystander(&self) -> Generator {
+        let mut options = self.options((OTHER, GATEWAY + 1), 5.0, Duration::from_secs(300));
+        (options.audio, options.hold) = (true, Duration::from_secs(2));
+        options.called_numbers.first = "+493000000000".to_owned();
+        Generator::start(options, load::run)
+    }
+
+    /// Doubles the load until the node falls behind, and returns the highest answer rate.
+    fn rough_peak(&self) -> f64 {
+        let (mut rate, mut best) = (200.0, 0.0_f64);
+        loop {
+            let calls = self.flood(rate, Duration::from_millis(1_500));
+            std::thread::sleep(Duration::from_millis(500));
+            let answered = calls.answer_rate(Duration::from_secs(1));
+            calls.finish();
+            best = best.max(answered);
+            if answered < 0.8 * rate {
+                return best;
+            }
+            rate *= 2.0;
+        }
+    }
+
+    /// Offers `rate` and returns the answer rate after [`SETTLE`]. `during` runs while the load is still offered.
+    fn steady(&self, rate: f64, time: Duration, during: impl FnOnce()) -> f64 {
+        let duration = SETTLE + time + Duration::from_secs(1);
+        let (began, calls) = (Instant::now(), self.flood(rate, duration));
+        std::thread::sleep(SETTLE);
+        let answered = calls.answer_rate(time);
+        during();
+        let calls = calls.finish();
+        wait_until("overload control to end", 2 * RECOVERY, || self.node.metric("tandem_overload_level", "") == 0.0);
+        let recovery = began.elapsed().saturating_sub(duration);
+        report(&format!(
+            "offered {rate:.0}/s: answered {answered:.0}/s, normal after {recovery:.1?}, failures {:?}",
+            calls.failures
+        ));
+        assert_eq!(calls.failed_answered, 0, "established calls failed");
+        assert!(recovery < RECOVERY, "normal only after {recovery:?}");
+        answered
+    }
+
+    /// Sends INVITEs for `number` from the flooding trunk's address, and returns the 503s among the responses.
+    fn rejections(&self, number: &str, via_params: &str) -> Vec<String> {
+        let socket = Datagrams::bind(self.lab, CALLER, 0);
+        let send = |nth| {
+            let call_id = format!("probe{number}x{}x{nth}", via_params.len());
+            let invite = request("INVITE", &self.node.sip(), socket.address(), &call_id);
+            let invite = invite.replace("441234@", &format!("{number}@")).replace(";rport", via_params);
+            socket.send(&self.node.sip(), invite.as_bytes());
+            call_id
+        };
+        let mut open: Vec<String> = (0..10).map(send).collect();
+        let mut rejections = Vec::new();
+        while !open.is_empty() {
+            let response = socket.receive_start("SIP/2.0 ", RECOVERY).expect("every INVITE gets a response");
+            open.retain(|call_id| !response.contains(call_id));
+            rejections.extend(response.starts_with("SIP/2.0 503").then_some(response));
+        }
+        rejections
+    }
+}
+
+#[track_caller]
+fn assert_unharmed(bystander: Generator) {
+    let calls = bystander.stop();
+    let audio = calls.audio.as_ref().expect("it has audio");
+    report(&format!(
+        "other trunk: {} of {} calls failed, {} of {} RTP packets lost, longest gaps {:?}",
+        calls.failed, calls.offered, audio.packets_lost, audio.packets_sent, audio.longest_gap_ms
+    ));
+    assert!(calls.answered > 0 && calls.failed * 100 <= calls.offered, "{:?}", calls.failures);
+    assert_eq!((calls.failed_answered, audio.packets_lost, audio.bad_samples), (0, 0, 0));
+}
+
+#[test]
+fn a_flooding_trunk_is_rejected_and_others_are_served() {
+    let lab = Lab::alone();
+    let trial = Trial::start(&lab, "");
+    let peak = trial.rough_peak();
+    let bystander = trial.bystander();
+    let answered = trial.steady(4.0 * peak, Duration::from_secs(2), || {
+        assert!(trial.node.metric("tandem_overload_level", "") > 0.2);
+    });
+    // Far below the target, because other processes may take the core at any time.
+    assert!(answered > 0.4 * peak, "{answered:.0}/s answered, with a peak of {peak:.0}/s");
+    assert_unharmed(bystander);
+}
+
+#[test]
+fn rejections_advise_the_peer_and_spare_emergency_calls() {
+    let lab = Lab::alone();
+    let trial = Trial::start(&lab, "");
+    let flood = trial.flood(4.0 * trial.rough_peak(), Duration::from_secs(30));
+    let rejection = |via_params| {
+        let mut rejections = Vec::new();
+        wait_until("a 503", Duration::from_secs(20), || {
+            rejections =
+                trial.rejections(&format!("4420{}", flood.progress.snapshot().offered + 10_000_000), via_params);
+            !rejections.is_empty()
+        });
+        rejections.swap_remove(0)
+    };
+    wait_until("overload control", Duration::from_secs(10), || trial.node.metric("tandem_overload_level", "") > 0.6);
+    let (plain, controlled) = (rejection(";rport"), rejection(";rport;oc;oc-algo=\"loss\""));
+    assert!(plain.contains("Retry-After: 1\r\n"), "{plain}");
+    assert!(controlled.contains(";oc-validity=") && !controlled.contains("Retry-After"), "{controlled}");
+    for number in ["112", "*67112"] {
+        assert_eq!(trial.rejections(number, ";rport"), [""; 0]);
+    }
+    flood.stop();
+}
+
+#[test]
+#[ignore = "takes a minute: make figures"]
+fn figure_throughput_at_two_five_and_ten_times_the_peak() {
+    let (lab, time) = (Lab::alone(), Duration::from_secs(5));
+    let trial = Trial::start(&lab, "");
+    let rough = trial.rough_peak();
+    let bystander = trial.bystander();
+    // Just enough load to keep the node busy, so that rejections cost next to nothing.
+    let peak = trial.steady(1.3 * rough, time, || {});
+    let percent = [2.0, 5.0, 10.0].map(|times| (100.0 * trial.steady(times * peak, time, || {}) / peak).round());
+    report(&format!("peak {peak:.0}/s; answered at 2, 5 and 10 times the peak: {percent:?} % of it"));
+    assert_unharmed(bystander);
+    assert!(percent[0] >= 95.0 && percent[1] >= 90.0 && percent[2] >= 85.0, "{percent:?}");
+}
+
+#[test]
+#[ignore = "loads the whole machine: make figures"]
+fn figure_an_overloaded_node_is_not_fenced() {
+    let lab = Lab::alone();
+    let cluster = Cluster::serving(&lab);
+    let node = cluster.member(&cluster.leader().expect("a leader"));
+    let (pbx, carrier) = (SocketAddr::new(lab.host(PBX), 0), SocketAddr::new(lab.host(ALPHA), CARRIER_PORT));
+    let defaults = Options::new(pbx, Some(carrier), node.sip().parse().expect("an address"));
+    let rate = if tests::node::executable().ends_with("release/tandem") { 20_000.0 } else { 4_000.0 };
+    let options = Options { rate, duration: Duration::from_secs(8), hold: Duration::from_millis(200), ..defaults };
+    let calls = Generator::start(options, load::run).finish();
+    report(&format!("{} of {} calls answered, failures {:?}", calls.answered, calls.offered, calls.failures));
+    assert!(node.metric("tandem_sip_rejected_total", "reason=\"overload\"") > 0.0, "the node was not overloaded");
+    for name in ["tandem_takeover_calls_total", "tandem_calls_abandoned_total", "tandem_calls_resumed_total"] {
+        assert!(cluster.members().iter().all(|member| member.metric(name, "") == 0.0), "{name}\n{}", cluster.logs());
+    }
+    assert_eq!((calls.failed_answered, calls.moved), (0, 0));
+}
