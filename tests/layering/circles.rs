@@ -13,10 +13,12 @@ use crate::syntax::{Token, is_of_word, tokens};
 const OPEN: &[(&str, &[&str], &str)] = &[
     ("call/state", &["anchoring", "answering", "seizing", "trying"], "each state leads to others"),
     (
-        "console",
-        &["imports", "openapi", "preview", "routes", "simulate", "switchboard"],
-        "a route is part of the document that another route serves",
+        "control",
+        &["balances", "imports", "live", "plane", "simulate"],
+        "a simulation reads CDRs through the interface that carries it",
     ),
+    ("http-server", &["preview", "routes"], "the preview of a document runs on the blocking pool of the routes"),
+    ("tandem", &["node_command", "reload"], "a reload repeats a part of the start"),
     ("load", &["call", "callee", "caller"], "a party and its call are one machine in several files"),
     (
         "model",
@@ -28,7 +30,6 @@ const OPEN: &[(&str, &[&str], &str)] = &[
     (
         "switch",
         &[
-            "booking",
             "calls",
             "clients",
             "cluster",
@@ -57,12 +58,7 @@ const OPEN: &[(&str, &[&str], &str)] = &[
         &["aor_actor", "contacts", "disk", "shard"],
         "an address and the shard that keeps it tell each other what has changed",
     ),
-    (
-        "tandem",
-        &["accounts", "cli", "client", "demo", "node_command", "reload", "switchboard", "top"],
-        "commands are done by what reads their arguments",
-    ),
-    ("tandem/switchboard", &["imports", "restore"], "what is imported may be a backup, which is fed in as all else is"),
+    ("control/live", &["imports", "restore"], "what is imported may be a backup, which is fed in as all else is"),
 ];
 /// Where a module is: the names that lead to it from the crate.
 type Place = Vec<String>;

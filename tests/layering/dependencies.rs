@@ -66,6 +66,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("registrar", 1),
     ("routing", 1),
     ("topology", 1),
+    ("api", 2),
     ("certificates", 2),
     ("relay", 2),
     ("tables", 2),
@@ -76,8 +77,10 @@ const FLOORS: &[(&str, u32)] = &[
     ("trace", 2),
     ("load", 2),
     ("switch", 3),
-    ("console", 4),
-    ("tandem", 5),
+    ("control", 4),
+    ("cli", 5),
+    ("http-server", 5),
+    ("tandem", 6),
 ];
 
 /// Crates that only tests use.

@@ -12,8 +12,17 @@ const PAGE: &str = "docs/reference/records.md";
 const ENDINGS: [&str; 5] =
     ["call/src", "routing/src/plan.rs", "sip/src/tls_fault.rs", "switch/src/media.rs", "trunk/src/cause.rs"];
 /// All who write reasons, those of one word too.
-const WRITERS: [&str; 7] =
-    ["call/src", "records/src", "routing/src", "sip/src", "switch/src", "tandem/src", "trunk/src"];
+const WRITERS: [&str; 9] = [
+    "call/src",
+    "cli/src",
+    "control/src",
+    "records/src",
+    "routing/src",
+    "sip/src",
+    "switch/src",
+    "tandem/src",
+    "trunk/src",
+];
 /// In a statement with one of these a text is for whoever reads the code or the log.
 const ASIDE: [&str; 6] = ["allow", "assert", "debug_assert", "expect", "tracing", "write_str"];
 

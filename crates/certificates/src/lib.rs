@@ -3,6 +3,8 @@
 //! An error names the node.toml key of the unusable file, what was expected and how to fix it. The messages are the
 //! same at startup, in a configuration check and on certificate reload.
 
+pub mod trust;
+
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};

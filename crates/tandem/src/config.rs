@@ -31,7 +31,7 @@ pub(crate) use otlp::Otlp;
 pub(crate) use records::Records;
 pub(crate) use sip_section::{Sip, Tls as SipTls};
 
-use crate::toml_input;
+use cli::toml_input;
 use model::document::slips;
 use reader::Reader;
 use std::collections::BTreeSet;

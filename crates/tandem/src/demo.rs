@@ -9,8 +9,8 @@ mod stage;
 mod told;
 mod view;
 
-use crate::logging::say;
 use clap::Args;
+use cli::output::say;
 use partners::Partners;
 use promises::{Facts, Promise};
 use scene::{Death, Scene};

@@ -1,9 +1,9 @@
 //! `tandem load`: generates calls and audio at a given rate, for benchmarks and acceptance tests of a deployment.
 
-use crate::logging::say;
 use anyhow::bail;
 use clap::Args;
 use clap::builder::ArgPredicate;
+use cli::output::say;
 use load::{Codec, Credentials, Hangup, Mix, NumberRange, Options, Progress};
 use std::net::SocketAddr;
 use std::process::ExitCode;

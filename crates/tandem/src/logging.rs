@@ -3,10 +3,8 @@
 mod by_line;
 mod writer;
 
-use crate::system::why;
 use by_line::ByLine;
 use std::panic::PanicHookInfo;
-use std::time::Duration;
 use tracing::Subscriber;
 use tracing_subscriber::filter::{EnvFilter, LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -36,9 +34,6 @@ const LIBRARIES: [(&str, LevelFilter); 5] = [
     ("stun_types", LevelFilter::ERROR),
     ("rtc_dtls", LevelFilter::ERROR),
 ];
-
-/// Timeout for writing a command's final message.
-const LAST_WORD: Duration = Duration::from_secs(5);
 
 /// Starts logging at `TANDEM_LOG`, or INFO, until the returned guard is dropped. Phone numbers and addresses of calls
 /// appear only at DEBUG.
@@ -101,71 +96,9 @@ fn directives(wanted: &str) -> String {
     quieter.map(|(library, level)| format!("{library}={level},")).collect::<String>() + wanted
 }
 
-/// Prints an error to standard error. A stalled reader cannot keep the process from exiting.
-pub(crate) fn complain(error: &anyhow::Error) {
-    let lines: String = chain(error).lines().map(|line| format!("tandem: {}\n", printable(line))).collect();
-    writer::within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), lines.as_bytes())));
-}
-
-/// Prints a note to standard error.
-pub(crate) fn remark(line: &str) {
-    let line = format!("tandem: {}\n", printable(line));
-    writer::within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
-}
-
-/// Formats an error with its causes, outermost first, skipping causes that a message already includes.
-fn chain(error: &anyhow::Error) -> String {
-    // Skip the actor library's startup wrapper; the inner cause is ours.
-    let is_ours = |(cause, _): &(String, String)| !cause.contains("panicked during startup");
-    let plain = |cause: &(dyn std::error::Error + 'static)| {
-        (cause.to_string(), cause.downcast_ref().map_or_else(|| cause.to_string(), why))
-    };
-    let causes: Vec<(String, String)> = error.chain().map(plain).collect();
-    let all = !causes.iter().any(is_ours);
-    causes.into_iter().filter(|cause| all || is_ours(cause)).fold(String::new(), |said, (cause, plain)| match () {
-        () if said.is_empty() => plain,
-        () if said.contains(&cause) => said.replace(&cause, &plain),
-        () => format!("{said}: {plain}"),
-    })
-}
-
-/// Prints a line of output, ignoring a closed pipe.
-pub(crate) fn say(line: &str) {
-    say_styled(&printable(line));
-}
-
-/// Escapes control characters other than tab and line feed, so that text from a caller or a file cannot steer the
-/// terminal. The notation is valid in JSON and TOML strings, so such output keeps its meaning.
-fn printable(text: &str) -> String {
-    let mut escaped = String::with_capacity(text.len());
-    for sign in text.chars() {
-        if sign.is_control() && !matches!(sign, '\t' | '\n') {
-            escaped.push_str(&format!("\\u{:04x}", u32::from(sign)));
-        } else {
-            escaped.push(sign);
-        }
-    }
-    escaped
-}
-
-/// As [`say`], for a line with our own colour codes. The caller must have cleaned any foreign text in it.
-pub(crate) fn say_styled(line: &str) {
-    use std::io::Write as _;
-    let _ = writeln!(std::io::stdout(), "{line}");
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn control_characters_are_escaped_without_changing_json() {
-        assert_eq!(printable("a\u{1b}[2J\r\tb\n"), "a\\u001b[2J\\u000d\tb\n");
-        let value = serde_json::json!({ "caller": "\u{9b}2J\u{7f}" });
-        let printed = printable(&value.to_string());
-        assert!(!printed.contains(char::is_control), "{printed:?}");
-        assert_eq!(serde_json::from_str::<serde_json::Value>(&printed).expect("JSON"), value);
-    }
 
     #[test]
     fn a_level_is_for_tandem_and_libraries_speak_up_when_they_are_named() {
@@ -196,23 +129,5 @@ mod tests {
             [USUAL, "off", of_one_call, "switch=loud,["].map(|wanted| filter(wanted).1),
             [true, true, false, true]
         );
-    }
-
-    #[test]
-    fn a_cause_is_said_once() {
-        let inner = std::io::Error::other("no room");
-        let error = anyhow::Error::new(inner).context("call records: no room").context("cannot start");
-        assert_eq!(chain(&error), "cannot start: call records: no room");
-        let listen = anyhow::anyhow!("cannot listen on 127.0.0.1:7060")
-            .context("actor: Actor panicked during startup 'cannot listen'");
-        assert_eq!(chain(&listen), "cannot listen on 127.0.0.1:7060");
-        let taken = std::io::Error::from_raw_os_error(libc::EADDRINUSE);
-        let said = format!("cannot listen on a:1: {taken}");
-        assert_eq!(
-            chain(&anyhow::Error::new(taken).context(said)),
-            "cannot listen on a:1: another program listens there; stop it, or write another port"
-        );
-        let error = anyhow::anyhow!("line 3").context("node.toml");
-        assert_eq!(chain(&error), "node.toml: line 3");
     }
 }

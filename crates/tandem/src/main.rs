@@ -3,24 +3,16 @@
 //! Exit codes: 0 success; 1 a check failed or a possibly transient error occurred, such as a port in use; 2 invalid
 //! input, with one line giving the error, its location and a hint.
 
-mod accounts;
 mod allocator;
-mod cli;
-mod client;
+mod commands;
 mod config;
 mod demo;
 mod limits;
 mod load_command;
 mod logging;
-mod machine;
 mod node_command;
 mod reload;
-mod switchboard;
-mod system;
-mod toml_input;
-mod top;
 mod watchdog;
-mod workbook;
 
 use std::process::ExitCode;
 
@@ -29,14 +21,14 @@ use std::process::ExitCode;
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
-    if let Some(code) = workbook::run_if_child() {
+    if let Some(code) = control::workbook::run_if_child() {
         return code;
     }
-    let cli = match cli::parse() {
+    let cli = match commands::parse() {
         Ok(cli) => cli,
-        Err(error) => return ExitCode::from(cli::tell(&error)),
+        Err(error) => return ExitCode::from(commands::tell(&error)),
     };
-    match cli::run(cli) {
+    match commands::run(cli) {
         Ok(code) => code,
         Err(error) => ExitCode::from(failed(&error)),
     }
@@ -44,7 +36,7 @@ fn main() -> ExitCode {
 
 /// Prints the error and returns the exit code.
 fn failed(error: &anyhow::Error) -> u8 {
-    logging::complain(error);
-    let passes = client::is_fault_of_node(error) || node_command::may_pass(error);
+    cli::output::complain(error);
+    let passes = cli::is_fault_of_node(error) || node_command::may_pass(error);
     if passes { 1 } else { 2 }
 }

@@ -1,17 +1,17 @@
 //! `tandem node`: the composition root. Everything is checked first, then bound, then started.
 
-use crate::accounts;
 use crate::allocator;
 use crate::config::{Config, Problem};
 use crate::limits;
-use crate::logging::{self, say};
-use crate::machine::Machine;
+use crate::logging;
 use crate::reload::{Hangup, Renewal};
-use crate::switchboard::{self, Board};
 use crate::watchdog;
 use anyhow::Context as _;
 use clap::Args;
-use console::{Listener, Recorder};
+use cli::output::say;
+use control::Control;
+use control::Machine;
+use http_server::{Listener, Recorder};
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -103,15 +103,15 @@ fn is_here(ip: IpAddr) -> bool {
     !bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable)
 }
 
-fn http_options(config: &Config) -> console::Options {
-    let tls = config.http.tls.as_ref().map(|tls| console::Tls { cert: tls.cert.clone(), key: tls.key.clone() });
-    console::Options { listen: config.http.listen, tokens: tokens(config), tls }
+fn http_options(config: &Config) -> http_server::Options {
+    let tls = config.http.tls.as_ref().map(|tls| http_server::Tls { cert: tls.cert.clone(), key: tls.key.clone() });
+    http_server::Options { listen: config.http.listen, tokens: tokens(config), tls }
 }
 
 /// `[http] tokens`
-pub(crate) fn tokens(config: &Config) -> Vec<console::Token> {
+pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
     let token =
-        |token: &crate::config::Token| console::Token { token: token.token.clone(), scopes: token.scopes.clone() };
+        |token: &crate::config::Token| http_server::Token { token: token.token.clone(), scopes: token.scopes.clone() };
     config.http.tokens.iter().map(token).collect()
 }
 
@@ -215,7 +215,7 @@ fn recorder(node: &str, site: &str) -> anyhow::Result<Recorder> {
     Ok(Recorder::install(node, site)?)
 }
 
-async fn serve(file: &Path, config: &Config, http: console::Options) -> anyhow::Result<u8> {
+async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyhow::Result<u8> {
     // Install handlers first: as PID 1 in a container, the process gets no signal that it has no handler for
     // (pid_namespaces(7)).
     let (mut signals, hangup) = (Signals::new()?, Hangup::new()?);
@@ -240,10 +240,10 @@ async fn serve(file: &Path, config: &Config, http: console::Options) -> anyhow::
             return Ok(0);
         }
     };
-    let board = Arc::new(Board::new(&node, machine));
-    opening.open(Arc::clone(&board) as _, node.parts().tables.clone());
-    let publishing = tokio::spawn(switchboard::publish(Arc::clone(node.parts())));
-    let accounts = tokio::spawn(accounts::watch(node.parts().tables.clone(), board));
+    let control = Arc::new(Control::new(&node, machine));
+    opening.open(Arc::clone(&control) as _, node.parts().tables.clone());
+    let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
+    let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), control));
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
     if let Some(ended) = until_told(&mut node, &mut signals, &drain_seconds).await {
@@ -284,7 +284,7 @@ async fn until_told(node: &mut Node, signals: &mut Signals, drain_seconds: &Atom
 /// not there yet, the clock is not set, or a certificate is about to be replaced.
 pub(crate) fn may_pass(error: &anyhow::Error) -> bool {
     let of_node = |cause: &(dyn std::error::Error + 'static)| {
-        cause.is::<switch::Error>() || cause.is::<mesh::Error>() || cause.is::<console::Error>()
+        cause.is::<switch::Error>() || cause.is::<mesh::Error>() || cause.is::<http_server::Error>()
     };
     error.chain().any(of_node)
         && error.chain().any(|cause| {

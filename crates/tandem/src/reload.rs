@@ -4,8 +4,8 @@
 
 use crate::config::{self, Config, Problem};
 use crate::limits;
-use crate::machine::Machine;
 use crate::node_command::tokens;
+use control::Machine;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,7 @@ pub(crate) struct Renewal {
     path: PathBuf,
     /// The node.toml values in effect.
     table: Table,
-    access: console::Access,
+    access: http_server::Access,
     certificates: Vec<Certificates>,
     machine: Arc<Machine>,
     drain_seconds: Arc<AtomicU32>,
@@ -103,7 +103,7 @@ impl Renewal {
     pub(crate) fn new(
         path: &Path,
         config: &Config,
-        access: console::Access,
+        access: http_server::Access,
         options: &switch::Options,
         machine: Arc<Machine>,
     ) -> Result<Self, Problem> {

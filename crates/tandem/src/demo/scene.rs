@@ -1,6 +1,6 @@
 //! One frame of the view, assembled from each node's report about itself.
 
-use console::api::{Cluster, Member, Trunk};
+use api::{Cluster, Member, Trunk};
 use load::Snapshot;
 use std::time::Duration;
 
@@ -158,7 +158,7 @@ fn most<'a>(words: impl Iterator<Item = &'a str>) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use console::api::Share;
+    use api::Share;
 
     fn names() -> Vec<(String, String)> {
         ["fra", "lon", "ams"].map(|site| (site.to_owned(), format!("{site}-1"))).to_vec()

@@ -5,10 +5,9 @@ mod site;
 
 use super::scene::Answers;
 use super::told;
-use crate::client;
-use crate::logging::say;
 use anyhow::{Context as _, bail};
-use console::api::{Cluster, Trunk};
+use api::{Cluster, Trunk};
+use cli::output::say;
 use serde_json::json;
 use site::Site;
 use std::net::SocketAddr;
@@ -232,6 +231,6 @@ impl Drop for Stage {
 
 /// Deserialises the rows of a listing; empty if the response has no such listing.
 fn typed<T: serde::de::DeserializeOwned>(answer: serde_json::Value, name: &str) -> Vec<T> {
-    let rows = client::rows(answer, name).unwrap_or_default();
+    let rows = cli::rows(answer, name).unwrap_or_default();
     rows.into_iter().filter_map(|row| serde_json::from_value(row).ok()).collect()
 }

@@ -3,7 +3,7 @@
 mod panel;
 
 use super::scene::Scene;
-use crate::logging::say;
+use cli::output::say;
 use ratatui::backend::CrosstermBackend;
 use ratatui::layout::Position;
 use ratatui::{Terminal, TerminalOptions, Viewport};

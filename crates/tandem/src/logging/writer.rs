@@ -1,10 +1,11 @@
 //! Writes the log on its own thread, because the reader may stall: a collector, journald, a terminal after Ctrl-S, or a
 //! disk. Logging never blocks; lines that do not fit in the queue are dropped and counted.
 
+use cli::output::within;
 use parking_lot::Mutex;
 use std::io::Write;
 use std::sync::OnceLock;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuilder, WorkerGuard};
 
 /// Queue capacity in lines: a few megabytes.
@@ -44,14 +45,6 @@ pub(crate) fn flush() {
     if let Some(worker) = WORKER.lock().take() {
         // The worker reports a full queue on standard output, and may block there on the same reader.
         within(FAREWELL, move || drop(worker));
-    }
-}
-
-/// Runs `act`, which may block forever, and stops waiting for it after `patience`.
-pub(super) fn within(patience: Duration, act: impl FnOnce() + Send + 'static) {
-    let (acting, deadline) = (std::thread::spawn(act), Instant::now() + patience);
-    while !acting.is_finished() && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(5));
     }
 }
 

@@ -1,6 +1,6 @@
 //! Detects when the nodes have formed a cluster.
 
-use console::api::Cluster;
+use api::Cluster;
 use topology::Topology;
 
 /// The total number of shards.
@@ -50,7 +50,7 @@ fn uneven(topology: &Topology, cluster: &Cluster) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use console::api::Member;
+    use api::Member;
 
     fn seen(shards: [u16; 3]) -> Cluster {
         let member = |(name, shards_owned): (&str, u16)| Member {

@@ -1,8 +1,8 @@
 //! One node's process.
 
-use crate::client::Client;
 use anyhow::{Context as _, bail};
-use console::api::{Cluster, Trunk};
+use api::{Cluster, Trunk};
+use cli::Client;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};

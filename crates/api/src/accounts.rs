@@ -1,0 +1,105 @@
+//! Account balances and payments.
+//!
+//! Amounts are decimal strings in the account's currency.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The accounts with their balances.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Accounts {
+    /// Sorted by name.
+    pub accounts: Vec<Account>,
+    /// Why charging is currently suspended; absent if it is not.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub waits: Option<String>,
+}
+
+/// One account.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Account {
+    /// Its name.
+    pub name: String,
+    /// `prepaid` or `postpaid`; `removed` if it was deleted from the tables but still has a balance.
+    pub billing: String,
+    /// The currency of all amounts; absent if the account was removed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub currency: Option<String>,
+    /// Payments minus call charges.
+    #[schemars(extend("format" = "decimal"))]
+    pub balance: String,
+    /// The part of the balance reserved for active calls, calls not yet posted and future calls.
+    #[schemars(extend("format" = "decimal"))]
+    pub reserved: String,
+    /// Call charges today, in the account's time zone.
+    #[schemars(extend("format" = "decimal"))]
+    pub spent_today: String,
+    /// How many whole hours the balance lasts at today's spending rate; absent if nothing was spent or there is no
+    /// limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lasts_hours: Option<u64>,
+    /// How far the balance may go below zero.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub credit_limit: Option<String>,
+    /// The limit on call charges per day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub daily_spend_limit: Option<String>,
+}
+
+/// A request to post a payment.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Pay {
+    /// The amount in the account's currency, such as `25.00`.
+    #[schemars(extend("format" = "decimal"))]
+    pub amount: String,
+    /// The idempotency key: each reference is posted once per account.
+    pub reference: String,
+    /// The reason for a balance correction. Required if the amount is negative.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub correction: String,
+    /// The operator who posts it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub who: String,
+}
+
+/// A posted payment.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Payment {
+    /// The account.
+    pub account: String,
+    /// The payment's reference.
+    pub reference: String,
+    /// The amount in the account's currency, such as `25.00`.
+    #[schemars(extend("format" = "decimal"))]
+    pub amount: String,
+    /// When it was posted.
+    #[schemars(extend("format" = "date-time"))]
+    pub at: String,
+    /// The operator who posted it.
+    pub who: String,
+    /// Why the balance was corrected; absent for a payment.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub correction: String,
+}
+
+/// The result of posting a payment.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Paid {
+    /// The payment as posted.
+    pub payment: Payment,
+    /// The payment was already posted, so nothing changed.
+    pub known: bool,
+    /// The balance now.
+    #[schemars(extend("format" = "decimal"))]
+    pub balance: String,
+}
+
+/// The payments of an account.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Payments {
+    /// The newest first.
+    pub payments: Vec<Payment>,
+}

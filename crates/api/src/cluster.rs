@@ -1,0 +1,100 @@
+//! The cluster as one of its nodes sees it.
+
+use super::Missing;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The cluster.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Cluster {
+    /// The permanent cluster ID; empty while the node belongs to no cluster.
+    pub id: String,
+    /// The responding node.
+    pub me: String,
+    /// The Raft leader, as far as this node knows.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub leader: Option<String>,
+    /// The term of the Raft group.
+    pub term: u64,
+    /// The responding node's revision of the tables.
+    pub revision: u64,
+    /// Whether the tables can be changed: a leader is known and a majority of the voters respond to it.
+    pub quorum: bool,
+    /// Sorted by name.
+    pub nodes: Vec<Member>,
+    /// Nodes that did not answer.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+}
+
+/// A request to drain a node, or to return it to service.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Drain {
+    /// Its name.
+    pub node: String,
+    /// Whether its calls and shards move to the others.
+    pub draining: bool,
+}
+
+/// A cluster member. Fields that only the node itself knows are absent while it does not respond.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Member {
+    /// Unique in the cluster.
+    pub name: String,
+    /// Its failure domain.
+    pub site: String,
+    /// `up`, `draining`, `down` (it does not answer), or `fenced` (its shards were given to others).
+    pub state: String,
+    /// It is out of service because it hears none of its partners while other nodes do. Absent if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uplink_lost: bool,
+    /// The node through which the one that was asked reaches it, while their direct link is down.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub via: Option<String>,
+    /// `leader`, `voter`, `learner` or `witness`.
+    #[schemars(extend("enum" = ["leader", "voter", "learner", "witness"]))]
+    pub role: String,
+    /// The number of shards that it owns.
+    pub shards_owned: u16,
+    /// The number of shards for which it is the standby.
+    pub shards_backup: u16,
+    /// Milliseconds until its lease runs out, by its own clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_remaining_ms: Option<u64>,
+    /// The round-trip time in milliseconds; absent for the responding node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rtt_ms: Option<f64>,
+    /// Calls that it owns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calls: Option<u64>,
+    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have
+    /// answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dependent_calls: Option<u64>,
+    /// Addresses of record in its own shards, excluding replicas held for other nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registrations: Option<u64>,
+    /// Sessions on its relay, each of two legs.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay_sessions: Option<u64>,
+    /// The revision of its tables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
+    /// The digest of all rows. Equal on nodes with the same revision and release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+    /// Its software version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+    /// Where other nodes reach it.
+    pub address: String,
+}
+
+/// A request to continue without all other nodes, which are permanently lost.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rescue {
+    /// Their names.
+    pub lost: Vec<String>,
+}

@@ -1,0 +1,61 @@
+//! Stable error codes.
+
+use serde::{Deserialize, Serialize};
+
+/// The kind of an error. On the wire it is in snake case, such as `not_found`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Code {
+    /// The parameters or the body cannot be parsed.
+    BadRequest,
+    /// The token is missing or unknown.
+    Unauthorized,
+    /// The token does not allow this request.
+    Forbidden,
+    /// The route or resource does not exist.
+    NotFound,
+    /// The route does not have this method.
+    MethodNotAllowed,
+    /// The request conflicts with the current state.
+    Conflict,
+    /// `If-Match` does not match the resource.
+    PreconditionFailed,
+    /// The request exceeds a size limit.
+    TooLarge,
+    /// The route does not accept this `Content-Type`.
+    UnsupportedMediaType,
+    /// The request is well-formed, but a value is not allowed.
+    Invalid,
+    /// The node cannot serve the request now. Retry, here or at another node.
+    Unavailable,
+    /// The request timed out. A change may still take effect.
+    Timeout,
+    /// The node cannot write to its disk.
+    StorageFailed,
+    /// A fault of the node. A client also reads a code of a later release as this one.
+    #[default]
+    #[serde(other)]
+    Internal,
+}
+
+impl Code {
+    /// The general code for an HTTP status.
+    pub(crate) const fn of_status(status: u16) -> Self {
+        match status {
+            400 => Self::BadRequest,
+            401 => Self::Unauthorized,
+            403 => Self::Forbidden,
+            404 => Self::NotFound,
+            405 => Self::MethodNotAllowed,
+            409 => Self::Conflict,
+            412 => Self::PreconditionFailed,
+            413 => Self::TooLarge,
+            415 => Self::UnsupportedMediaType,
+            422 => Self::Invalid,
+            503 => Self::Unavailable,
+            504 => Self::Timeout,
+            507 => Self::StorageFailed,
+            _ => Self::Internal,
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Bulk imports from CSV files.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// What an import did, or would do.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Imported {
+    /// The resulting revision; the previous one if nothing changed or this was a dry run.
+    pub revision: u64,
+    /// Whether this was a dry run.
+    pub dry_run: bool,
+    /// Rows in the file.
+    pub rows: u64,
+    /// Rows that were new.
+    pub added: u64,
+    /// Existing rows whose content changed.
+    pub changed: u64,
+    /// Rows deleted because the file replaces them.
+    pub removed: u64,
+    /// Existing rows that already matched the file.
+    pub same: u64,
+    /// A one-line summary of these counts and of what the rows cover.
+    pub summary: String,
+    /// The columns of the file, in order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub columns: Vec<ImportColumn>,
+    /// Up to five rows as they were understood, by field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub samples: Vec<BTreeMap<String, String>>,
+    /// What was skipped or counted, and how prices change.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+    /// What the operator should check.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// For a backup: the first thousand lines of the diff, one per row, starting with `+`, `~` or `-`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub changes: Vec<String>,
+    /// The simulated effect on past calls, as lines of text, if requested.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub simulated: Vec<String>,
+}
+
+/// A column of an imported file.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ImportColumn {
+    /// Its header, or its number if it has none.
+    pub header: String,
+    /// The field that it was read as; absent if it was not imported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field: Option<String>,
+}
+
+/// Running and recently finished imports.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Imports {
+    /// The newest first.
+    pub imports: Vec<ImportState>,
+}
+
+/// The progress of an import.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ImportState {
+    /// The ID chosen by the client.
+    pub id: String,
+    /// `rates`, `numbers`, `ported`, `users` or `backup`.
+    pub what: String,
+    /// The file name given by the client.
+    pub file: String,
+    /// Who sent it.
+    pub who: String,
+    /// `reading`, `checking`, `writing`, `done` or `failed`.
+    #[schemars(extend("enum" = ["reading", "checking", "writing", "done", "failed"]))]
+    pub stage: String,
+    /// Bytes received.
+    pub bytes: u64,
+    /// Rows in the file, once it has been read.
+    pub rows: u64,
+    /// Rows replicated to a quorum.
+    pub written: u64,
+    /// The elapsed time, until now or until the import ended.
+    pub seconds: f64,
+    /// Why it failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}

@@ -1,0 +1,36 @@
+//! The API's JSON types, shared by the server and the command-line client.
+//!
+//! Times are RFC 3339 in UTC with milliseconds. An absent field is unknown or does not apply. The OpenAPI document is
+//! derived from these types, so a doc comment here is also the description that API users read.
+
+mod accounts;
+mod cluster;
+mod code;
+mod imports;
+mod ladder;
+mod live;
+mod problem;
+mod tables;
+mod time;
+
+pub use self::tables::{
+    Applied, Apply, Attempt, Candidate, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
+};
+pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments};
+pub use cluster::{Cluster, Drain, Member, Rescue};
+pub use code::Code;
+pub use imports::{ImportColumn, ImportState, Imported, Imports};
+pub use ladder::{CallQuery, MediaSide, Move, Step};
+pub use live::{
+    Call, CallFilter, Calls, Cdr, CdrFilter, Cdrs, Gateway, GatewaySite, Missing, Node, Nodes, Number, Numbers,
+    Registration, Registrations, Share, Traffic, Trunk, Trunks,
+};
+
+pub use problem::Problem;
+pub use time::{now, parse_time, show_time, span_ms};
+
+/// The most rows in a listing.
+pub const LIMIT_MAX: usize = 10_000;
+
+/// The default number of rows in a listing.
+pub const LIMIT_DEFAULT: usize = 1000;

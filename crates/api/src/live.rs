@@ -1,0 +1,409 @@
+//! Live state (calls, trunks, registrations, nodes and DIDs) and CDRs.
+
+use super::ladder::{MediaSide, Move, Step};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// A node that did not respond to a query.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Missing {
+    /// Its name.
+    pub node: String,
+    /// Its failure domain.
+    pub site: String,
+    /// In words, such as `down` or `silent for 1 s`.
+    pub why: String,
+}
+
+/// A filter for live calls.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct CallFilter {
+    /// From or to this trunk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trunk: Option<String>,
+    /// Only calls after this ID, the last of the previous page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// Maximum number of calls to return; 1,000 by default.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    pub limit: Option<usize>,
+}
+
+/// Live calls.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Calls {
+    /// Sorted numerically by ID: shard, epoch and call.
+    pub calls: Vec<Call>,
+    /// There are more than these.
+    #[serde(default)]
+    pub more: bool,
+    /// Nodes that did not respond. Their calls are missing.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+}
+
+/// A live call or, if requested by ID, a recently ended one.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Call {
+    /// The call ID.
+    pub id: String,
+    /// `setup`, `ringing`, `answered`, `connected`, `clearing` or `ended`; `moved` if only a previous owner reported
+    /// the call.
+    pub state: String,
+    /// The ingress trunk; empty for a SIP user.
+    pub ingress_trunk: String,
+    /// The egress trunk; empty for a SIP user, or before the first attempt.
+    pub egress_trunk: String,
+    /// The caller as received.
+    pub caller: String,
+    /// The called number as received.
+    pub called: String,
+    /// When its INVITE was received.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub started: Option<String>,
+    /// When it was answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub answered: Option<String>,
+    /// Seconds since the answer.
+    pub seconds: u64,
+    /// Encoding name of the audio; empty if not known.
+    pub codec: String,
+    /// Attempts so far.
+    pub attempts: u32,
+    /// The node that owns it.
+    pub node: String,
+    /// The site of that node.
+    #[serde(default)]
+    pub site: String,
+    /// When it ended; absent while it is live. This and the following fields are only present for a call requested by
+    /// ID.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub ended: Option<String>,
+    /// The final SIP status.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(max = 699))]
+    pub sip_code: Option<u16>,
+    /// The Q.850 cause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub q850: Option<u16>,
+    /// `caller`, `callee` or `switch`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ended_by: Option<String>,
+    /// A short reason for the end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+    /// The SIP trace: messages and decisions in chronological order.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ladder: Vec<Step>,
+    /// The number of entries dropped from the middle of an overlong trace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub left_out: Option<u32>,
+    /// The audio statistics of each side.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub media: Vec<MediaSide>,
+    /// The nodes that owned it before.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Move>,
+    /// Previous owners that reported nothing, so their part of the trace is missing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<Missing>,
+}
+
+/// All trunks.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Trunks {
+    /// Sorted by name.
+    pub trunks: Vec<Trunk>,
+    /// Nodes that did not respond. Their data is missing.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+}
+
+/// A trunk's current state.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Trunk {
+    /// Its name.
+    pub name: String,
+    /// Its account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// Channels in use on all nodes that answer.
+    pub channels_used: u32,
+    /// The channel limit; absent if unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub channels_limit: Option<u32>,
+    /// The CPS limit; absent if unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cps_limit: Option<u32>,
+    /// Usage on each responding node.
+    pub nodes: Vec<Share>,
+    /// Its gateways.
+    pub gateways: Vec<Gateway>,
+    /// Whether a node is registered with the carrier; absent if the trunk does not register.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registered: Option<bool>,
+}
+
+/// One node's usage of a trunk.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Share {
+    /// The node.
+    pub node: String,
+    /// Channels in use there.
+    pub channels_used: u32,
+    /// The node's channel quota, usable without asking the trunk's leader; absent if there is no limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub channels_leased: Option<u32>,
+    /// Whether this node is registered with the carrier; absent if it is not supposed to register.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registered: Option<bool>,
+    /// Why registration failed, such as `registration refused: 403`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+    /// Calls from the trunk to this node.
+    #[serde(default)]
+    pub ingress: Traffic,
+    /// Attempts from this node to the trunk.
+    #[serde(default)]
+    pub egress: Traffic,
+}
+
+/// A trunk's traffic counters in one direction, on one node since it started. Subtract two readings for an interval.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Traffic {
+    /// Active answered calls.
+    pub active: i64,
+    /// Calls or attempts.
+    pub attempts: u64,
+    /// Those that were answered.
+    pub answered: u64,
+    /// Those that rang, or were answered at once.
+    pub rang: u64,
+    /// The sum of their post-dial delays, in milliseconds.
+    pub pdd_ms_sum: u64,
+    /// Ended legs with a quality measurement.
+    pub heard: u64,
+    /// The sum of their MOS values, in thousandths.
+    pub mos_milli_sum: u64,
+}
+
+/// A gateway of a trunk.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Gateway {
+    /// As it is written in the tables.
+    pub address: String,
+    /// `up` if any site sees it as up, else `unknown` if any site reports that, else `down`.
+    #[schemars(extend("enum" = ["up", "down", "unknown"]))]
+    pub state: String,
+    /// As it is seen from each site that answers.
+    #[serde(default)]
+    pub sites: Vec<GatewaySite>,
+}
+
+/// A gateway as it is seen from one site.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct GatewaySite {
+    /// The site.
+    pub site: String,
+    /// `up`, `down` or `unknown`. Several nodes are combined by the same rule as several sites.
+    #[schemars(extend("enum" = ["up", "down", "unknown"]))]
+    pub state: String,
+    /// Its last failure, such as `answers 503` or `name does not resolve`; absent if there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
+
+/// The current registrations.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Registrations {
+    /// One entry per contact, sorted by name.
+    pub registrations: Vec<Registration>,
+    /// There are more than these.
+    #[serde(default)]
+    pub more: bool,
+    /// Nodes that did not respond. Their registrations are missing.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+}
+
+/// One binding of a contact.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Registration {
+    /// The SIP user or trunk.
+    pub name: String,
+    /// Its contact.
+    pub contact: String,
+    /// Seconds until it expires.
+    pub expires_seconds: u32,
+    /// The transport that it came over.
+    pub transport: String,
+    /// Its User-Agent header.
+    pub user_agent: String,
+    /// The node that holds it.
+    pub node: String,
+    /// The site of that node.
+    #[serde(default)]
+    pub site: String,
+}
+
+/// The nodes of the cluster.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Nodes {
+    /// Sorted by name.
+    pub nodes: Vec<Node>,
+    /// Nodes that did not respond. They still appear in `nodes`, with the data that the cluster has.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+}
+
+/// One node. Fields that only the node itself knows are absent while it does not respond.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Node {
+    /// Unique in the cluster.
+    pub name: String,
+    /// Its failure domain.
+    pub site: String,
+    /// `up`, `draining`, `down` (it does not answer), or `fenced` (its shards were given to others).
+    pub state: String,
+    /// It is out of service because it hears none of its partners while other nodes do. Absent if false.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub uplink_lost: bool,
+    /// Calls that it owns.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub calls: Option<u64>,
+    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have
+    /// answered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub dependent_calls: Option<u64>,
+    /// Addresses of record in its own shards, excluding replicas held for other nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub registrations: Option<u64>,
+    /// Sessions on its relay.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub relay_sessions: Option<u64>,
+    /// The revision of its tables.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
+    /// The digest of all rows. Equal on nodes with the same revision and release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+    /// Milliseconds until its lease runs out, by its own clock.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_remaining_ms: Option<u64>,
+    /// The round-trip time in milliseconds; absent for the responding node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rtt_ms: Option<f64>,
+    /// When it started.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub started: Option<String>,
+    /// Its software version.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
+}
+
+/// The DIDs.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Numbers {
+    /// Sorted by number.
+    pub numbers: Vec<Number>,
+    /// There are more than these.
+    #[serde(default)]
+    pub more: bool,
+    /// Nodes that did not respond, so the state of their destinations is unknown.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+}
+
+/// A DID.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Number {
+    /// With its `+`.
+    pub number: String,
+    /// Its account.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// Where calls to it go.
+    pub to: String,
+    /// Where they go when that fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_failure: Option<String>,
+    /// Where they go when it is busy or declines.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_busy: Option<String>,
+    /// Where they go when nobody answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_no_answer: Option<String>,
+    /// Where they go when it cannot be reached.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_unreachable: Option<String>,
+    /// The destination's state: `registered`, `not registered`, `up`, `down` or `unknown`; absent if it has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<String>,
+}
+
+/// A filter for CDRs. Unknown parameters are rejected, because ignoring a misspelt one would expose all accounts' CDRs.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CdrFilter {
+    /// Ended at or after this time (RFC 3339, or a date in UTC).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// Ended before this time (RFC 3339, or a date in UTC).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+    /// Of this ingress or egress trunk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trunk: Option<String>,
+    /// Of this ingress, egress or paying account.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// Charged to this account; only the columns that a customer may see.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payer: Option<String>,
+    /// Sent to this trunk; only the columns that a carrier may see.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub carrier: Option<String>,
+    /// From or to this number, as received or as sent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub number: Option<String>,
+    /// Only unanswered calls.
+    #[serde(default)]
+    pub failed: bool,
+    /// Only CDRs written after this cursor, the `next` of the previous response.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// The most CDRs to return: the oldest after `after` or `since`, or else the newest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    pub limit: Option<usize>,
+}
+
+/// A page of CDRs.
+#[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Cdrs {
+    /// The oldest first; those of one node in the order in which it wrote them.
+    pub cdrs: Vec<Cdr>,
+    /// There are more: newer ones after `next` or, if the newest were requested, older ones.
+    #[serde(default)]
+    pub more: bool,
+    /// The cursor for `after`. Continuing from it returns each CDR exactly once.
+    #[serde(default)]
+    pub next: String,
+    /// Files with CDRs from before this time have been collected and are not searched.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "date-time"))]
+    pub collected: Option<String>,
+    /// Nodes that did not respond. Their CDRs will follow `next` once they do.
+    #[serde(default)]
+    pub missing: Vec<Missing>,
+}
+
+/// One CDR, as a map from CSV column name to value.
+pub type Cdr = BTreeMap<String, String>;

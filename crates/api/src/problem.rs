@@ -1,0 +1,121 @@
+//! Error responses that state the problem, its location and how to fix it.
+
+use crate::Code;
+use axum::Json;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// The body of every error response.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Problem {
+    /// The kind of error, for programs. Codes never change, but new ones may be added.
+    #[serde(default)]
+    #[schemars(with = "String")]
+    pub code: Code,
+    /// What is wrong, for people. The wording may change.
+    pub error: String,
+    /// The JSON field or query parameter that is wrong, such as `ingress.channels`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub field: Option<Box<str>>,
+    /// Where: `file:line`, a row, a parameter.
+    #[serde(rename = "where", default, skip_serializing_if = "Option::is_none")]
+    pub place: Option<String>,
+    /// How to fix it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mend: Option<String>,
+    /// Further problems, after the first one above.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub more: Vec<Problem>,
+    /// The HTTP status; not part of the body.
+    #[serde(skip)]
+    pub status: u16,
+}
+
+impl Problem {
+    /// A problem with its HTTP status.
+    #[must_use]
+    pub fn new(status: u16, error: impl Into<String>) -> Self {
+        Self { code: Code::of_status(status), error: error.into(), status, ..Self::default() }
+    }
+
+    /// Sets a code that is more specific than the one that the status implies.
+    #[must_use]
+    pub fn code(self, code: Code) -> Self {
+        Self { code, ..self }
+    }
+
+    /// Names the JSON field or query parameter that is wrong. It is also the location, unless that is set.
+    #[must_use]
+    pub fn field(self, field: impl Into<String>) -> Self {
+        let field = field.into();
+        Self { place: self.place.or_else(|| Some(field.clone())), field: Some(field.into()), ..self }
+    }
+
+    /// Sets the location.
+    #[must_use]
+    pub fn at(self, place: impl Into<String>) -> Self {
+        Self { place: Some(place.into()), ..self }
+    }
+
+    /// Sets the suggested fix.
+    #[must_use]
+    pub fn mend(self, mend: impl Into<String>) -> Self {
+        Self { mend: Some(mend.into()), ..self }
+    }
+
+    /// Converts the validation errors of a document or change.
+    #[must_use]
+    pub fn of_tables(errors: &[model::Error]) -> Self {
+        let mut problems = errors.iter().map(|error| match error {
+            model::Error::Written { place, what, mend } => Self::new(422, what).at(place.to_string()).mend(mend),
+            model::Error::Cell { place, column, header, what, mend } => {
+                Self::new(422, what).at(format!("{place}, column {column} `{header}`")).mend(mend)
+            }
+            model::Error::Row { key, what, mend } => Self::new(422, what).at(key.to_string()).mend(mend),
+        });
+        let Some(first) = problems.next() else { return Self::new(422, "the resulting tables would be invalid") };
+        Self { more: problems.collect(), ..first }
+    }
+}
+
+impl From<tables::Error> for Problem {
+    fn from(error: tables::Error) -> Self {
+        use tables::Error as E;
+        let status = match &error {
+            E::Refused(errors) => return Self::of_tables(errors),
+            E::Overtaken(_) => {
+                let mend =
+                    "export again and make your change in the new export, or overwrite those rows with `--overwrite`";
+                return Self::new(409, error.to_string()).mend(mend);
+            }
+            E::Entangled { .. } => {
+                let mend = "roll back all tables with `tandem rollback`, or apply the correct values for those rows";
+                return Self::new(409, error.to_string()).mend(mend);
+            }
+            E::Moved { .. } | E::Membership(_) | E::Older(_) | E::Identity { .. } => 409,
+            E::NoRevision { .. } => 404,
+            E::Signature { .. } => 422,
+            E::Busy | E::Pending | E::Stopped | E::NoQuorum(_) | E::NotFounded | E::Astray(_) | E::Behind => 503,
+            E::Write(_) => 507,
+            E::Locked { .. } | E::Foreign { .. } | E::Newer { .. } | E::Broken { .. } => 500,
+            E::Database { .. } | E::File { .. } | E::Fault(_) | E::Message { .. } => 500,
+        };
+        Self::new(status, error.to_string())
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let status = StatusCode::from_u16(self.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+        let mut response = (status, Json(&self)).into_response();
+        if status == StatusCode::SERVICE_UNAVAILABLE {
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        if status == StatusCode::UNAUTHORIZED {
+            response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
+        }
+        response
+    }
+}

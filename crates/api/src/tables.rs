@@ -1,0 +1,196 @@
+//! The tables: apply, history, rollback and route explanation.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+/// A document to apply.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Apply {
+    /// The files of which it consists.
+    pub files: Vec<File>,
+    /// Who applies it.
+    #[serde(default)]
+    pub who: String,
+    /// The reason for the change.
+    #[serde(default)]
+    pub comment: String,
+}
+
+/// A file of tables.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct File {
+    /// Its path, for messages only.
+    pub name: String,
+    /// TOML.
+    pub text: String,
+}
+
+/// What an apply or a rollback did, or would do.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Applied {
+    /// The resulting revision; the previous one if nothing changed or this was a dry run.
+    pub revision: u64,
+    /// Whether this was a dry run.
+    pub dry_run: bool,
+    /// The diff, one line per row, starting with `+`, `~` or `-`.
+    pub changes: Vec<String>,
+    /// Settings in the files that have no effect yet, and other notes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
+    /// Probable mistakes, such as a blocklist that rejects every call.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Destructive effects: removed limits, plans that lose their routes, and emptied tables.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<String>,
+    /// The digest of the resulting tables. Pass it as `since` when applying edited files again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+}
+
+/// The revisions that are kept.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct History {
+    /// The oldest first.
+    pub revisions: Vec<Revision>,
+}
+
+/// One revision of the tables.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Revision {
+    /// Its number.
+    pub revision: u64,
+    /// When it was made.
+    #[schemars(extend("format" = "date-time"))]
+    pub at: String,
+    /// Who made it.
+    pub who: String,
+    /// The reason for the change.
+    pub comment: String,
+    /// Rows that were new.
+    pub added: u64,
+    /// Existing rows whose content changed.
+    pub changed: u64,
+    /// Rows that were deleted.
+    pub deleted: u64,
+    /// The revision that it rolled back to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rollback_to: Option<u64>,
+    /// The digest of all rows at this revision. Equal content gives an equal digest on any node or cluster of the same
+    /// release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest: Option<String>,
+}
+
+/// One revision and what it changed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RevisionDetail {
+    /// The revision.
+    pub revision: Revision,
+    /// The diff, one line per row.
+    pub changes: Vec<String>,
+}
+
+/// A rollback to an earlier revision.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Rollback {
+    /// The revision to return to; 0 is the empty tables of the start.
+    pub revision: u64,
+    /// Only report what would change.
+    #[serde(default)]
+    pub dry_run: bool,
+    /// Who requests it.
+    #[serde(default)]
+    pub who: String,
+    /// The reason for the rollback.
+    #[serde(default)]
+    pub comment: String,
+}
+
+/// A call to explain.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct RouteQuery {
+    /// The ingress trunk, or the name of a SIP user.
+    pub trunk: String,
+    /// The called number as dialled, a tech prefix included.
+    pub called: String,
+    /// The caller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caller: Option<String>,
+    /// The time of the call (RFC 3339); now if absent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<String>,
+}
+
+/// The routing decision for a call.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Route {
+    /// The revision of the tables that decided.
+    pub revision: u64,
+    /// The called number in normalised form; absent if it is not valid in the caller's notation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub called: Option<String>,
+    /// How the numbers were interpreted, in words.
+    #[serde(default)]
+    pub steps: Vec<String>,
+    /// What is tried, in order. Empty if the call is refused.
+    pub attempts: Vec<Attempt>,
+    /// All candidates that were considered.
+    pub candidates: Vec<Candidate>,
+    /// The LRN of a ported number.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lrn: Option<String>,
+    /// Whether it is an emergency call.
+    pub emergency: bool,
+    /// Why the call is refused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub refused: Option<String>,
+    /// The SIP code of the refusal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sip_code: Option<u16>,
+}
+
+/// One planned attempt.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Attempt {
+    /// `trunk:NAME`, `registered:NAME` (the contact of a trunk) or `user:NAME`.
+    pub target: String,
+    /// The number to call there.
+    pub called: String,
+    /// The plan that chose it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<String>,
+    /// The prefix of the plan that matched.
+    pub prefix: String,
+    /// The called number as it is sent there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub called_out: Option<String>,
+    /// The caller ID as sent, if one is presented.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caller_out: Option<String>,
+    /// The account that would pay for this attempt.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub payer: Option<String>,
+}
+
+/// A trunk or SIP user that was considered.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Candidate {
+    /// `trunk alpha`, `user alice`.
+    pub what: String,
+    /// The plan and prefix that led there.
+    pub by: String,
+    /// Whether it is tried.
+    pub kept: bool,
+    /// Why, or why not.
+    pub why: String,
+    /// The cost of a three-minute call on this route, with the currency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cost: Option<String>,
+    /// The profit on such a call.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub profit: Option<String>,
+}

@@ -1,0 +1,158 @@
+//! `tandem accounts`: balances and payments.
+
+use super::lists::Most;
+use super::{Client, escape, rows, text_table, who};
+use crate::output::say;
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use serde_json::Value;
+use std::process::ExitCode;
+
+/// What is asked of accounts, if not all of them.
+#[derive(Subcommand)]
+pub(crate) enum What {
+    /// Post a payment. Repeating it with the same reference has no effect.
+    Pay(Pay),
+    /// List an account's payments, newest first.
+    Payments {
+        /// The account.
+        #[arg(value_name = "NAME")]
+        name: String,
+        #[command(flatten)]
+        most: Most,
+    },
+}
+
+/// `tandem accounts pay`
+#[derive(Args, Clone)]
+pub(crate) struct Pay {
+    /// The account.
+    #[arg(value_name = "NAME")]
+    name: String,
+    /// Amount in the account's currency, such as 250.00.
+    #[arg(allow_negative_numbers = true)]
+    amount: String,
+    /// Unique reference, such as a bank transaction ID or an invoice number.
+    #[arg(long = "ref", value_name = "TEXT")]
+    reference: String,
+    /// Reason for a correction. Required for a negative amount.
+    #[arg(long, value_name = "WHY", default_value = "", hide_default_value = true)]
+    correction: String,
+}
+
+const ACCOUNTS: [text_table::Column; 9] = [
+    ("ACCOUNT", "name"),
+    ("BILLING", "billing"),
+    ("CURRENCY", "currency"),
+    ("BALANCE", "balance"),
+    ("RESERVED", "reserved"),
+    ("SPENT TODAY", "spent_today"),
+    ("LASTS", "lasts"),
+    ("CREDIT LIMIT", "credit_limit"),
+    ("DAILY LIMIT", "daily_spend_limit"),
+];
+
+const PAYMENTS: [text_table::Column; 5] =
+    [("AT", "at"), ("AMOUNT", "amount"), ("REFERENCE", "reference"), ("WHO", "who"), ("CORRECTION", "correction")];
+
+/// Lists the accounts.
+///
+/// # Errors
+/// The node cannot be reached or refuses.
+pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
+    let answer = client.get("accounts")?;
+    if client.json {
+        say(&answer.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    let waits = answer.get("waits").and_then(Value::as_str).map(str::to_owned);
+    let mut shown = rows(answer, "accounts")?;
+    shown.iter_mut().for_each(with_span);
+    text_table::print(&ACCOUNTS, &shown, "no account; apply a tables file");
+    waits.iter().for_each(|why| say(why));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Formats how long the balance lasts, in hours or days.
+fn with_span(row: &mut Value) {
+    let Some(hours) = row.get("lasts_hours").and_then(Value::as_u64) else { return };
+    row["lasts"] = match hours {
+        0..48 => format!("{hours} h"),
+        _ => format!("{} days", hours / 24),
+    }
+    .into();
+}
+
+/// Posts a payment or lists posted ones.
+///
+/// # Errors
+/// The node is unreachable or rejects the request. Nothing is posted then.
+pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
+    match what {
+        What::Pay(pay) => book(client, pay),
+        What::Payments { name, most } => {
+            let answer = client.get(&format!("accounts/{}/payments?limit={}", escape(name), most.limit()))?;
+            if client.json {
+                say(&answer.to_string());
+            } else {
+                text_table::print(&PAYMENTS, &rows(answer, "payments")?, "no payment");
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+    }
+}
+
+fn book(client: &Client, pay: &Pay) -> anyhow::Result<ExitCode> {
+    let Pay { name, amount, reference, correction } = pay.clone();
+    let body = api::Pay { amount, reference, correction, who: who() };
+    let answer = client.send("POST", &format!("accounts/{}/payments", escape(&name)), &serde_json::to_value(body)?)?;
+    if client.json {
+        say(&answer.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    let paid: api::Paid =
+        serde_json::from_value(answer).context("the node's response is from an incompatible release")?;
+    say(&told(&paid));
+    Ok(ExitCode::SUCCESS)
+}
+
+fn told(api::Paid { payment, known, balance }: &api::Paid) -> String {
+    let api::Payment { account, reference, amount, at, who, .. } = payment;
+    let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
+    match known {
+        true => format!("`{reference}` was already posted at {at}{by}: nothing has changed; {account} has {balance}"),
+        false => format!("{amount} posted as `{reference}`; {account} has {balance}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_payment_that_was_there_is_told_as_such() {
+        let payment = api::Payment {
+            account: "acme".into(),
+            reference: "SEPA 1".into(),
+            amount: "100.00".into(),
+            at: "2026-01-01T00:00:00.000Z".into(),
+            who: "anna".into(),
+            correction: String::new(),
+        };
+        let paid = api::Paid { payment, known: false, balance: "350.00".into() };
+        assert_eq!(told(&paid), "100.00 posted as `SEPA 1`; acme has 350.00");
+        let again = told(&api::Paid { known: true, ..paid });
+        assert!(again.contains("by anna: nothing has changed"), "{again}");
+    }
+
+    #[test]
+    fn what_lasts_for_weeks_is_said_in_days() {
+        let lasts = |hours: u64| {
+            let mut row = json!({ "lasts_hours": hours });
+            with_span(&mut row);
+            row["lasts"].as_str().map(str::to_owned)
+        };
+        assert_eq!((lasts(3).as_deref(), lasts(72).as_deref()), (Some("3 h"), Some("3 days")));
+    }
+}

@@ -1,0 +1,122 @@
+//! `tandem cluster drain` and `undrain`: empties a node while its calls go on elsewhere.
+
+use super::Client;
+use super::bar::{Bar, Step};
+use crate::output::say;
+use anyhow::bail;
+use serde_json::json;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// Polling interval.
+const LOOK: Duration = Duration::from_millis(300);
+/// How long an empty node is given to learn from all others how many of their calls depend on it.
+const COUNTING: Duration = Duration::from_secs(3);
+
+/// `tandem cluster drain NODE`: waits until the node has no calls or shards, and prints whether it can be stopped. With
+/// `until_unused`, also waits until no call of another node signals through it.
+///
+/// # Errors
+/// The queried node is unreachable, the named node does not exist, no other node can take its calls, or the wait times
+/// out.
+pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unused: bool) -> anyhow::Result<ExitCode> {
+    client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
+    let (began, mut bar, mut most, mut emptied) = (Instant::now(), Bar::new(), 0, None);
+    let dependents = loop {
+        let cluster: api::Cluster = serde_json::from_value(client.get("cluster")?)?;
+        let Some(member) = cluster.nodes.iter().find(|member| member.name == name) else {
+            bail!("`{name}` is no longer in the cluster");
+        };
+        let (is_empty, is_late) = (member.calls == Some(0) && member.shards_owned == 0, began.elapsed() > patience);
+        let is_done = is_empty
+            && match member.dependent_calls {
+                Some(calls) => calls == 0 || !until_unused,
+                None => !until_unused && (is_late || emptied.get_or_insert_with(Instant::now).elapsed() > COUNTING),
+            };
+        if is_done {
+            bar.clear();
+            break member.dependent_calls;
+        }
+        if member.state == "down" || member.state == "fenced" {
+            bail!("`{name}` is {}: its calls go on from the other nodes, and it can be stopped", member.state);
+        }
+        let left = if is_empty { member.dependent_calls } else { member.calls }.unwrap_or(0);
+        most = most.max(left);
+        bar.draw(&step(left, most, member.shards_owned));
+        if is_late {
+            bar.clear();
+            let seconds = patience.as_secs();
+            if is_empty {
+                bail!("`{name}` is empty after {seconds} s, but {}", remaining(member.dependent_calls));
+            }
+            bail!("`{name}` still carries {left} calls after {seconds} s; it goes on to drain");
+        }
+        std::thread::sleep(LOOK);
+    };
+    let seconds = began.elapsed().as_secs_f64();
+    if client.json {
+        say(&json!({ "drained": name, "seconds": seconds, "dependent_calls": dependents }).to_string());
+    } else {
+        say(&verdict(name, seconds, dependents));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Advice to the operator on whether the drained node can be stopped.
+fn verdict(name: &str, seconds: f64, dependents: Option<u64>) -> String {
+    if dependents == Some(0) {
+        return format!("{name} carries no call any more, after {seconds:.1} s; it can be stopped");
+    }
+    format!(
+        "{name} has handed over its calls, after {seconds:.1} s, but {}\n\
+         A restart is safe. Before a longer stop, run: tandem cluster drain {name} --until-unused",
+        remaining(dependents)
+    )
+}
+
+fn remaining(dependents: Option<u64>) -> String {
+    match dependents {
+        Some(1) => "1 call on another node still signals through it".to_owned(),
+        Some(calls) => format!("{calls} calls on other nodes still signal through it"),
+        None => "calls may still signal through it: a node did not answer, or runs an older release".to_owned(),
+    }
+}
+
+fn step(left: u64, most: u64, shards: u16) -> Step {
+    #[allow(clippy::cast_precision_loss, reason = "a share for the eye")]
+    let share = (most > 0).then(|| 1.0 - left as f64 / most as f64);
+    Step { stage: "draining".to_owned(), share, detail: format!("{left} calls and {shards} shards left") }
+}
+
+/// `tandem cluster undrain NODE`
+///
+/// # Errors
+/// The queried node is unreachable, or the named node does not exist.
+pub(crate) fn undrain(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
+    client.send("POST", "cluster/drain", &json!({ "node": name, "draining": false }))?;
+    if client.json {
+        say(&json!({ "undrained": name }).to_string());
+    } else {
+        say(&format!("{name} is back in service; it gradually gets its share of calls and shards"));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_can_be_stopped_only_if_no_call_is_known_to_depend_on_it() {
+        let said = [Some(0), Some(4), None].map(|dependents| verdict("ams-1", 3.0, dependents));
+        assert_eq!(said.each_ref().map(|said| said.contains("can be stopped")), [true, false, false]);
+        assert!(said[1].contains("4 calls on other nodes") && said[1].contains("drain ams-1 --until-unused"));
+    }
+
+    #[test]
+    fn the_bar_goes_by_the_calls_that_are_left() {
+        assert_eq!(step(0, 0, 3).share, None, "nobody knows yet");
+        assert_eq!((step(25, 100, 0).share, step(0, 100, 0).share), (Some(0.75), Some(1.0)));
+        assert_eq!(step(2, 4, 1).detail, "2 calls and 1 shards left");
+    }
+}

@@ -1,0 +1,390 @@
+//! `tandem import`: atomic import of rates, DIDs, ported numbers or SIP users, with a progress bar.
+
+use super::bar::{Bar, Step, grouped};
+use super::{Client, confirm, escape, text_table, who};
+use crate::client::ClientArgs;
+use crate::output::say;
+use anyhow::{Context as _, bail};
+use api::{ImportColumn, ImportState, Imported, Imports};
+use clap::{Args, Subcommand};
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// Redraw interval of the progress bar.
+const FRAME: Duration = Duration::from_millis(200);
+
+/// The columns of sample rows, of all kinds of import.
+const SAMPLE: [text_table::Column; 13] = [
+    ("PREFIX", "prefix"),
+    ("DESTINATION", "destination"),
+    ("RATE", "rate"),
+    ("CONNECT FEE", "connect_fee"),
+    ("INCREMENT", "increment"),
+    ("FROM", "from"),
+    ("NUMBER", "number"),
+    ("NAME", "name"),
+    ("ACCOUNT", "account"),
+    ("TO", "to"),
+    ("LRN", "lrn"),
+    ("EXTENSION", "extension"),
+    ("CALLER", "caller"),
+];
+
+/// `tandem import`
+#[derive(Subcommand)]
+pub(crate) enum Import {
+    /// Import a rate sheet into a deck.
+    Rates {
+        /// The deck. It must exist, because it sets the currency.
+        #[arg(long, value_name = "NAME")]
+        deck: String,
+        /// Effective date for rows without one: 2026-01-31, or RFC 3339.
+        #[arg(long, value_name = "DATE")]
+        from: Option<String>,
+        /// How to read 03/02/2027 if no other date in the file settles it.
+        #[arg(long, value_parser = ["day-first", "month-first"], value_name = "ORDER")]
+        dates: Option<String>,
+        /// The decimal sign, if prices such as 1,250 are ambiguous.
+        #[arg(long, value_parser = ["comma", "point"], value_name = "SIGN")]
+        decimal: Option<String>,
+        /// Prefixes that the file marks as deleted: closed blocks them, removed lets a shorter prefix apply.
+        #[arg(long, value_parser = ["closed", "removed"], default_value = "closed", value_name = "ACTION")]
+        deleted: String,
+        /// The meaning of a remark: open, closed or deleted. Repeatable.
+        #[arg(long, value_name = "TEXT=MEANING")]
+        remark: Vec<String>,
+        /// Skip titles and notes that contain this text, or the sheet of this name. Repeatable.
+        #[arg(long, value_name = "TEXT")]
+        ignore_note: Vec<String>,
+        /// Billing increment for rows without one, such as 60/1.
+        #[arg(long, value_name = "INITIAL/NEXT")]
+        increment: Option<String>,
+        /// Time zone of dates without an offset, such as Europe/Berlin or +01:00.
+        #[arg(long, value_name = "ZONE", allow_hyphen_values = true)]
+        timezone: Option<String>,
+        /// With `--dry-run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
+        #[arg(long, requires = "dry_run", value_name = "DURATION")]
+        simulate: Option<String>,
+        /// The file.
+        #[command(flatten)]
+        file: Source,
+    },
+    /// Import DIDs.
+    Numbers {
+        /// Account for rows without one.
+        #[arg(long, value_name = "NAME")]
+        account: Option<String>,
+        /// Destination for rows without one: trunk:NAME, user:NAME, number:+… or plan:NAME.
+        #[arg(long, value_name = "DESTINATION")]
+        to: Option<String>,
+        /// Country of numbers without a country code, such as GB.
+        #[arg(long, value_name = "CODE")]
+        country: Option<String>,
+        /// The file.
+        #[command(flatten)]
+        file: Source,
+    },
+    /// Import ported numbers with their LRN.
+    Ported {
+        /// Country of numbers without a country code, such as GB.
+        #[arg(long, value_name = "CODE")]
+        country: Option<String>,
+        /// The file.
+        #[command(flatten)]
+        file: Source,
+    },
+    /// Import SIP users.
+    Users {
+        /// Account for rows without one.
+        #[arg(long, value_name = "NAME")]
+        account: Option<String>,
+        /// Country of caller IDs without a country code, such as GB.
+        #[arg(long, value_name = "CODE")]
+        country: Option<String>,
+        /// The file.
+        #[command(flatten)]
+        file: Source,
+    },
+}
+
+/// The arguments of every import.
+#[derive(Args)]
+pub(crate) struct Source {
+    /// A CSV file, or an Excel or LibreOffice workbook.
+    file: PathBuf,
+    /// The sheet to import, if a workbook has several.
+    #[arg(long, value_name = "NAME")]
+    sheet: Option<String>,
+    /// Read a column, given by header or number, as a field. Repeatable.
+    #[arg(long, value_name = "HEADER=FIELD")]
+    column: Vec<String>,
+    /// Skip a column, given by header or number. Repeatable.
+    #[arg(long, value_name = "HEADER")]
+    ignore_column: Vec<String>,
+    /// Delete rows that are not in the file.
+    #[arg(long)]
+    replace: bool,
+    /// Only show what would change.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask before deleting rows.
+    #[arg(short, long)]
+    yes: bool,
+    /// Fail unless the tables are at this revision.
+    #[arg(long, value_name = "REVISION")]
+    expect: Option<u64>,
+    /// Comment stored with the revision.
+    #[arg(short = 'm', long, default_value = "", value_name = "TEXT")]
+    comment: String,
+    /// How to reach the node.
+    #[command(flatten)]
+    reach: ClientArgs,
+}
+
+/// Uploads the file and prints the result.
+///
+/// # Errors
+/// The file cannot be read or the node rejects it. Nothing has changed then.
+pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
+    let id = new_id();
+    let (path, source) = match import {
+        Import::Rates {
+            deck,
+            from,
+            dates,
+            decimal,
+            deleted,
+            remark,
+            ignore_note,
+            increment,
+            timezone,
+            simulate,
+            file,
+        } => {
+            // Omit the default: older nodes do not know the parameter, and always block deleted prefixes.
+            let deleted = Some(deleted).filter(|deleted| *deleted != "closed");
+            let own = [
+                ("deck", Some(deck)),
+                ("from", from.as_ref()),
+                ("dates", dates.as_ref()),
+                ("decimal", decimal.as_ref()),
+                ("deleted", deleted),
+                ("increment", increment.as_ref()),
+                ("timezone", timezone.as_ref()),
+                ("simulate", simulate.as_ref()),
+            ];
+            let answers = repeated("remark", remark) + &repeated("ignore_note", ignore_note);
+            (format!("import/rates?{}{answers}", said_beside(&own)), file)
+        }
+        Import::Numbers { account, to, country, file } => {
+            let own = [("account", account.as_ref()), ("to", to.as_ref()), ("country", country.as_ref())];
+            (format!("import/numbers?{}", said_beside(&own)), file)
+        }
+        Import::Ported { country, file } => {
+            (format!("import/ported?{}", said_beside(&[("country", country.as_ref())])), file)
+        }
+        Import::Users { account, country, file } => {
+            let own = [("account", account.as_ref()), ("country", country.as_ref())];
+            (format!("import/users?{}", said_beside(&own)), file)
+        }
+    };
+    let (client, mut expect) = (source.reach.client(), source.expect);
+    let path = |id: &str, dry_run: bool, expect: Option<u64>| format!("{path}{}", query(source, id, dry_run, expect));
+    if source.replace && !source.dry_run && confirm::is_asked(&client, source.yes) {
+        let first = new_id();
+        let would = send(&client, &path(&first, true, expect), "text/csv", &source.file, &first)?;
+        if would.removed > 0 {
+            confirm::ask(&[format!("{} rows that are not in the file", grouped(would.removed))])?;
+            // Apply exactly what the user confirmed.
+            expect = expect.or(Some(would.revision));
+        }
+    }
+    let answer = send(&client, &path(&id, source.dry_run, expect), "text/csv", &source.file, &id)?;
+    if client.json {
+        say(&serde_json::to_string(&answer)?);
+    } else {
+        said(&answer).iter().for_each(|line| say(line));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// A unique import ID.
+pub(super) fn new_id() -> String {
+    let now = std::time::SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    format!("{:x}-{:x}", std::process::id(), now.as_micros())
+}
+
+/// The query string for the type-specific parameters that were given.
+fn said_beside(own: &[(&str, Option<&String>)]) -> String {
+    own.iter().filter_map(|(name, value)| Some(format!("{name}={}&", escape(value.as_ref()?)))).collect()
+}
+
+fn repeated(name: &str, values: &[String]) -> String {
+    values.iter().map(|value| format!("{name}={}&", escape(value))).collect()
+}
+
+fn query(source: &Source, id: &str, dry_run: bool, expect: Option<u64>) -> String {
+    let file = escape(&source.file.display().to_string());
+    let (who, comment) = (escape(&who()), escape(&source.comment));
+    let expect = expect.map_or_else(String::new, |expect| format!("&expect={expect}"));
+    // Older nodes do not know this parameter.
+    let sheet = source.sheet.as_ref().map_or_else(String::new, |sheet| format!("&sheet={}", escape(sheet)));
+    let (replace, columns) =
+        (source.replace, repeated("column", &source.column) + &repeated("ignore_column", &source.ignore_column));
+    format!(
+        "{columns}replace={replace}&dry_run={dry_run}&file={file}&who={who}&comment={comment}&id={id}{expect}{sheet}"
+    )
+}
+
+/// The output lines: file summary, simulation results if requested, and the effect on the tables.
+pub(super) fn said(answer: &Imported) -> Vec<String> {
+    let Imported {
+        revision,
+        dry_run,
+        added,
+        changed,
+        removed,
+        summary,
+        columns,
+        samples,
+        notes,
+        warnings,
+        simulated,
+        ..
+    } = answer;
+    let made = match (added + changed + removed, dry_run) {
+        (0, _) => format!("nothing to change; the tables are at revision {revision}"),
+        (count, true) => format!("{} change(s), not made; the tables stay at revision {revision}", grouped(count)),
+        (count, false) => format!("{} change(s) made; the tables are at revision {revision}", grouped(count)),
+    };
+    let mut lines = vec![summary.clone()];
+    let read = |column: &ImportColumn| Some(format!("{}={}", column.header, column.field.as_ref()?));
+    let skipped = |column: &ImportColumn| column.field.is_none().then(|| column.header.clone());
+    for (label, list) in [
+        ("columns", columns.iter().filter_map(read).collect::<Vec<_>>()),
+        ("not imported", columns.iter().filter_map(skipped).collect()),
+    ] {
+        lines.extend((!list.is_empty()).then(|| format!("{label}: {}", list.join(", "))));
+    }
+    if !samples.is_empty() {
+        let is_filled = |(_, field): &text_table::Column| {
+            samples.iter().any(|row| row.get(*field).is_some_and(|value| !value.is_empty()))
+        };
+        let shown: Vec<text_table::Column> = SAMPLE.into_iter().filter(is_filled).collect();
+        let rows: Vec<serde_json::Value> = samples.iter().map(|row| serde_json::json!(row)).collect();
+        lines.extend(text_table::table(&shown, &rows, usize::MAX).iter().map(|line| format!("  {line}")));
+    }
+    lines.extend(notes.iter().chain(simulated).map(|line| format!("note: {line}")));
+    lines.extend(warnings.iter().map(|line| format!("warning: {line}")));
+    lines.push(made);
+    lines
+}
+
+/// A file reader that counts bytes.
+struct Counted<'a> {
+    file: File,
+    read: &'a AtomicU64,
+}
+
+impl Read for Counted<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
+        let count = self.file.read(buffer)?;
+        self.read.fetch_add(count as u64, Relaxed);
+        Ok(count)
+    }
+}
+
+/// Uploads on this thread, while another polls the node and draws the progress bar.
+pub(super) fn send(client: &Client, path: &str, kind: &str, file: &Path, id: &str) -> anyhow::Result<Imported> {
+    let open = || format!("{}: cannot be read", file.display());
+    let opened = File::open(file).with_context(open)?;
+    let meta = opened.metadata().with_context(open)?;
+    if !meta.is_file() {
+        bail!("{}: not a regular file", file.display());
+    }
+    let (read, over) = (AtomicU64::new(0), AtomicBool::new(false));
+    let answer = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut bar = Bar::new();
+            while !over.load(Relaxed) {
+                std::thread::park_timeout(FRAME);
+                let state = state(client, id);
+                if let Some(step) = step(read.load(Relaxed), meta.len(), state.as_ref()) {
+                    bar.draw(&step);
+                }
+            }
+            bar.clear();
+        });
+        let answer = client.upload(path, kind, Counted { file: opened, read: &read });
+        over.store(true, Relaxed);
+        answer
+    });
+    Ok(serde_json::from_value(answer?)?)
+}
+
+/// The node's status of our import; `None` before it starts.
+fn state(client: &Client, id: &str) -> Option<ImportState> {
+    let imports: Imports = serde_json::from_value(client.get("imports").ok()?).ok()?;
+    imports.imports.into_iter().find(|state| state.id == id)
+}
+
+/// Progress from the bytes sent during upload, then from the node's status. `None` once the import has finished.
+fn step(read: u64, whole: u64, state: Option<&ImportState>) -> Option<Step> {
+    #[allow(clippy::cast_precision_loss, reason = "a share for the eye")]
+    let share = |part: u64, whole: u64| (whole > 0).then(|| part as f64 / whole as f64);
+    let step = match state {
+        Some(state) if matches!(&*state.stage, "done" | "failed") => return None,
+        Some(state) if state.stage == "writing" && (1..state.rows).contains(&state.written) => {
+            let detail = format!("{} of {} rows", grouped(state.written), grouped(state.rows));
+            Step { stage: state.stage.clone(), share: share(state.written, state.rows), detail }
+        }
+        Some(state) if matches!(&*state.stage, "checking" | "writing") => {
+            Step { stage: state.stage.clone(), share: None, detail: format!("{} rows", grouped(state.rows)) }
+        }
+        Some(_) | None => {
+            Step { stage: "reading".to_owned(), share: share(read, whole), detail: format!("{} bytes", grouped(read)) }
+        }
+    };
+    Some(step)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_bar_shows_the_file_first_and_then_the_rows() {
+        let state = |stage: &str| ImportState {
+            stage: stage.to_owned(),
+            rows: 4_000,
+            written: 1_000,
+            ..ImportState::default()
+        };
+        assert_eq!(super::step(200, 200, Some(&state("done"))), None);
+        let step = |read, whole, state: Option<&ImportState>| super::step(read, whole, state).expect("it is under way");
+        assert_eq!(step(50, 200, None).share, Some(0.25));
+        assert_eq!(step(0, 0, None).share, None, "an empty file has no share");
+        assert_eq!(step(50, 200, Some(&state("reading"))).detail, "50 bytes");
+        assert_eq!(step(200, 200, Some(&state("checking"))).share, None);
+        let writing = step(200, 200, Some(&state("writing")));
+        assert_eq!((writing.share, writing.detail.as_str()), (Some(0.25), "1,000 of 4,000 rows"));
+        let unknown = step(200, 200, Some(&ImportState { written: 0, ..state("writing") }));
+        assert_eq!((unknown.stage.as_str(), unknown.share), ("writing", None), "a store that tells nothing of its way");
+        let whole = step(200, 200, Some(&ImportState { written: 4_000, ..state("writing") }));
+        assert_eq!(whole.share, None, "all is there and put in force, of which nobody knows how far it is");
+    }
+
+    #[test]
+    fn what_was_made_is_told_apart_from_what_would_be() {
+        let made = Imported { revision: 4, added: 1_200, summary: "s".into(), ..Imported::default() };
+        assert_eq!(said(&made)[1], "1,200 change(s) made; the tables are at revision 4");
+        assert!(said(&Imported { dry_run: true, ..made.clone() })[1].contains("not made"));
+        assert!(said(&Imported { added: 0, ..made.clone() })[1].starts_with("nothing to change"));
+        let tried = said(&Imported { simulated: vec!["of 4 calls 2 would take another route".into()], ..made });
+        assert_eq!(tried[1], "note: of 4 calls 2 would take another route");
+    }
+}

@@ -1,0 +1,108 @@
+//! `tandem calls show`: a call's SIP trace as a ladder diagram, JSON or a pcap file.
+
+mod drawing;
+mod pcap;
+mod row;
+
+use super::text_table::{harmless, terminal};
+use super::{Client, escape};
+use crate::output::{say, say_styled};
+use anyhow::{Context as _, bail};
+use clap::Args;
+pub(crate) use drawing::{Drawing, wrapped};
+use row::Paint;
+pub(crate) use row::{Colour, Row};
+use serde_json::{Value, json};
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// Output width if standard output is not a terminal.
+const USUAL: usize = 80;
+
+/// `tandem calls show ID`
+#[derive(Args)]
+pub(crate) struct Show {
+    /// The call ID, as shown by `tandem calls`.
+    id: String,
+    /// Also print each SIP message in full. Requires the scope `calls` or `records`.
+    #[arg(long)]
+    messages: bool,
+    /// Write the SIP messages to a pcap file. Requires the scope `calls` or `records`.
+    #[arg(long, value_name = "FILE")]
+    pcap: Option<PathBuf>,
+}
+
+/// `tandem calls show ID`
+///
+/// # Errors
+/// The node cannot be reached, there is no such call, or the file cannot be written.
+pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
+    let Show { id, messages, pcap } = asked;
+    let with = if *messages || pcap.is_some() { "?messages=true" } else { "" };
+    let answer = client.get(&format!("{}{with}", resource(id)))?;
+    if let Some(path) = pcap {
+        return capture(client, &read(answer)?, path);
+    }
+    if client.json {
+        say(&answer.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    let call = read(answer)?;
+    let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(USUAL);
+    let paint =
+        Paint::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty()));
+    Drawing::new(&call, width).rows().iter().for_each(|row| say_styled(&paint.text(row)));
+    if *messages {
+        call.ladder.iter().for_each(say_whole);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Fetches a live or ended call with its SIP trace, merged from all nodes involved, without message text.
+///
+/// # Errors
+/// The node is unreachable or rejects the request, or no node still has the call.
+pub(crate) fn fetch(client: &Client, id: &str) -> anyhow::Result<api::Call> {
+    read(client.get(&resource(id))?)
+}
+
+fn resource(id: &str) -> String {
+    format!("calls/{}", escape(id))
+}
+
+fn read(answer: Value) -> anyhow::Result<api::Call> {
+    serde_json::from_value(answer).context("the node's response is not a call")
+}
+
+/// Writes the messages of a call to a file.
+fn capture(client: &Client, call: &api::Call, path: &Path) -> anyhow::Result<ExitCode> {
+    let (bytes, count) = pcap::write(&call.ladder);
+    if count == 0 {
+        bail!("no SIP messages of `{}` are stored; see [ladder] in node.toml", call.id);
+    }
+    std::fs::write(path, bytes).with_context(|| format!("{}: cannot be written", path.display()))?;
+    if client.json {
+        say(&json!({ "file": path.display().to_string(), "packets": count }).to_string());
+    } else {
+        say(&format!("{}: {count} packets", path.display()));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Prints one message in full.
+fn say_whole(step: &api::Step) {
+    if step.way == "note" {
+        return;
+    }
+    let [local, remote, transport] =
+        [&step.local, &step.remote, &step.transport].map(|part| part.as_deref().unwrap_or("-"));
+    let (from, to) = if step.way == "in" { (remote, local) } else { (local, remote) };
+    say("");
+    say(&format!("{} {} {transport} {from} > {to}, {} bytes", step.at, step.leg, step.length));
+    match (&step.message, &step.message_base64) {
+        (Some(text), _) => text.lines().for_each(|line| say(format!("    {}", harmless(line)).trim_end())),
+        (None, Some(text)) => say(&format!("    (binary, in base64) {text}")),
+        (None, None) => say("    (not kept)"),
+    }
+}

@@ -1,0 +1,398 @@
+//! Listings with live state.
+
+use super::text_table::{self, Column, cell};
+use super::{Client, escape, is_fault_of_node, is_unknown, rows};
+use crate::output::say;
+use api::parse_time;
+use clap::Args;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// Which calls, and how many.
+#[derive(Args)]
+pub(crate) struct Which {
+    /// Only calls from or to this trunk.
+    #[arg(long, value_name = "NAME")]
+    trunk: Option<String>,
+    /// Continue a listing after this call ID.
+    #[arg(long, value_name = "ID")]
+    after: Option<String>,
+    #[command(flatten)]
+    most: Most,
+}
+
+/// Which calls are to end.
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Ended {
+    /// The call ID, as shown by `tandem calls`.
+    id: Option<String>,
+    /// Hang up every call from or to this trunk.
+    #[arg(long, value_parser = clap::builder::NonEmptyStringValueParser::new(), value_name = "NAME")]
+    trunk: Option<String>,
+}
+
+/// How many rows.
+#[derive(Args)]
+pub(crate) struct Most {
+    /// Maximum number of rows, up to 10000.
+    #[arg(long, default_value_t = api::LIMIT_DEFAULT, value_name = "N")]
+    limit: usize,
+}
+
+impl Most {
+    pub(super) const fn limit(&self) -> usize {
+        self.limit
+    }
+}
+
+/// Prints a listing as JSON, or as a table of rows formatted by `show`, followed by any notes.
+fn list(
+    client: &Client,
+    path: &str,
+    columns: &[Column],
+    nothing: &str,
+    show: impl Fn(&mut Value),
+) -> anyhow::Result<ExitCode> {
+    let answer = client.get(path)?;
+    if client.json {
+        say(&answer.to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
+    let below = below(&answer);
+    let name = path.split_once('?').map_or(path, |(name, _)| name);
+    let mut shown = rows(answer, name)?;
+    shown.iter_mut().for_each(show);
+    text_table::print(columns, &shown, nothing);
+    below.iter().for_each(|line| say(line));
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Notes on what a listing omits, and why.
+pub(super) fn below(answer: &Value) -> Vec<String> {
+    let missing = answer.get("missing").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
+    let named = missing.iter().map(|one| format!("{} ({})", cell(one.get("node")), cell(one.get("why"))));
+    let named = named.collect::<Vec<_>>().join(", ");
+    let mut lines = Vec::new();
+    if !missing.is_empty() {
+        let what = if missing.len() == 1 { "its data" } else { "their data" };
+        lines.push(format!("no answer from {named}: {what} is not shown"));
+    }
+    if answer.get("more") == Some(&Value::Bool(true)) {
+        lines.push("there are more; --limit shows more of them".to_owned());
+    }
+    lines
+}
+
+/// `tandem calls`
+///
+/// # Errors
+/// The node cannot be reached or refuses.
+pub(crate) fn calls(client: &Client, which: &Which) -> anyhow::Result<ExitCode> {
+    let columns = [
+        ("ID", "id"),
+        ("STATE", "state"),
+        ("FROM", "ingress_trunk"),
+        ("CALLER", "caller"),
+        ("TO", "egress_trunk"),
+        ("CALLED", "called"),
+        ("SECS", "seconds"),
+        ("CODEC", "codec"),
+        ("NODE", "node"),
+    ];
+    let mut path = format!("calls?limit={}", which.most.limit);
+    for (name, value) in [("trunk", &which.trunk), ("after", &which.after)] {
+        path.extend(value.iter().map(|value| format!("&{name}={}", escape(value))));
+    }
+    list(client, &path, &columns, "no call", |_| {})
+}
+
+/// `tandem calls hangup`
+///
+/// # Errors
+/// The node cannot be reached, or there is no such call.
+pub(crate) fn hangup(client: &Client, which: &Ended) -> anyhow::Result<ExitCode> {
+    if let Some(id) = &which.id {
+        end(client, id)?;
+        say(&format!("{id} is being ended"));
+        return Ok(ExitCode::SUCCESS);
+    }
+    let (lines, is_whole) = hangup_all(client, which.trunk.as_deref().unwrap_or_default())?;
+    lines.iter().for_each(|line| say(line));
+    Ok(if is_whole { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+fn end(client: &Client, id: &str) -> anyhow::Result<()> {
+    client.delete(&format!("calls/{}", escape(id)))
+}
+
+/// Hangs up all calls of a trunk. Returns the output lines and whether all calls were ended. A call whose node does not
+/// respond does not block the others.
+fn hangup_all(client: &Client, trunk: &str) -> anyhow::Result<(Vec<String>, bool)> {
+    let (mut ended, mut after, mut missing) = (0, String::new(), BTreeSet::new());
+    let (mut unsettled, mut first) = (0, None);
+    loop {
+        let mut answer = client.get(&format!("calls?limit={}&trunk={}{after}", api::LIMIT_MAX, escape(trunk)))?;
+        let more = answer.get_mut("more").map(Value::take) == Some(Value::Bool(true));
+        missing.extend(below(&answer));
+        let calls = rows(answer, "calls")?;
+        let is_last = !more || calls.is_empty();
+        for call in calls {
+            let id = call.get("id").and_then(Value::as_str).unwrap_or_default();
+            match end(client, id) {
+                Ok(()) => ended += 1,
+                Err(error) if is_unknown(&error) => {} // It has ended by itself.
+                Err(error) if is_fault_of_node(&error) => {
+                    unsettled += 1;
+                    first.get_or_insert(error);
+                }
+                // The other calls would fail the same way.
+                Err(error) => return Err(error),
+            }
+            after = format!("&after={}", escape(id));
+        }
+        if is_last {
+            if more {
+                missing.insert("there are more; run it again".to_owned());
+            }
+            missing.extend(first.map(|error| format!("{unsettled} more may still be up: {error}")));
+            let is_whole = missing.is_empty();
+            let said = format!("{ended} call(s) of {trunk} are being ended");
+            return Ok((std::iter::once(said).chain(missing).collect(), is_whole));
+        }
+    }
+}
+
+/// `tandem trunks`
+///
+/// # Errors
+/// The node cannot be reached or refuses.
+pub(crate) fn trunks(client: &Client) -> anyhow::Result<ExitCode> {
+    let columns = [
+        ("TRUNK", "name"),
+        ("ACCOUNT", "account"),
+        ("USED", "channels_used"),
+        ("LIMIT", "channels_limit"),
+        ("CPS", "cps_limit"),
+        ("BY NODE", "nodes"),
+        ("GATEWAYS", "gateways"),
+        ("REGISTERED", "registered"),
+    ];
+    list(client, "trunks", &columns, "no trunk; apply a tables file", trunk_row)
+}
+
+/// Condenses a trunk's lists: the nodes that use it, and each gateway with the sites that see a different state.
+fn trunk_row(trunk: &mut Value) {
+    let Ok(read) = serde_json::from_value::<api::Trunk>(trunk.clone()) else { return };
+    let using = read.nodes.iter().filter(|share| share.channels_used > 0);
+    let by_node: Vec<String> = using.map(|share| format!("{} {}", share.node, share.channels_used)).collect();
+    let gateways: Vec<String> = read.gateways.iter().map(gateway_text).collect();
+    trunk["nodes"] = json!(by_node.join(", "));
+    trunk["gateways"] = json!(gateways);
+    // One node registers for all.
+    if let Some(why) = read.nodes.iter().find_map(|share| share.why.as_ref()) {
+        trunk["registered"] = json!(format!("{} ({why})", if read.registered == Some(true) { "yes" } else { "no" }));
+    }
+}
+
+fn gateway_text(gateway: &api::Gateway) -> String {
+    let why = |seen: &api::GatewaySite| seen.why.as_ref().map_or_else(String::new, |why| format!(": {why}"));
+    let (alike, others): (Vec<_>, Vec<_>) = gateway.sites.iter().partition(|seen| seen.state == gateway.state);
+    let mut notes: Vec<String> = alike.into_iter().filter_map(|seen| seen.why.clone()).collect();
+    notes.sort();
+    notes.dedup();
+    notes.extend(others.into_iter().map(|seen| format!("{} from {}{}", seen.state, seen.site, why(seen))));
+    let but = if notes.is_empty() { String::new() } else { format!(" ({})", notes.join(", ")) };
+    format!("{} {}{but}", gateway.address, gateway.state)
+}
+
+/// `tandem numbers`
+///
+/// # Errors
+/// The node cannot be reached or refuses.
+pub(crate) fn numbers(client: &Client, most: &Most) -> anyhow::Result<ExitCode> {
+    let columns =
+        [("NUMBER", "number"), ("ACCOUNT", "account"), ("TO", "to"), ("STATE", "state"), ("ON FAILURE", "on_failure")];
+    list(client, &format!("numbers?limit={}", most.limit), &columns, "no number; apply a tables file", number_row)
+}
+
+/// Formats a DID's failover destinations, each with its condition if it has one.
+fn number_row(number: &mut Value) {
+    let reasons = [("on_busy", "busy: "), ("on_no_answer", "no answer: "), ("on_unreachable", "unreachable: ")];
+    let known = |field: &str| number.get(field).and_then(Value::as_str).map(str::to_owned);
+    let ways = reasons.into_iter().filter_map(|(field, why)| Some(format!("{why}{}", known(field)?)));
+    let ways: Vec<String> = ways.chain(known("on_failure")).collect();
+    number["on_failure"] = json!(ways.join(", "));
+}
+
+/// `tandem registrations`
+///
+/// # Errors
+/// The node cannot be reached or refuses.
+pub(crate) fn registrations(client: &Client, most: &Most) -> anyhow::Result<ExitCode> {
+    let columns = [
+        ("NAME", "name"),
+        ("CONTACT", "contact"),
+        ("EXPIRES", "expires_seconds"),
+        ("VIA", "transport"),
+        ("NODE", "node"),
+        ("USER AGENT", "user_agent"),
+    ];
+    list(client, &format!("registrations?limit={}", most.limit), &columns, "nothing is registered", |_| {})
+}
+
+/// `tandem nodes`
+///
+/// # Errors
+/// The node cannot be reached or refuses.
+pub(crate) fn nodes(client: &Client) -> anyhow::Result<ExitCode> {
+    let columns = [
+        ("NODE", "name"),
+        ("SITE", "site"),
+        ("STATE", "state"),
+        ("CALLS", "calls"),
+        ("AUDIO", "relay_sessions"),
+        ("REGS", "registrations"),
+        ("REV", "revision"),
+        ("LEASE", "lease"),
+        ("RTT", "rtt"),
+        ("UP FOR", "up_for"),
+        ("VERSION", "version"),
+    ];
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    list(client, "nodes", &columns, "no node", |node| node_row(node, now))
+}
+
+fn node_row(node: &mut Value, now: Duration) {
+    let started = node.get("started").and_then(Value::as_str).and_then(parse_time);
+    let up = started.map(|began| span(now.saturating_sub(Duration::from_millis(began.0))));
+    node["lease"] = json!(node.get("lease_remaining_ms").and_then(Value::as_u64).map(|ms| format!("{ms} ms")));
+    node["rtt"] = json!(node.get("rtt_ms").and_then(Value::as_f64).map(|ms| format!("{ms:.1} ms")));
+    node["up_for"] = json!(up);
+}
+
+/// Formats a duration in its two largest units.
+fn span(of: Duration) -> String {
+    let seconds = of.as_secs();
+    let (minutes, hours, days) = (seconds / 60, seconds / 3600, seconds / 86_400);
+    match () {
+        () if days > 0 => format!("{days}d {}h", hours % 24),
+        () if hours > 0 => format!("{hours}h {}m", minutes % 60),
+        () if minutes > 0 => format!("{minutes}m {}s", seconds % 60),
+        () => format!("{seconds}s"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::mock::node;
+
+    const LISTED: (&str, u16, &str) = (
+        "/api/v1/calls?limit=10000&trunk=thief",
+        200,
+        r#"{"calls":[{"id":"1.1.1"},{"id":"1.1.2"},{"id":"1.1.3"}],"more":false}"#,
+    );
+
+    #[test]
+    fn a_call_that_cannot_be_ended_keeps_no_other_one_up() {
+        const SILENT: (&str, u16, &str) =
+            ("/api/v1/calls/1.1.1", 503, r#"{"error":"`1.1.1` may be at lon-1, which does not answer: down"}"#);
+        // The second has ended by itself.
+        let (client, asked) = node(&[LISTED, SILENT, ("/api/v1/calls/1.1.3", 200, "{}")], 4);
+        let (said, is_whole) = hangup_all(&client, "thief").expect("it goes on");
+        assert_eq!(asked.iter().last().as_deref(), Some("/api/v1/calls/1.1.3"));
+        assert_eq!(said[0], "1 call(s) of thief are being ended");
+        assert!(said[1].starts_with("1 more may still be up: `1.1.1` may be at lon-1") && !is_whole, "{said:?}");
+    }
+
+    #[test]
+    fn what_is_refused_for_all_calls_is_said_at_once() {
+        let (client, asked) = node(&[LISTED, ("/api/v1/calls/1.1.1", 401, r#"{"error":"no token"}"#)], 2);
+        let refused = hangup_all(&client, "thief").expect_err("nobody lets it");
+        assert!(refused.to_string().contains("no token"), "{refused}");
+        assert_eq!(asked.iter().count(), 2);
+    }
+
+    #[test]
+    fn a_trunk_shows_who_uses_it_and_which_site_sees_a_gateway_otherwise() {
+        let site = |site: &str, state: &str, why: Option<&str>| api::GatewaySite {
+            site: site.into(),
+            state: state.into(),
+            why: why.map(str::to_owned),
+        };
+        let (silent, busy) = (Some("does not answer"), Some("answers 503"));
+        let share = |node: &str, used, registered| api::Share {
+            node: node.into(),
+            channels_used: used,
+            registered,
+            ..api::Share::default()
+        };
+        let trunk = api::Trunk {
+            nodes: vec![share("fra-1", 3, Some(true)), share("lon-1", 0, Some(false))],
+            gateways: vec![
+                api::Gateway {
+                    address: "g".into(),
+                    state: "up".into(),
+                    sites: vec![site("fra", "up", None), site("lon", "down", silent)],
+                },
+                api::Gateway {
+                    address: "h".into(),
+                    state: "down".into(),
+                    sites: vec![site("fra", "down", busy), site("lon", "down", busy)],
+                },
+            ],
+            registered: Some(true),
+            ..api::Trunk::default()
+        };
+        let shown = |trunk: &api::Trunk| {
+            let mut row = serde_json::to_value(trunk).expect("JSON");
+            trunk_row(&mut row);
+            row
+        };
+        let row = shown(&trunk);
+        let gateways = json!(["g up (down from lon: does not answer)", "h down (answers 503)"]);
+        assert_eq!((&row["nodes"], &row["gateways"]), (&json!("fra-1 3"), &gateways));
+        assert_eq!(row["registered"], true, "one node registers for all");
+        let refused = api::Share { why: Some("registration refused: 403".into()), ..share("fra-1", 0, Some(false)) };
+        let row = shown(&api::Trunk { nodes: vec![refused], registered: Some(false), ..trunk });
+        assert_eq!(row["registered"], "no (registration refused: 403)");
+    }
+
+    #[test]
+    fn what_is_not_in_a_listing_is_said_below_it() {
+        assert!(below(&json!({ "calls": [], "more": false, "missing": [] })).is_empty());
+        let missing = json!([{ "node": "lon-1", "site": "lon", "why": "down" }]);
+        let said = below(&json!({ "more": true, "missing": missing }));
+        assert_eq!(said[0], "no answer from lon-1 (down): its data is not shown");
+        assert!(said[1].contains("--limit"), "{said:?}");
+    }
+
+    #[test]
+    fn a_number_shows_where_its_calls_go_for_each_reason() {
+        let shown = |mut number: Value| {
+            number_row(&mut number);
+            number["on_failure"].as_str().map(str::to_owned)
+        };
+        let number = json!({ "on_busy": "user:bob", "on_no_answer": "user:joe", "on_failure": "trunk:pbx" });
+        assert_eq!(shown(number).as_deref(), Some("busy: user:bob, no answer: user:joe, trunk:pbx"));
+        assert_eq!(shown(json!({})).as_deref(), Some(""));
+    }
+
+    #[test]
+    fn a_node_that_does_not_answer_has_dashes_and_one_that_does_its_time() {
+        let mut silent = json!({ "name": "lon-1" });
+        node_row(&mut silent, Duration::ZERO);
+        assert!(silent["lease"].is_null() && silent["up_for"].is_null());
+        let mut node = json!({ "started": "1970-01-01T00:00:10.000Z", "lease_remaining_ms": 987, "rtt_ms": 0.42 });
+        node_row(&mut node, Duration::from_secs(10 + 3723));
+        assert_eq!(
+            (&node["lease"], &node["rtt"], &node["up_for"]),
+            (&json!("987 ms"), &json!("0.4 ms"), &json!("1h 2m"))
+        );
+        assert_eq!(span(Duration::from_secs(90_000)), "1d 1h");
+        assert_eq!((span(Duration::from_secs(61)), span(Duration::from_secs(9))), ("1m 1s".into(), "9s".into()));
+    }
+}

@@ -1,0 +1,81 @@
+//! `tandem route`: explains a routing decision.
+
+use super::{Client, escape, rows, text_table};
+use crate::client::ClientArgs;
+use crate::output::say;
+use clap::Args;
+use serde_json::Value;
+use std::process::ExitCode;
+
+/// `tandem route TRUNK CALLED`
+#[derive(Args)]
+pub(crate) struct Arguments {
+    /// The trunk or SIP user that places the call.
+    trunk: String,
+    /// The dialled number.
+    called: String,
+    /// The caller ID.
+    #[arg(long, default_value = "", value_name = "NUMBER")]
+    caller: String,
+    /// Time of the call in RFC 3339; now by default.
+    #[arg(long, value_name = "TIME")]
+    at: Option<String>,
+    /// How to reach the node.
+    #[command(flatten)]
+    pub reach: ClientArgs,
+}
+
+/// Queries the node and prints the explanation. Exits with 1 if the call would be rejected.
+///
+/// # Errors
+/// The node is unreachable, or the trunk does not exist.
+pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let mut path = format!(
+        "route?trunk={}&called={}&caller={}",
+        escape(&arguments.trunk),
+        escape(&arguments.called),
+        escape(&arguments.caller)
+    );
+    if let Some(at) = &arguments.at {
+        path.push_str(&format!("&at={}", escape(at)));
+    }
+    let answer = client.get(&path)?;
+    let refused = answer.get("refused").is_some_and(|refused| !refused.is_null());
+    let code = if refused { ExitCode::FAILURE } else { ExitCode::SUCCESS };
+    if client.json {
+        say(&answer.to_string());
+        return Ok(code);
+    }
+    for step in answer.get("steps").and_then(Value::as_array).into_iter().flatten() {
+        say(&text_table::cell(Some(step)));
+    }
+    if let Some(lrn) = answer.get("lrn").and_then(Value::as_str) {
+        say(&format!("ported to {lrn}"));
+    }
+    if refused {
+        say(&format!(
+            "refused with {}: {}",
+            text_table::cell(answer.get("sip_code")),
+            text_table::cell(answer.get("refused"))
+        ));
+    }
+    let attempts = answer.get("attempts").and_then(Value::as_array).cloned().unwrap_or_default();
+    for (index, attempt) in attempts.iter().enumerate() {
+        let part = |name: &str| text_table::cell(attempt.get(name));
+        say(&format!(
+            "{}. {} calls {} as {}, caller {} (plan {}, prefix {})",
+            index + 1,
+            part("target"),
+            part("called"),
+            part("called_out"),
+            part("caller_out"),
+            part("plan"),
+            part("prefix")
+        ));
+    }
+    let candidates = rows(answer, "candidates").unwrap_or_default();
+    let columns =
+        [("CANDIDATE", "what"), ("BY", "by"), ("KEPT", "kept"), ("COST", "cost"), ("PROFIT", "profit"), ("WHY", "why")];
+    text_table::print(&columns, &candidates, "no candidate");
+    Ok(code)
+}

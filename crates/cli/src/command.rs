@@ -1,0 +1,199 @@
+//! The client commands and their arguments.
+
+use crate::client::tables::ApplyArguments;
+use crate::client::{self, ClientArgs};
+use crate::top;
+use clap::Subcommand;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// A command that talks to a running node.
+#[derive(Subcommand)]
+#[allow(private_interfaces, missing_docs, reason = "other crates only parse and run a command")]
+pub enum Command {
+    /// Apply TOML files to the configuration tables as one atomic revision.
+    Apply(ApplyArguments),
+    /// Print the tables as TOML.
+    Export(ClientArgs),
+    /// List table revisions, or show the changes of one.
+    History {
+        /// The revision to show.
+        revision: Option<u64>,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// Roll the tables back to a revision, or undo a single revision.
+    Rollback(client::tables::Rollback),
+    /// Show how a call would be routed and priced.
+    Route(client::route::Arguments),
+    /// List, inspect or hang up active calls.
+    Calls {
+        #[command(subcommand)]
+        which: Option<Calls>,
+        #[command(flatten)]
+        list: client::lists::Which,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// List trunks with their channels and gateway status.
+    Trunks(ClientArgs),
+    /// List account balances and today's spend, or manage payments.
+    Accounts {
+        #[command(subcommand)]
+        what: Option<client::accounts::What>,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// List DIDs and their destinations.
+    Numbers {
+        #[command(flatten)]
+        most: client::lists::Most,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// List registered phones and PBXs.
+    Registrations {
+        #[command(flatten)]
+        most: client::lists::Most,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// List the cluster's nodes.
+    Nodes(ClientArgs),
+    /// Show a live view of nodes, trunks and calls.
+    Top(top::Arguments),
+    /// Show cluster status and manage nodes.
+    Cluster {
+        #[command(subcommand)]
+        what: Cluster,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// Write a backup of all tables, including secrets.
+    Backup {
+        /// The output file. It must not exist yet.
+        file: PathBuf,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
+    /// Validate a backup and restore it as one atomic revision.
+    Restore(client::backup::Restore),
+    /// Import a CSV file or workbook as one atomic revision.
+    #[command(subcommand)]
+    Import(client::imports::Import),
+    /// Search and export call detail records (CDRs).
+    Cdr(client::cdr::Arguments),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Calls {
+    /// Show the SIP trace of an active or recently ended call.
+    Show(client::ladder::Show),
+    /// Hang up one call, or all calls of a trunk.
+    Hangup(client::lists::Ended),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Cluster {
+    /// Show the Raft leader and each node's state and shards.
+    Status,
+    /// Create a CA and a certificate for each node.
+    Certs(client::cluster::Certs),
+    /// Move a node's calls and shards to other nodes, and wait until it can be stopped.
+    Drain {
+        /// The node's name.
+        #[arg(value_name = "NODE")]
+        name: String,
+        /// Stop waiting after this many seconds; the node keeps draining. Alias: `--timeout`.
+        #[arg(long, default_value_t = 3_600, value_name = "SECONDS", alias = "timeout")]
+        patience_seconds: u64,
+        /// Also wait until no call of another node signals through this one. Use it before a long or final stop.
+        #[arg(long)]
+        until_unused: bool,
+    },
+    /// Return a draining or drained node to service.
+    Undrain {
+        /// The node's name.
+        #[arg(value_name = "NODE")]
+        name: String,
+    },
+    /// Remove a node from the cluster permanently.
+    Remove {
+        /// The node's name.
+        #[arg(value_name = "NODE")]
+        name: String,
+    },
+    /// Continue with only the queried node after the quorum is permanently lost.
+    Rescue {
+        /// The names of all other nodes.
+        #[arg(required = true, value_name = "NODE")]
+        lost: Vec<String>,
+    },
+}
+
+impl Command {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The input is invalid, or the node is unreachable or refuses the request.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Apply(arguments) => client::tables::apply(&arguments.reach.client(), &arguments),
+            Self::Export(reach) => client::tables::export(&reach.client()),
+            Self::History { revision: None, reach } => client::tables::history(&reach.client()),
+            Self::History { revision: Some(revision), reach } => client::tables::revision(&reach.client(), revision),
+            Self::Rollback(arguments) => client::tables::rollback(&arguments.reach.client(), &arguments),
+            Self::Route(arguments) => client::route::run(&arguments.reach.client(), &arguments),
+            Self::Calls { which, list, reach } => match which {
+                None => client::lists::calls(&reach.client(), &list),
+                Some(Calls::Show(show)) => client::ladder::show(&reach.client(), &show),
+                Some(Calls::Hangup(which)) => client::lists::hangup(&reach.client(), &which),
+            },
+            Self::Trunks(reach) => client::lists::trunks(&reach.client()),
+            Self::Accounts { what, reach } => match what {
+                None => client::accounts::list(&reach.client()),
+                Some(what) => client::accounts::run(&reach.client(), &what),
+            },
+            Self::Numbers { most, reach } => client::lists::numbers(&reach.client(), &most),
+            Self::Registrations { most, reach } => client::lists::registrations(&reach.client(), &most),
+            Self::Top(arguments) => top::run(&arguments),
+            Self::Nodes(reach) => client::lists::nodes(&reach.client()),
+            Self::Cluster { what, reach } => match what {
+                Cluster::Status => client::cluster::status(&reach.client()),
+                Cluster::Certs(certs) => client::cluster::certs(&certs, reach.json),
+                Cluster::Drain { name, patience_seconds, until_unused } => {
+                    let patience = std::time::Duration::from_secs(patience_seconds);
+                    client::drain::drain(&reach.client(), &name, patience, until_unused)
+                }
+                Cluster::Undrain { name } => client::drain::undrain(&reach.client(), &name),
+                Cluster::Remove { name } => client::cluster::remove(&reach.client(), &name),
+                Cluster::Rescue { lost } => client::cluster::rescue(&reach.client(), &lost),
+            },
+            Self::Backup { file, reach } => client::backup::backup(&reach.client(), &file),
+            Self::Restore(arguments) => client::backup::restore(&arguments),
+            Self::Import(import) => client::imports::run(&import),
+            Self::Cdr(arguments) => client::cdr::run(&arguments.reach.client(), &arguments),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(subcommand)]
+        command: Command,
+    }
+
+    #[test]
+    fn the_removed_node_is_separate_from_the_queried_node() {
+        let words = ["tandem", "cluster", "remove", "ams-1", "--node", "http://127.0.2.1:8060"];
+        let Command::Cluster { what: Cluster::Remove { name }, reach } = Cli::parse_from(words).command else {
+            panic!("it is cluster remove");
+        };
+        assert_eq!((name.as_str(), reach.node.as_str()), ("ams-1", "http://127.0.2.1:8060"));
+    }
+}

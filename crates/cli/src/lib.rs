@@ -1,0 +1,11 @@
+//! The command-line client of the HTTP API, and the live view `tandem top`.
+
+mod client;
+mod command;
+pub mod output;
+mod system;
+pub mod toml_input;
+mod top;
+
+pub use client::{Client, is_fault_of_node, rows};
+pub use command::Command;

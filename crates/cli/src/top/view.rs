@@ -1,0 +1,211 @@
+//! The view state, derived from responses and keys. Pure.
+
+use super::ask::{Answer, Wanted};
+use super::ladder::Ladder;
+use super::rates::Rates;
+use super::screen::{Mark, Screen};
+use std::ops::ControlFlow;
+use std::time::Instant;
+
+/// Rows per page.
+const PAGE: isize = 10;
+
+/// A key command.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Key {
+    /// A row up.
+    Up,
+    /// A row down.
+    Down,
+    /// Ten rows up; one screen in a ladder.
+    PageUp,
+    /// The same distance down.
+    PageDown,
+    /// To the first row.
+    Home,
+    /// To the last one.
+    End,
+    /// Open the selected row.
+    Enter,
+    /// Go back.
+    Back,
+    /// Show all calls, including those of phones, which have no trunk.
+    Calls,
+    /// Show help.
+    Help,
+    /// Quit.
+    Quit,
+}
+
+/// The state of `tandem top`.
+#[derive(Debug, Default)]
+pub(super) struct View {
+    /// The last poll result.
+    pub(super) answer: Answer,
+    /// Since when the node has not responded, and why.
+    pub(super) silent: Option<(Instant, String)>,
+    pub(super) rates: Rates,
+    /// The help is open.
+    pub(super) help: bool,
+    /// The stack of previous screens, with the overview at the bottom.
+    below: Vec<Screen>,
+    pub(super) screen: Screen,
+    pub(super) trunk: Mark,
+    pub(super) call: Mark,
+    /// The SIP trace of the displayed call.
+    pub(super) ladder: Ladder,
+    /// The screen size, excluding header and footer.
+    size: (usize, usize),
+}
+
+impl View {
+    /// Sets the screen size, which scrolling depends on.
+    pub(super) const fn fit(&mut self, columns: usize, rows: usize) {
+        self.size = (columns, rows);
+    }
+
+    /// Applies a poll result or error.
+    pub(super) fn hear(&mut self, now: Instant, heard: Result<Answer, String>) {
+        match heard {
+            Ok(answer) => {
+                self.rates.take(now, &answer.trunks.trunks);
+                if let Some((id, told)) = &answer.call {
+                    self.ladder.hear(id, told);
+                }
+                self.silent = None;
+                self.answer = answer;
+            }
+            Err(why) => {
+                let since = self.silent.take().map_or(now, |(since, _)| since);
+                self.silent = Some((since, why));
+            }
+        }
+    }
+
+    /// The detail to fetch for the current screen.
+    pub(super) fn wanted(&self) -> Wanted {
+        match &self.screen {
+            Screen::Overview => Wanted::Overview,
+            Screen::Trunk(name) => Wanted::Trunk(name.clone()),
+            Screen::Call(id) => Wanted::Call(id.clone()),
+        }
+    }
+
+    /// Handles a key. Returns `Break` to quit.
+    pub(super) fn press(&mut self, key: Key) -> ControlFlow<()> {
+        if key == Key::Quit {
+            return ControlFlow::Break(());
+        }
+        if self.help {
+            // Any key closes it.
+            self.help = false;
+            return ControlFlow::Continue(());
+        }
+        match key {
+            Key::Up => self.step(-1),
+            Key::Down => self.step(1),
+            Key::PageUp => self.step(-self.page()),
+            Key::PageDown => self.step(self.page()),
+            Key::Home => self.step(isize::MIN),
+            Key::End => self.step(isize::MAX),
+            Key::Enter => self.enter(),
+            Key::Calls => self.show(Screen::Trunk(String::new())),
+            Key::Back => self.screen = self.below.pop().unwrap_or_default(),
+            Key::Help => self.help = true,
+            Key::Quit => {}
+        }
+        ControlFlow::Continue(())
+    }
+
+    /// Whether every node has answered.
+    pub(super) fn is_well(&self) -> bool {
+        self.silent.is_none() && self.answer.cluster.missing.is_empty()
+    }
+
+    /// The nodes by site.
+    pub(super) fn nodes(&self) -> Vec<&api::Member> {
+        let mut nodes: Vec<&api::Member> = self.answer.cluster.nodes.iter().collect();
+        nodes.sort_by(|one, other| (&one.site, &one.name).cmp(&(&other.site, &other.name)));
+        nodes
+    }
+
+    /// The names of all trunks.
+    pub(super) fn trunk_names(&self) -> Vec<&str> {
+        self.answer.trunks.trunks.iter().map(|trunk| trunk.name.as_str()).collect()
+    }
+
+    /// The trunk of this name, while it is in the tables.
+    pub(super) fn trunk_named(&self, name: &str) -> Option<&api::Trunk> {
+        self.answer.trunks.trunks.iter().find(|trunk| trunk.name == name)
+    }
+
+    /// A trunk's calls, or all calls for an empty name, once received.
+    pub(super) fn calls_of(&self, trunk: &str) -> Option<&api::Calls> {
+        self.answer.calls.as_ref().filter(|(of, _)| of == trunk).map(|(_, calls)| calls)
+    }
+
+    fn step(&mut self, by: isize) {
+        match &self.screen {
+            Screen::Overview => {
+                let mut mark = std::mem::take(&mut self.trunk);
+                mark.step(&self.trunk_names(), by);
+                self.trunk = mark;
+            }
+            Screen::Trunk(name) => {
+                let ids = self.calls_of(name).map(ids).unwrap_or_default();
+                let mut mark = self.call.clone();
+                mark.step(&ids, by);
+                self.call = mark;
+            }
+            Screen::Call(_) => {
+                let (rows, room) = self.ladder_size();
+                self.ladder.scroll(by, rows, room);
+            }
+        }
+    }
+
+    /// Rows per page. In a ladder, pages overlap by one row.
+    fn page(&self) -> isize {
+        match self.screen {
+            Screen::Overview | Screen::Trunk(_) => PAGE,
+            Screen::Call(_) => isize::try_from(self.ladder_size().1).map_or(PAGE, |room| (room - 1).max(1)),
+        }
+    }
+
+    /// The ladder's number of scrollable rows, and how many fit on the screen.
+    fn ladder_size(&self) -> (usize, usize) {
+        let (above, rows) = self.ladder.rows(self.size.0);
+        (rows.len(), self.size.1.saturating_sub(above.len()))
+    }
+
+    fn enter(&mut self) {
+        let next = match &self.screen {
+            Screen::Overview => self.trunk.name(&self.trunk_names()).map(|name| Screen::Trunk(name.to_owned())),
+            Screen::Trunk(name) => {
+                let ids = self.calls_of(name).map(ids).unwrap_or_default();
+                self.call.name(&ids).map(|id| Screen::Call(id.to_owned()))
+            }
+            // The ladder is the deepest screen.
+            Screen::Call(_) => None,
+        };
+        next.into_iter().for_each(|next| self.show(next));
+    }
+
+    /// Opens another screen. Esc returns to the current one.
+    fn show(&mut self, next: Screen) {
+        if next == self.screen {
+            return;
+        }
+        match &next {
+            Screen::Overview => {}
+            Screen::Trunk(_) => self.call = Mark::default(),
+            Screen::Call(id) => self.ladder = Ladder::of(id),
+        }
+        self.below.push(std::mem::replace(&mut self.screen, next));
+    }
+}
+
+/// The ids of calls.
+pub(super) fn ids(calls: &api::Calls) -> Vec<&str> {
+    calls.calls.iter().map(|call| call.id.as_str()).collect()
+}

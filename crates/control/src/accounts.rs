@@ -1,0 +1,234 @@
+//! Converts the ledger's account data to API types.
+
+use api::Problem;
+use api::show_time;
+use clock::Wall;
+use credit::{Calendar, Money};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use ledger::{Ledger, Payment, shown as amount};
+use model::document::nearest;
+use model::{Account, Billing, Currency, Tables};
+use rating::exchange;
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// All configured accounts, and removed accounts that still have a balance.
+pub fn all(tables: &Tables, ledger: &Ledger, now: Wall) -> Vec<api::Account> {
+    let books = ledger.books();
+    let mut all: Vec<api::Account> = tables.accounts().values().map(|account| standing(account, ledger, now)).collect();
+    let removed = books.all().filter(|(name, _)| !tables.accounts().contains_key(*name));
+    all.extend(removed.filter(|(_, book)| book.balance() != Money::ZERO).map(|(name, book)| api::Account {
+        name: name.to_string(),
+        billing: "removed".to_owned(),
+        balance: amount(book.balance(), None),
+        reserved: amount(books.lent(name), None),
+        spent_today: amount(Money::ZERO, None),
+        ..api::Account::default()
+    }));
+    all.sort_by(|a, b| a.name.cmp(&b.name));
+    all
+}
+
+fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
+    let (books, currency) = (ledger.books(), Some(account.currency));
+    let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
+    let balance = books.book(&account.name).map_or(opening, credit::Book::balance);
+    let today = Calendar::of(account.timezone.as_deref()).day(now);
+    let spent = books.book(&account.name).map_or(Money::ZERO, |book| book.charged_on(today));
+    let written = |limit: Option<_>| limit.map(|limit| amount(Money::of_charge(limit), currency));
+    // A postpaid account without a credit limit never runs out.
+    let left = match account.billing {
+        Billing::Prepaid => Some(balance),
+        Billing::Postpaid => account.credit_limit.map(|limit| balance + Money::of_charge(limit)),
+    };
+    api::Account {
+        name: account.name.to_string(),
+        billing: account.billing.as_str().to_owned(),
+        currency: Some(account.currency.to_string()),
+        balance: amount(balance, currency),
+        reserved: amount(books.lent(&account.name), currency),
+        spent_today: amount(spent, currency),
+        lasts_hours: left.and_then(|left| lasts(left, spent, since_midnight(account.timezone.as_deref(), now))),
+        credit_limit: written(account.credit_limit),
+        daily_spend_limit: written(account.daily_spend_limit),
+    }
+}
+
+/// What an account may still spend under its credit and daily limits, counting posted charges only. `None` if it has
+/// neither limit.
+pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Money> {
+    let (terms, book) = (ledger.books().terms(account), ledger.books().book(&account.name));
+    let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
+    let today = Calendar::of(account.timezone.as_deref()).day(now);
+    let balance = terms.credit.map(|credit| book.map_or(opening, credit::Book::balance) + credit);
+    let of_day = terms.daily.map(|daily| daily - book.map_or(Money::ZERO, |book| book.charged_on(today)));
+    balance.into_iter().chain(of_day).min()
+}
+
+/// How many whole hours `left` lasts at today's spending rate. `age_ms` is the time since midnight.
+fn lasts(left: Money, spent: Money, age_ms: u64) -> Option<u64> {
+    if spent <= Money::ZERO {
+        return None;
+    }
+    let (left, spent) = (u128::try_from(left.0).unwrap_or(0), u128::try_from(spent.0).ok()?);
+    // Spending in the first minutes of a day is not representative.
+    let hours = left * u128::from(age_ms.max(HOUR_MS)) / (spent * u128::from(HOUR_MS));
+    Some(u64::try_from(hours).unwrap_or(u64::MAX))
+}
+
+fn since_midnight(zone: Option<&str>, now: Wall) -> u64 {
+    let zone = zone.and_then(|name| TimeZone::get(name).ok()).unwrap_or(TimeZone::UTC);
+    let time = i64::try_from(now.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
+    let time = time.to_zoned(zone);
+    let begun = time.start_of_day().map_or(time.timestamp(), |begun| begun.timestamp());
+    u64::try_from(time.timestamp().as_millisecond() - begun.as_millisecond()).unwrap_or(0)
+}
+
+/// A posted payment, with its amount in the notation of `currency`.
+pub fn payment(payment: &Payment, currency: Option<Currency>) -> api::Payment {
+    api::Payment {
+        account: payment.account.to_string(),
+        reference: payment.reference.clone(),
+        amount: amount(payment.amount, currency),
+        at: show_time(Wall(payment.at)),
+        who: payment.who.clone(),
+        correction: payment.correction.clone(),
+    }
+}
+
+/// The error for an unknown account, suggesting a similar name.
+pub fn unknown(tables: &Tables, name: &str) -> Problem {
+    let known: Vec<&str> = tables.accounts().keys().map(|name| &**name).collect();
+    let mend = match nearest(name, &known) {
+        Some(near) => format!("did you mean `{near}`?"),
+        None => "`tandem accounts` lists them".to_owned(),
+    };
+    Problem::new(404, format!("there is no account `{name}`")).mend(mend)
+}
+
+/// The effects of a configuration change on ledger balances.
+#[derive(Debug, Default, PartialEq)]
+pub struct Advice {
+    /// Removed accounts that still have a balance.
+    pub losses: Vec<String>,
+    /// Changes that do not have their apparent effect.
+    pub warnings: Vec<String>,
+}
+
+impl Advice {
+    /// Compares the tables before and after a change.
+    pub fn on(before: &Tables, after: &Tables, ledger: &Ledger, now: Wall) -> Self {
+        let mut advice = Self::default();
+        for (name, was) in before.accounts() {
+            let Some(book) = ledger.books().book(name) else { continue };
+            let balance = amount(book.balance(), Some(was.currency));
+            match after.accounts().get(name) {
+                None if book.balance() != Money::ZERO => advice.losses.push(format!(
+                    "account {name} is deleted with a balance of {balance} {}, which stays in the ledger under this name",
+                    was.currency
+                )),
+                Some(row) if row.currency != was.currency && book.balance() != Money::ZERO => {
+                    advice.losses.push(format!(
+                        "account {name}: its balance of {balance} {} is not converted and becomes {} {}; book the \
+                         difference with `tandem accounts pay`",
+                        was.currency,
+                        amount(book.balance(), Some(row.currency)),
+                        row.currency
+                    ));
+                }
+                Some(row) if row.balance != was.balance && book.has_opening() => advice.warnings.push(format!(
+                    "account {name}: the opening balance is already posted, so a new one has no effect; the balance is {balance} {}, use `tandem accounts pay` to change it",
+                    was.currency
+                )),
+                Some(_) | None => {}
+            }
+        }
+        let news = after.accounts().values().filter(|account| before.accounts().get(&account.name) != Some(account));
+        advice.warnings.extend(news.filter_map(|account| {
+            let currency = after.decks().get(account.sell_deck.as_ref()?)?.head.currency;
+            exchange::rate(after, currency, account.currency, now).is_none().then(|| {
+                format!(
+                    "account {}: its calls are sold in {currency}, but there is no `[[exchange]]` rate to {}, so amounts are charged 1:1",
+                    account.name, account.currency
+                )
+            })
+        }));
+        advice
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use credit::Entry;
+    use ledger::{Around, Change};
+    use model::Document;
+    use placement::Cluster;
+
+    fn tables(text: &str) -> Tables {
+        let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
+        let mut tables = Tables::default();
+        let put = document.rows().cloned().collect();
+        tables.apply(&model::Change { put, delete: Vec::new() }).expect("it is valid");
+        tables
+    }
+
+    #[test]
+    fn who_takes_money_out_of_the_tables_or_writes_a_balance_again_is_told_what_that_does() {
+        let acme = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"250\"\n";
+        let (before, mut ledger) = (tables(acme), Ledger::default());
+        let around = Around { tables: &before, cluster: &Cluster::default() };
+        ledger.apply(&Change::Enter(vec![Entry::Open { account: "acme".into() }]), around, &[]);
+        let on = |after: &str| Advice::on(&before, &tables(after), &ledger, Wall(0));
+        assert_eq!(on(acme), Advice::default());
+        let gone = on(&acme.replace("acme", "other")).losses;
+        assert!(
+            gone.len() == 1 && gone[0].contains("account acme is deleted with a balance of 250.00 EUR"),
+            "{gone:?}"
+        );
+        let relabelled = on(&acme.replace("EUR", "NOK")).losses;
+        assert!(relabelled.concat().contains("250.00 EUR is not converted and becomes 250.00 NOK"), "{relabelled:?}");
+        let refilled = on(&acme.replace("250", "300")).warnings;
+        assert!(
+            refilled.len() == 1 && refilled[0].contains("has no effect; the balance is 250.00 EUR"),
+            "{refilled:?}"
+        );
+        let deck = "sell_deck = \"d\"\n[[deck]]\nname = \"d\"\ncurrency = \"USD\"\n";
+        let foreign = on(&format!("{acme}{deck}")).warnings;
+        assert!(
+            foreign.len() == 1 && foreign[0].contains("sold in USD, but there is no `[[exchange]]` rate to EUR"),
+            "{foreign:?}"
+        );
+    }
+
+    #[test]
+    fn what_is_left_is_the_least_of_what_an_account_is_held_to() {
+        let left = |keys: &str| {
+            let tables = tables(&format!("[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n{keys}"));
+            let ledger = Ledger::default();
+            tables.accounts().get("a").and_then(|account| left(account, &ledger, Wall(0)))
+        };
+        assert_eq!(left(""), None);
+        assert_eq!(left("credit_limit = \"50\"\n"), Some(Money(50_000_000)));
+        assert_eq!(left("credit_limit = \"50\"\ndaily_spend_limit = \"20\"\n"), Some(Money(20_000_000)));
+        assert_eq!(left("billing = \"prepaid\"\nbalance = \"0\"\n"), Some(Money::ZERO));
+    }
+
+    #[test]
+    fn money_lasts_as_long_as_the_pace_of_today_says() {
+        let hours = |hours: u64| hours * HOUR_MS;
+        assert_eq!(lasts(Money(100), Money(60), hours(6)), Some(10), "ten an hour");
+        assert_eq!(lasts(Money(109), Money(60), hours(6)), Some(10), "whole hours");
+        assert_eq!(lasts(Money(100), Money(60), 60_000), Some(1), "as if it had been an hour");
+        assert_eq!(lasts(Money(-5), Money(60), hours(6)), Some(0));
+        assert_eq!(lasts(Money(100), Money(0), hours(6)), None);
+    }
+
+    #[test]
+    fn a_day_begins_by_the_time_zone() {
+        let now = api::parse_time("2026-07-01T23:30:00Z").expect("a time");
+        assert_eq!(since_midnight(None, now), 23 * HOUR_MS + HOUR_MS / 2);
+        assert_eq!(since_midnight(Some("Europe/Berlin"), now), HOUR_MS + HOUR_MS / 2);
+    }
+}

@@ -1,0 +1,160 @@
+//! Explains a routing decision: `routing` plans the call and records every candidate, and this module formats the
+//! result.
+
+use crate::accounts;
+use api::Problem;
+use api::{now, parse_time};
+use credit::Money;
+use ledger::{Ledger, shown};
+use model::Country;
+use routing::plan::{Origin, Query, Target};
+use routing::{Attempt, Quality, View};
+use trunk::Identity;
+use trunk::caller::Presented;
+use trunk::translate::{self, Read};
+
+/// Plans a call without placing it.
+///
+/// # Errors
+/// 400 for an invalid time or number, 404 for an unknown trunk or user.
+pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<api::Route, Problem> {
+    let at = match &query.at {
+        None => now(),
+        Some(text) => parse_time(text).ok_or_else(|| {
+            Problem::new(400, format!("`{text}` is not a valid time")).at("at").mend("write it as 2026-01-31T12:00:00Z")
+        })?,
+    };
+    let origin = match (view.trunk(&query.trunk), view.user(&query.trunk)) {
+        (Some(trunk), _) => Origin::Trunk(trunk),
+        (None, Some(user)) => Origin::User(user),
+        (None, None) => {
+            let what = format!("there is no trunk or user `{}`", query.trunk);
+            return Err(Problem::new(404, what).at("trunk").mend("`tandem trunks` lists the trunks"));
+        }
+    };
+    let (called, caller) = (marked(&query.called), marked(query.caller.as_deref().unwrap_or_default()));
+    let notation = view.notation(origin);
+    let presented = Presented { from: &caller, asserted: None, privacy: false, notation };
+    let identity = trunk::caller::of_origin(view, origin, &presented);
+    let read = match translate::called(view, origin, &called) {
+        Ok(read) => read,
+        Err(why) => {
+            let refused = Some(why.to_string());
+            return Ok(api::Route { revision: view.revision, refused, sip_code: Some(404), ..api::Route::default() });
+        }
+    };
+    let shown = identity.asserted.as_deref().or(identity.from.as_deref()).unwrap_or_default();
+    let asked =
+        Query { origin, called: &read.number, caller: shown, at, seed: 0, explain: true, quality: Some(quality) };
+    let steps = steps(&called, &read, notation.country, shown);
+    Ok(api::Route { called: Some(read.number.clone()), steps, ..answer(view, &asked, &identity) })
+}
+
+/// Notes on trunks whose gateways are all down that other trunks are tried first.
+pub fn with_health(mut route: api::Route, standing: &api::Trunks) -> api::Route {
+    let is_down =
+        |trunk: &api::Trunk| !trunk.gateways.is_empty() && trunk.gateways.iter().all(|gateway| gateway.state == "down");
+    for trunk in standing.trunks.iter().filter(|trunk| is_down(trunk)) {
+        let what = format!("trunk {}", trunk.name);
+        for candidate in route.candidates.iter_mut().filter(|candidate| candidate.kept && candidate.what == what) {
+            candidate.why.push_str("; its gateways are down: the others are tried first");
+        }
+    }
+    route
+}
+
+/// Adds the paying account and its remaining credit, if it has a limit.
+pub fn with_credit(mut route: api::Route, view: &View, ledger: &Ledger) -> api::Route {
+    let account = route.attempts.first().and_then(|first| view.account(first.payer.as_deref()?));
+    if let Some(account) = account
+        && let Some(left) = accounts::left(account, ledger, now())
+    {
+        let step = match left > Money::ZERO {
+            true => format!(
+                "{} pays and has {} {} available",
+                account.name,
+                shown(left, Some(account.currency)),
+                account.currency
+            ),
+            false => {
+                format!("{} pays and has no credit left: chargeable calls are rejected with 402", account.name)
+            }
+        };
+        route.steps.push(step);
+    }
+    route
+}
+
+/// Restores a leading `+`, which a query string decodes as a space unless it is written `%2B`.
+fn marked(number: &str) -> String {
+    number.strip_prefix(' ').map_or_else(|| number.to_owned(), |digits| ["+", digits.trim_start()].concat())
+}
+
+/// Describes how the numbers were interpreted.
+fn steps(dialled: &str, read: &Read, country: Option<Country>, caller: &str) -> Vec<String> {
+    let place = country.map_or_else(|| "from anywhere".to_owned(), |country| format!("from {country}"));
+    let how = match read.way {
+        Some(way) => format!("{dialled} {place} is {} ({way})", read.number),
+        None => format!("{dialled} {place} is {}", read.number),
+    };
+    let shown = if caller.is_empty() { "no caller ID is sent".to_owned() } else { format!("the caller is {caller}") };
+    vec![how, shown]
+}
+
+fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
+    let revision = view.revision;
+    let (planned, candidates) = view.explain(query);
+    let candidates = candidates.into_iter().map(candidate).collect();
+    let account = query.origin.account().map_or("", |account| &**account);
+    match planned {
+        Ok(plan) => api::Route {
+            revision,
+            attempts: plan
+                .attempts
+                .iter()
+                .map(|one| {
+                    let payer =
+                        Some(one.sale(account, query.at).payer).filter(|payer| !payer.is_empty() && !plan.emergency);
+                    let shown = attempt(view, one, identity.shown_to(account, one), plan.emergency);
+                    api::Attempt { payer: payer.map(str::to_owned), ..shown }
+                })
+                .collect(),
+            candidates,
+            lrn: plan.lrn.map(|lrn| lrn.to_string()),
+            emergency: plan.emergency,
+            ..api::Route::default()
+        },
+        Err(refusal) => api::Route {
+            revision,
+            candidates,
+            refused: Some(refusal.to_string()),
+            sip_code: Some(refusal.sip_code()),
+            ..api::Route::default()
+        },
+    }
+}
+
+fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: bool) -> api::Attempt {
+    let (target, prefix) = match &attempt.target {
+        Target::Trunk(trunk) => {
+            (format!("trunk:{}", trunk.name), trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix))
+        }
+        Target::Registered(trunk) => (format!("registered:{}", trunk.name), ""),
+        Target::User(user) => (format!("user:{}", user.name), ""),
+    };
+    let notation = view.notation(attempt.target.as_origin());
+    api::Attempt {
+        target,
+        called: attempt.called.to_string(),
+        plan: attempt.plan.as_ref().map(ToString::to_string),
+        prefix: attempt.prefix.to_string(),
+        called_out: Some(translate::egress(&attempt.called, prefix, &notation, is_emergency)),
+        caller_out: caller.map(|number| translate::caller(number, &notation).into_owned()),
+        payer: None,
+    }
+}
+
+fn candidate(candidate: routing::Candidate) -> api::Candidate {
+    let routing::Candidate { what, by, kept, why, cost, profit } = candidate;
+    api::Candidate { what, by, kept, why, cost, profit }
+}

@@ -1,0 +1,23 @@
+//! The control plane: queries across nodes, imports, route explanations and the leader's account duties.
+//!
+//! The HTTP server is its client. It makes no call decisions, and no call ever waits for it.
+
+pub mod accounts;
+pub mod balances;
+pub mod explain;
+mod imports;
+mod live;
+mod machine;
+mod memory;
+mod plane;
+pub mod sample;
+mod simulate;
+pub mod workbook;
+
+pub use imports::{Import, ImportOf, Imports, Progress, Running, Upload};
+pub use live::{Control, publish};
+pub use machine::Machine;
+pub use memory::{address_space, upload_memory};
+pub use plane::{Answer, ControlPlane};
+pub use sample::Sample;
+pub use simulate::Past;

@@ -1,0 +1,233 @@
+//! Imports a CSV file as one revision: parses it as it streams in, compares it with the tables, and commits it.
+
+use super::restore;
+use crate::{Import, ImportOf, Past, Progress, Upload};
+use api::Problem;
+use model::import::{
+    List, NumberList, Numbers, Ported, PortedList, RateList, RateOptions, Rates, Reading, Report, Sample, Summary,
+    UserList, Users,
+};
+use model::{Change, Error, Row, RowKey, Withheld};
+use routing::{Touched, View};
+use std::path::Path;
+use std::sync::Arc;
+use tables::{Handle, Proposal, Signature};
+
+/// Rows per batch taken from a list.
+const BATCH: usize = 1_000;
+
+/// The parsed file.
+enum Rows {
+    Rates(Box<RateList>),
+    Numbers(NumberList),
+    Ported(PortedList),
+    Users(UserList),
+    /// Rows that replace their whole table, with the deletions listed explicitly.
+    Change(Change),
+    /// Nothing to write: no change, or a dry run.
+    Nothing,
+}
+
+/// Reads the whole file and commits it as a revision.
+///
+/// # Errors
+/// The file's errors by line, or why the tables reject it. Nothing has changed then.
+pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
+    if matches!(import.what, ImportOf::Backup) {
+        return restore::run(tables, import).await;
+    }
+    let Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress } = import;
+    let view = tables.view();
+    // The file is compared with the current tables, so the import must be repeated if they change meanwhile.
+    let expect = expect.unwrap_or(view.revision);
+    let reading = Arc::clone(&progress);
+    let has_names = !Withheld::from(&tables.cluster()).has("destination");
+    let job = move || {
+        let _low = tables::LowPriority::begin();
+        let weigher = Weigher { view: &view, progress: &reading, replace, dry_run, has_names, past: what.past() };
+        let memory = crate::upload_memory();
+        let parse = move |bytes| crate::workbook::parse(bytes, memory);
+        let how = Reading { sheet, profile, memory: Some(memory), workbook: Some(Box::new(parse)) };
+        read(&what, (Path::new(&file), how), upload, &weigher)
+    };
+    let (rows, mut answer) = match tokio::task::spawn_blocking(job).await {
+        Ok(read) => read?,
+        Err(error) => return Err(Problem::new(500, format!("internal error: {error}"))),
+    };
+    answer.dry_run = dry_run;
+    answer.revision = put(&tables, rows, by, expect, &progress).await?;
+    Ok(answer)
+}
+
+/// Yields a list's rows in batches on demand, from a blocking thread that owns the list.
+fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
+    let (sender, batches) = std::sync::mpsc::sync_channel(1);
+    tokio::task::spawn_blocking(move || {
+        let _low = tables::LowPriority::begin();
+        // Drop the list at low priority too: freeing a million rows is slow.
+        let list = list;
+        // Stops early if the import fails.
+        list.batches(BATCH).all(|batch| sender.send(batch).is_ok())
+    });
+    batches.into_iter()
+}
+
+/// Commits the rows as one revision and returns its number.
+async fn put(tables: &Handle, rows: Rows, by: Signature, expect: u64, progress: &Progress) -> Result<u64, Problem> {
+    let told = |state: tables::Progress| progress.written(state.staged);
+    let mut import = tables::Import { replace: Vec::new(), by, expect: Some(expect) };
+    let revision = match rows {
+        Rows::Nothing => return Ok(tables.revision()),
+        Rows::Rates(list) => {
+            import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
+            tables.import(apart(*list), import, told).await
+        }
+        Rows::Numbers(list) => tables.import(apart(list), import, told).await,
+        Rows::Ported(list) => tables.import(apart(list), import, told).await,
+        Rows::Users(list) => tables.import(apart(list), import, told).await,
+        Rows::Change(change) => tables.propose(Proposal { change, by: import.by, expect: import.expect }).await,
+    };
+    Ok(revision?)
+}
+
+fn read(
+    what: &ImportOf,
+    (file, how): (&Path, Reading),
+    upload: Upload,
+    weigher: &Weigher<'_>,
+) -> Result<(Rows, api::Imported), Problem> {
+    let replace = weigher.replace;
+    match what {
+        ImportOf::Rates { deck, from, dates, decimal, deleted, past: _ } => {
+            let (now, deck) = (supervise::now().wall, deck.as_str().into());
+            let (from, dates, decimal, deleted) = (*from, *dates, *decimal, *deleted);
+            let options = RateOptions { deck, from, replace, dates, decimal, deleted, now };
+            let mut reader = Rates::new(file, options).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            // The deck's other rates are deleted without being listed.
+            let list = reader.finish().map(|list| if weigher.has_names { list } else { list.without_names() });
+            weigher.weigh(list, |list| Rows::Rates(list.into_staged(weigher.view.tables()).into()), true)
+        }
+        ImportOf::Numbers(options) => {
+            let mut reader = Numbers::new(file, options.clone()).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Numbers, false)
+        }
+        ImportOf::Ported(country) => {
+            let mut reader = Ported::new(file, replace, *country).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Ported, false)
+        }
+        ImportOf::Users(options) => {
+            let mut reader = Users::new(file, options.clone()).with(how);
+            feed(upload, |bytes| {
+                reader.feed(bytes);
+                reader.is_hopeless()
+            })?;
+            weigher.weigh(reader.finish(), Rows::Users, false)
+        }
+        ImportOf::Backup => Err(Problem::new(500, "internal error: a backup was read as a list")),
+    }
+}
+
+/// Feeds chunks until the file ends or `enough` returns `true`.
+pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) -> Result<(), Problem> {
+    while let Some(bytes) = upload.read()? {
+        tables::give_way();
+        if enough(&bytes) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Computes the effect of imported rows on the tables.
+struct Weigher<'a> {
+    view: &'a View,
+    progress: &'a Progress,
+    replace: bool,
+    dry_run: bool,
+    /// Whether every node supports destination names.
+    has_names: bool,
+    /// Past calls for the simulation.
+    past: Option<&'a Past>,
+}
+
+impl Weigher<'_> {
+    /// Returns the rows to commit and their summary. `wholly` means that the tables can do the replacement from the
+    /// list alone.
+    fn weigh<L: List>(
+        &self,
+        list: Result<L, Vec<Error>>,
+        rows: impl FnOnce(L) -> Rows,
+        wholly: bool,
+    ) -> Result<(Rows, api::Imported), Problem> {
+        let mut list = list.map_err(|errors| Problem::of_tables(&errors))?;
+        let tables = self.view.tables();
+        list.check(tables).map_err(|errors| Problem::of_tables(&errors))?;
+        list.complete(tables);
+        let summary = list.summary(tables);
+        if self.replace && list.rows().next().is_none() {
+            let mend = "check the file; to delete all rows, apply tables without them";
+            return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").mend(mend));
+        }
+        let (led_to, simulated) = self.foresee(&list, &summary);
+        let count = |rows: usize| rows as u64;
+        self.progress.checking(count(summary.rows));
+        let Report { columns, notes, warnings } = list.report().clone();
+        let column =
+            |(header, field): (String, Option<&str>)| api::ImportColumn { header, field: field.map(str::to_owned) };
+        let sample = |sample: Sample| sample.into_iter().map(|(field, value)| (field.to_owned(), value)).collect();
+        let answer = api::Imported {
+            rows: count(summary.rows),
+            added: count(summary.added),
+            changed: count(summary.changed),
+            removed: count(summary.removed),
+            same: count(summary.same),
+            summary: summary.to_string(),
+            columns: columns.into_iter().map(column).collect(),
+            samples: list.samples().into_iter().map(sample).collect(),
+            notes: [notes, led_to].concat(),
+            warnings,
+            simulated,
+            ..api::Imported::default()
+        };
+        let change = || list.change(tables).map_err(|errors| Problem::of_tables(&errors));
+        if self.dry_run {
+            // A dry run also validates the resulting tables.
+            change()?;
+            return Ok((Rows::Nothing, answer));
+        }
+        let rows = match (summary.added + summary.changed + summary.removed, self.replace && !wholly) {
+            (0, _) => Rows::Nothing,
+            (_, true) => Rows::Change(change()?),
+            (_, false) => {
+                list.fits(tables).map_err(|errors| Problem::of_tables(&errors))?;
+                rows(list)
+            }
+        };
+        Ok((rows, answer))
+    }
+
+    /// Forecasts the effect once all new rates are in effect: prefixes with price increases, customers sold below cost,
+    /// and the simulated effect on past calls.
+    fn foresee(&self, list: &impl List, summary: &Summary) -> (Vec<String>, Vec<String>) {
+        let is_new = summary.added + summary.changed + summary.removed > 0;
+        let Some(deck) = list.prices_of().filter(|_| is_new || self.past.is_some()) else { return Default::default() };
+        let mut after = self.view.tables().clone();
+        list.put_into(&mut after);
+        let view = View::rebuild(self.view, &after, &Touched::default(), self.view.revision);
+        let begun = summary.begins.map(|(_, latest)| latest).unwrap_or_default();
+        let simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, &view, begun));
+        (routing::plan::repriced(self.view, &view, deck, begun.max(supervise::now().wall)), simulated)
+    }
+}

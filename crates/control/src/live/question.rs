@@ -1,0 +1,332 @@
+//! The types of inter-node queries about live state: tagged, versioned JSON.
+//!
+//! Unknown fields are ignored and unknown queries rejected, for compatibility between releases. The rows are those of
+//! the API.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// This release's query version. Incremented only when the meaning of something existing changes.
+const VERSION: u32 = 1;
+
+/// Maximum row bytes per reply. It must not delay other messages on the same link, and must stay well below the message
+/// size limit.
+pub(super) const PAGE_BYTES: usize = 256 << 10;
+
+/// Maximum AoRs or accounts per query.
+pub(super) const AORS: usize = 1000;
+
+/// The first inter-node protocol version with [`Question::Unbilled`].
+pub(super) const UNBILLED: u32 = 7;
+
+/// A query.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(tag = "ask", rename_all = "snake_case")]
+pub(super) enum Question {
+    /// The node's status.
+    Node,
+    /// The node's calls, ordered by ID.
+    Calls {
+        /// From or to this trunk.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        trunk: Option<String>,
+        /// Only those after this id.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        after: Option<String>,
+        /// Maximum number of rows.
+        limit: usize,
+    },
+    /// One call, live or ended, as far as the node knows it.
+    Call {
+        /// Its id.
+        id: String,
+        /// Whether to include message text.
+        #[serde(default)]
+        messages: bool,
+    },
+    /// Hang up a call.
+    Hangup {
+        /// Its id.
+        id: String,
+    },
+    /// The node's trunks, ordered by name.
+    Trunks {
+        /// Only those after this name.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        after: Option<String>,
+    },
+    /// The registrations in the node's shards, ordered by AoR.
+    Registrations {
+        /// Only those after this address.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        after: Option<String>,
+        /// Maximum number of rows.
+        limit: usize,
+    },
+    /// Which of these AoRs are registered on the node.
+    Registered {
+        /// Addresses of record, at most [`AORS`].
+        aors: Vec<String>,
+    },
+    /// Its CDRs from closed files, in write order.
+    Records {
+        /// The filter.
+        which: Records,
+        /// Maximum number of rows.
+        limit: usize,
+    },
+    /// The cost so far of its active calls, for these accounts. Requires protocol [`UNBILLED`].
+    Unbilled {
+        /// At most [`AORS`].
+        accounts: Vec<String>,
+    },
+    /// The node is about to be removed and must hand over its CDRs.
+    Leave,
+}
+
+/// A CDR filter. Absent fields match everything.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Records {
+    /// Start after this cursor. Without it, start at `since`, or else return the newest.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub after: Option<String>,
+    /// Ended at or after this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub since: Option<String>,
+    /// Ended before this time.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until: Option<String>,
+    /// Only CDRs of this trunk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub trunk: Option<String>,
+    /// Only CDRs of this account.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// Charged to this account. A node before protocol 8 ignores it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub payer: Option<String>,
+    /// Sent to this trunk. A node before protocol 8 ignores it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub carrier: Option<String>,
+    /// From or to this number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub number: Option<String>,
+    /// Only unanswered calls.
+    pub failed: bool,
+}
+
+/// A CDR with the cursor after it, or only a cursor up to which nothing matched.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Recorded {
+    /// For [`Records::after`].
+    pub at: String,
+    /// The CDR.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub row: Option<api::Cdr>,
+    /// Files from before this time have been collected. Set only on the last item.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub collected: Option<String>,
+}
+
+/// A reply.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[serde(tag = "tell", rename_all = "snake_case")]
+pub(super) enum Answer {
+    /// To [`Question::Node`].
+    Node {
+        /// The node.
+        node: Box<api::Node>,
+    },
+    /// To [`Question::Calls`].
+    Calls(Page<api::Call>),
+    /// To [`Question::Call`].
+    Call {
+        /// The call, if the node knows it.
+        #[serde(default)]
+        call: Option<Box<api::Call>>,
+    },
+    /// To [`Question::Hangup`].
+    Hangup {
+        /// The node has the call and is hanging it up.
+        found: bool,
+    },
+    /// To [`Question::Trunks`].
+    Trunks(Page<api::Trunk>),
+    /// To [`Question::Registrations`].
+    Registrations(Page<api::Registration>),
+    /// To [`Question::Records`].
+    Records(Page<Recorded>),
+    /// To [`Question::Registered`].
+    Registered {
+        /// The registered ones.
+        aors: Vec<String>,
+    },
+    /// To [`Question::Unbilled`].
+    Unbilled {
+        /// Cost in millionths of each account's currency. Accounts with no cost are omitted.
+        accounts: BTreeMap<String, i64>,
+    },
+    /// To [`Question::Leave`].
+    Leave {
+        /// Another node has all its CDRs.
+        ready: bool,
+    },
+    /// An error reply to any query.
+    Refused {
+        /// The reason, phrased to follow the node's name.
+        why: String,
+    },
+}
+
+/// One page of a listing.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub(super) struct Page<T> {
+    /// In order.
+    pub rows: Vec<T>,
+    /// The cursor of the next page, if there may be one.
+    #[serde(default = "none", skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+fn none() -> Option<String> {
+    None
+}
+
+/// The envelope of queries and replies.
+#[derive(Serialize, Deserialize)]
+struct Versioned<T> {
+    version: u32,
+    #[serde(flatten)]
+    what: T,
+}
+
+impl Question {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        encode(self)
+    }
+
+    /// # Errors
+    /// The reason to send to the requester.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
+        decode(bytes).ok_or("does not support the query")
+    }
+}
+
+impl Answer {
+    pub(super) fn encode(&self) -> Vec<u8> {
+        encode(self)
+    }
+
+    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
+        decode(bytes)
+    }
+
+    pub(super) fn refused(why: &str) -> Self {
+        Self::Refused { why: why.to_owned() }
+    }
+}
+
+impl<T: Serialize> Page<T> {
+    /// Fills a page from rows with their cursors, up to the row and byte limits. One row always fits, since none is
+    /// larger than a SIP message. `more` means that further rows follow these.
+    pub(super) fn fill(rows: impl IntoIterator<Item = (String, T)>, limit: usize, bytes: usize, more: bool) -> Self {
+        let mut page = Self { rows: Vec::new(), next: None };
+        let (mut size, mut last) = (0, None);
+        for (key, row) in rows {
+            size += serde_json::to_vec(&row).map_or(0, |written| written.len() + 1);
+            if page.rows.len() == limit || (size > bytes && !page.rows.is_empty()) {
+                page.next = last;
+                return page;
+            }
+            page.rows.push(row);
+            last = Some(key);
+        }
+        page.next = last.filter(|_| more);
+        page
+    }
+}
+
+fn encode<T: Serialize>(what: &T) -> Vec<u8> {
+    // Plain rows with string keys always serialise.
+    serde_json::to_vec(&Versioned { version: VERSION, what }).expect("a question or an answer can always be written")
+}
+
+fn decode<T: for<'de> Deserialize<'de>>(bytes: &[u8]) -> Option<T> {
+    let read: Versioned<T> = serde_json::from_slice(bytes).ok()?;
+    (read.version <= VERSION).then_some(read.what)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    #[test]
+    fn questions_stand_on_the_wire_as_other_releases_read_them() {
+        let calls = Question::Calls { trunk: Some("alpha".into()), after: None, limit: 5 };
+        let written: Value = serde_json::from_slice(&calls.encode()).expect("JSON");
+        assert_eq!(written, json!({ "version": 1, "ask": "calls", "trunk": "alpha", "limit": 5 }));
+        let all = [
+            calls,
+            Question::Node,
+            Question::Leave,
+            Question::Call { id: "1.2.3".into(), messages: true },
+            Question::Hangup { id: "1.2.3".into() },
+            Question::Trunks { after: Some("a".into()) },
+            Question::Registrations { after: None, limit: 7 },
+            Question::Registered { aors: vec!["sip:a@user.invalid".into()] },
+            Question::Unbilled { accounts: vec!["acme".into()] },
+            Question::Records { which: Records { failed: true, ..Records::default() }, limit: 7 },
+        ];
+        all.iter().for_each(|one| assert_eq!(Question::decode(&one.encode()).as_ref(), Ok(one)));
+    }
+
+    #[test]
+    fn answers_read_back() {
+        let call = api::Call { id: "1.2.3".into(), site: "fra".into(), ..api::Call::default() };
+        let node = api::Node { rtt_ms: Some(1.5), calls: Some(3), ..api::Node::default() };
+        let all = [
+            Answer::Node { node: Box::new(node) },
+            Answer::Calls(Page { rows: vec![call.clone()], next: Some("1.2.3".into()) }),
+            Answer::Call { call: Some(Box::new(call)) },
+            Answer::Call { call: None },
+            Answer::Hangup { found: true },
+            Answer::Leave { ready: true },
+            Answer::Trunks(Page { rows: vec![api::Trunk::default()], next: None }),
+            Answer::Registrations(Page { rows: vec![api::Registration::default()], next: None }),
+            Answer::Registered { aors: vec!["a".into()] },
+            Answer::Unbilled { accounts: BTreeMap::from([("acme".into(), -7)]) },
+            Answer::Records(Page { rows: vec![Recorded { at: "x.1".into(), ..Recorded::default() }], next: None }),
+            Answer::refused("is busy"),
+        ];
+        all.iter().for_each(|one| assert_eq!(Answer::decode(&one.encode()).as_ref(), Some(one)));
+    }
+
+    #[test]
+    fn what_a_newer_release_adds_is_ignored_and_what_it_changes_is_refused() {
+        let newer = br#"{"version":1,"ask":"trunks","after":"a","sorted":true}"#;
+        assert_eq!(Question::decode(newer), Ok(Question::Trunks { after: Some("a".into()) }));
+        let call = Question::Call { id: "1.2.3".into(), messages: false };
+        assert_eq!(Question::decode(br#"{"version":1,"ask":"call","id":"1.2.3"}"#), Ok(call), "as an older one asks");
+        assert!(Question::decode(br#"{"version":1,"ask":"weather"}"#).is_err());
+        assert!(Question::decode(br#"{"version":2,"ask":"node"}"#).is_err());
+        assert!(Question::decode(b"{").is_err() && Question::decode(b"").is_err());
+        let older = br#"{"version":1,"tell":"node","node":{"name":"n","site":"s","state":"up","calls":3}}"#;
+        let node = api::Node { name: "n".into(), site: "s".into(), state: "up".into(), ..api::Node::default() };
+        assert_eq!(Answer::decode(older), Some(Answer::Node { node: Box::new(api::Node { calls: Some(3), ..node }) }));
+    }
+
+    #[test]
+    fn a_page_ends_where_it_is_full_and_says_so() {
+        let rows = || (0..10).map(|number: u32| (number.to_string(), "x".repeat(98)));
+        let all = |page: &Page<String>| (page.rows.len(), page.next.clone());
+        assert_eq!(all(&Page::fill(rows(), 100, 1 << 20, false)), (10, None));
+        assert_eq!(all(&Page::fill(rows(), 10, 1 << 20, false)), (10, None));
+        assert_eq!(all(&Page::fill(rows(), 10, 1 << 20, true)), (10, Some("9".into())));
+        assert_eq!(all(&Page::fill(rows(), 4, 1 << 20, false)), (4, Some("3".into())), "by rows");
+        assert_eq!(all(&Page::fill(rows(), 100, 303, false)), (3, Some("2".into())), "by bytes");
+        assert_eq!(all(&Page::fill(rows(), 100, 1, false)), (1, Some("0".into())), "one always fits");
+        assert_eq!(all(&Page::fill(std::iter::empty(), 100, 1, true)), (0, None));
+    }
+}

@@ -1,0 +1,63 @@
+//! Metrics sampled on demand, for objects that come and go on this node.
+
+use crate::Sample;
+use crate::balances::{MEASURED, units};
+use switch::Parts;
+use switch::trunks::Standing;
+use trunk::gateway::State;
+
+/// Samples for trunks, gateways, accounts with active calls, other nodes and the relay.
+pub(super) fn of(parts: &Parts) -> Vec<Sample> {
+    let mut all = trunks(parts);
+    let unbilled = parts.calls.unbilled().into_iter().take(MEASURED);
+    all.extend(
+        unbilled.map(|(name, cost)| Sample::new("tandem_account_unbilled", &[("account", &*name)], units(cost))),
+    );
+    all.extend(parts.cluster.mesh().into_iter().flat_map(mesh::Handle::peers).flat_map(|peer| peer_of(&peer)));
+    let cpu = parts.relay.gauges().cpu.as_secs_f64();
+    all.push(Sample::new("tandem_relay_cpu_seconds_total", &[], cpu));
+    let stalled = parts.stall.stalled();
+    all.push(Sample::new("tandem_stalled_seconds_total", &[], stalled.total.as_secs_f64()));
+    all.push(Sample::new("tandem_stalls_total", &[], stalled.times as f64));
+    all
+}
+
+fn trunks(parts: &Parts) -> Vec<Sample> {
+    let view = parts.tables.view();
+    let mut all = Vec::new();
+    for (trunk, active) in parts.trunks.active(&view) {
+        for (direction, calls) in ["ingress", "egress"].into_iter().zip(active) {
+            let labels = [("trunk", &*trunk), ("direction", direction)];
+            all.push(Sample::new("tandem_calls_active", &labels, calls as f64));
+        }
+    }
+    let is_trunk = |one: &Standing| view.trunk(&one.name).is_some();
+    for trunk in parts.trunks.standings(&view).into_iter().filter(is_trunk) {
+        let limit = trunk.channels.map_or(0.0, f64::from);
+        all.push(Sample::new("tandem_channels_limit", &[("trunk", &*trunk.name)], limit));
+        if let Some(registered) = trunk.registered {
+            let registered = f64::from(u8::from(registered));
+            all.push(Sample::new("tandem_trunk_registered", &[("trunk", &*trunk.name)], registered));
+        }
+        for (gateway, state) in &trunk.gateways {
+            let up = match state {
+                // Calls still go to this gateway, but its health is unknown.
+                State::Unknown => continue,
+                State::Up => 1.0,
+                State::Down => 0.0,
+            };
+            let labels = [("trunk", &*trunk.name), ("gateway", &**gateway)];
+            all.push(Sample::new("tandem_gateway_up", &labels, up));
+        }
+    }
+    all
+}
+
+fn peer_of(peer: &mesh::Peer) -> Vec<Sample> {
+    let labels = [("peer", peer.name.as_str())];
+    let mut all = vec![Sample::new("tandem_node_up", &labels, if peer.is_heard() { 1.0 } else { 0.0 })];
+    all.push(Sample::new("tandem_mesh_detour", &labels, f64::from(u8::from(peer.via.is_some()))));
+    all.extend(peer.rtt.map(|rtt| Sample::new("tandem_mesh_round_trip_seconds", &labels, rtt.as_secs_f64())));
+    all.extend(peer.clock_ms.map(|ms| Sample::new("tandem_clock_ahead_seconds", &labels, ms as f64 / 1000.0)));
+    all
+}

@@ -1,0 +1,88 @@
+//! Host metrics: free disk space and certificate expiry.
+
+use crate::Sample;
+use parking_lot::Mutex;
+use std::path::{Path, PathBuf};
+use x509_parser::pem::Pem;
+
+/// The source of disk and certificate metrics.
+pub struct Machine {
+    data_dir: PathBuf,
+    /// Each file with its earliest certificate expiry.
+    certificates: Mutex<Vec<(PathBuf, i64)>>,
+}
+
+impl Machine {
+    /// Creates the source with no certificates recorded.
+    pub fn new(data_dir: &Path) -> Self {
+        Self { data_dir: data_dir.to_owned(), certificates: Mutex::default() }
+    }
+
+    /// Records the expiry of certificate files that the node has just loaded and uses until the next reload.
+    pub fn has_read(&self, files: &[PathBuf]) {
+        for path in files {
+            let ends = std::fs::read(path).ok().and_then(|pem| end_of(&pem));
+            let mut certificates = self.certificates.lock();
+            certificates.retain(|(known, _)| known != path);
+            certificates.extend(ends.map(|ends| (path.clone(), ends)));
+        }
+    }
+
+    /// The current samples. Disk metrics are omitted if they cannot be read.
+    pub fn samples(&self) -> Vec<Sample> {
+        let mut all = Vec::new();
+        let path = self.data_dir.to_string_lossy();
+        if let Ok(disk) = rustix::fs::statvfs(&self.data_dir) {
+            // Blocks reserved for root count neither as free nor towards the size.
+            let (free, kept) = (disk.f_bavail, disk.f_bfree.saturating_sub(disk.f_bavail));
+            let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize) as f64;
+            let labels = [("path", &*path)];
+            all.push(Sample::new("tandem_disk_free_bytes", &labels, bytes(free)));
+            all.push(Sample::new("tandem_disk_size_bytes", &labels, bytes(disk.f_blocks.saturating_sub(kept))));
+        }
+        all.extend(self.certificates.lock().iter().map(|(file, ends)| {
+            let labels = [("file", &*file.to_string_lossy())];
+            Sample::new("tandem_certificate_expiry_timestamp_seconds", &labels, *ends as f64)
+        }));
+        all
+    }
+}
+
+/// The earliest certificate expiry in a PEM file, in Unix seconds.
+fn end_of(pem: &[u8]) -> Option<i64> {
+    let blocks = Pem::iter_from_buffer(pem).filter_map(Result::ok);
+    blocks.filter_map(|block| Some(block.parse_x509().ok()?.validity().not_after.timestamp())).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn certificate(ends: i32) -> String {
+        let mut params = rcgen::CertificateParams::new(Vec::new()).expect("no names");
+        params.not_after = rcgen::date_time_ymd(ends, 1, 1);
+        let key = rcgen::KeyPair::generate().expect("a key");
+        params.self_signed(&key).expect("signed").pem()
+    }
+
+    #[test]
+    fn the_disk_and_each_certificate_are_told() {
+        let dir = tempfile::tempdir().expect("a folder");
+        let file = dir.path().join("ca.pem");
+        // Two authorities: the one of the cluster ends first.
+        std::fs::write(&file, certificate(2035) + &certificate(2031)).expect("written");
+        let machine = Machine::new(dir.path());
+        machine.has_read(&[file.clone(), dir.path().join("missing.pem")]);
+        let samples = machine.samples();
+        let (path, file) = (dir.path().to_string_lossy(), file.to_string_lossy());
+        assert_eq!(samples.len(), 3, "{samples:?}");
+        let text = format!("{samples:?}");
+        assert!(text.contains(&*path) && text.contains(&*file), "{text}");
+        let end = Sample::new("tandem_certificate_expiry_timestamp_seconds", &[("file", &file)], 1_924_992_000.0);
+        assert_eq!(samples[2], end);
+        std::fs::write(&*file, certificate(2041)).expect("written");
+        assert_eq!(machine.samples()[2], end, "the node goes by the former one");
+        machine.has_read(&[PathBuf::from(&*file)]);
+        assert_ne!(machine.samples()[2], end);
+    }
+}

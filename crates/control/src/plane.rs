@@ -1,0 +1,76 @@
+//! The interface to live state that the HTTP server uses, so that it can be tested without a switch.
+
+use crate::imports::Import;
+use crate::sample::Sample;
+use api::Problem;
+use model::Destination;
+use std::collections::HashMap;
+use std::pin::Pin;
+use std::sync::Arc;
+
+/// A boxed future result. The caller applies its own timeout.
+pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
+
+/// The cluster's live state, as queried from one node. Results list the nodes that did not respond.
+pub trait ControlPlane: Send + Sync + 'static {
+    /// Checks whether the node accepts calls.
+    ///
+    /// # Errors
+    /// Returns the reason if it does not.
+    fn ready(&self) -> Result<(), String>;
+
+    /// Current metric samples for trunks, peer nodes and the machine. Called on a blocking thread.
+    fn samples(&self) -> Vec<Sample>;
+
+    /// The live calls that match, at most [`CallFilter::limit`](api::CallFilter::limit), which is always set.
+    fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls>;
+
+    /// One call with its SIP trace, including an ended call while a node still keeps it. `None` only if no node has it.
+    /// Fails if a node that could have it does not respond.
+    fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>>;
+
+    /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`ControlPlane::call`].
+    fn hangup(&self, id: String) -> Answer<'_, bool>;
+
+    /// The state of every trunk, sorted by name.
+    fn trunks(&self) -> Answer<'_, api::Trunks>;
+
+    /// Recent call quality per trunk.
+    fn quality(&self) -> Arc<routing::Quality> {
+        Arc::default()
+    }
+
+    /// Like [`ControlPlane::trunks`], from this node's state only.
+    fn own_trunks(&self) -> Answer<'_, api::Trunks> {
+        self.trunks()
+    }
+
+    /// At most `limit` registration bindings.
+    fn registrations(&self, limit: usize) -> Answer<'_, api::Registrations>;
+
+    /// Whether each of these SIP users and trunks is registered. Those whose state is currently unknown are omitted.
+    fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;
+
+    /// The nodes of the cluster.
+    fn nodes(&self) -> Answer<'_, api::Nodes>;
+
+    /// The cluster as this node sees it.
+    fn cluster(&self) -> Answer<'_, api::Cluster>;
+
+    /// Starts draining a node, or returns it to service. Its calls and shards move to other nodes while it keeps
+    /// running.
+    fn drain(&self, asked: api::Drain) -> Answer<'_, ()>;
+
+    /// Removes a node from the cluster for good.
+    fn remove(&self, name: String) -> Answer<'_, ()>;
+
+    /// Continues without all other nodes, which are permanently lost.
+    fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()>;
+
+    /// Imports a whole file as one revision. The import is atomic: an error in the last line leaves the tables
+    /// unchanged.
+    fn import(&self, import: Import) -> Answer<'_, api::Imported>;
+
+    /// The matching CDRs, oldest first, at most [`CdrFilter::limit`](api::CdrFilter::limit), which is always set.
+    fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs>;
+}

@@ -1,0 +1,108 @@
+//! Metrics sampled at scrape time and never stored, for objects that come and go, such as trunks and nodes. The
+//! recorder keeps every series ever set, so it would report removed objects until the process ends.
+
+use std::collections::BTreeMap;
+use std::fmt::Write;
+
+/// Name, type and description of each sampled metric.
+pub const MEANINGS: &[(&str, &str, &str)] = &[
+    ("tandem_calls_active", "gauge", "Active answered calls"),
+    ("tandem_channels_limit", "gauge", "The trunk's cluster-wide limit of concurrent calls; 0 means unlimited"),
+    ("tandem_gateway_up", "gauge", "1 if the gateway responds or is not pinged; absent until its status is known"),
+    (
+        "tandem_trunk_registered",
+        "gauge",
+        "1 if this node is registered with the carrier; one node registers per cluster, and only for trunks with `register`",
+    ),
+    ("tandem_account_balance", "gauge", "Account balance in the account's currency; exported by the Raft leader"),
+    (
+        "tandem_account_left",
+        "gauge",
+        "Remaining credit from the balance and credit limit; absent if the account has no such limit",
+    ),
+    (
+        "tandem_account_left_today",
+        "gauge",
+        "Remaining spend today under `daily_spend_limit`; absent if that is not set",
+    ),
+    ("tandem_account_charged_total", "counter", "Total amount charged to the account for calls"),
+    (
+        "tandem_account_unbilled",
+        "gauge",
+        "Cost so far of the account's active calls on this node; absent if there are none",
+    ),
+    ("tandem_node_up", "gauge", "1 if this node can reach the peer node"),
+    ("tandem_mesh_detour", "gauge", "Whether traffic to the peer node goes through a third node"),
+    ("tandem_mesh_round_trip_seconds", "gauge", "Round-trip time to the peer node"),
+    ("tandem_clock_ahead_seconds", "gauge", "How far the peer node's clock is ahead of this node's"),
+    ("tandem_relay_cpu_seconds_total", "counter", "CPU time of the media relay threads"),
+    ("tandem_stalled_seconds_total", "counter", "Total time in process stalls of 0.1 s or more"),
+    ("tandem_stalls_total", "counter", "Process stalls of 0.1 s or more"),
+    ("tandem_disk_free_bytes", "gauge", "Free space available to the node on the path's disk"),
+    ("tandem_disk_size_bytes", "gauge", "Size of the path's disk"),
+    (
+        "tandem_certificate_expiry_timestamp_seconds",
+        "gauge",
+        "Expiry of the first certificate in the file as last loaded, in Unix time",
+    ),
+];
+
+/// The current value of one series.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Sample {
+    name: &'static str,
+    labels: Vec<(&'static str, String)>,
+    value: f64,
+}
+
+impl Sample {
+    /// Creates a sample for the object that its labels identify.
+    #[must_use]
+    pub fn new(name: &'static str, labels: &[(&'static str, &str)], value: f64) -> Self {
+        let labels = labels.iter().map(|(key, text)| (*key, (*text).to_owned())).collect();
+        Self { name, labels, value }
+    }
+}
+
+/// Appends samples in Prometheus format, grouped by name. The `common` labels are added to all of them.
+pub fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec<Sample>) {
+    let mut by_name: BTreeMap<&str, Vec<Sample>> = BTreeMap::new();
+    for sample in samples {
+        by_name.entry(sample.name).or_default().push(sample);
+    }
+    for (name, samples) in by_name {
+        let known = MEANINGS.iter().find(|(known, ..)| *known == name);
+        let (_, kind, meaning) = known.unwrap_or(&("", "untyped", "A metric of a later version"));
+        let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}");
+        for Sample { labels, value, .. } in samples {
+            let labels = common.iter().chain(&labels).map(|(key, label)| format!("{key}=\"{}\"", escaped(label)));
+            let _ = writeln!(text, "{name}{{{}}} {value}", labels.collect::<Vec<_>>().join(","));
+        }
+        text.push('\n');
+    }
+}
+
+fn escaped(label: &str) -> String {
+    label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn samples_of_one_name_stand_together_below_their_meaning() {
+        let mut text = String::new();
+        let up = |peer: &str, value| Sample::new("tandem_node_up", &[("peer", peer)], value);
+        let free = Sample::new("tandem_disk_free_bytes", &[("path", "/odd \"one\"\\")], 5e12);
+        render(&mut text, &[("node", "fra-1".to_owned())], vec![up("lon-1", 1.0), free, up("ams-1", 0.0)]);
+        let want = "# HELP tandem_disk_free_bytes Free space available to the node on the path's disk\n\
+                    # TYPE tandem_disk_free_bytes gauge\n\
+                    tandem_disk_free_bytes{node=\"fra-1\",path=\"/odd \\\"one\\\"\\\\\"} 5000000000000\n\n\
+                    # HELP tandem_node_up 1 if this node can reach the peer node\n\
+                    # TYPE tandem_node_up gauge\n\
+                    tandem_node_up{node=\"fra-1\",peer=\"lon-1\"} 1\n\
+                    tandem_node_up{node=\"fra-1\",peer=\"ams-1\"} 0\n\n";
+        assert_eq!(text, want);
+    }
+}

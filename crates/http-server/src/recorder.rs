@@ -1,0 +1,342 @@
+//! The metrics recorder, with each metric's description and histogram buckets.
+
+use crate::{Error, process};
+use control::sample::{self, Sample};
+use metrics::{describe_counter, describe_gauge, describe_histogram};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle, PrometheusRecorder};
+use std::sync::Arc;
+
+/// Name and meaning of every counter.
+pub(crate) const COUNTERS: &[(&str, &str)] = &[
+    ("tandem_call_attempts_total", "Calls received from a trunk (ingress) and routing attempts sent to it (egress)"),
+    ("tandem_calls_answered_total", "Calls and attempts that were answered"),
+    ("tandem_call_failures_total", "Unanswered calls and attempts, by SIP status code"),
+    (
+        "tandem_media_one_way_total",
+        "Calls in which this trunk sent no RTP for 10 s after the answer while the other party did",
+    ),
+    ("tandem_media_silent_total", "Calls in which neither party sent RTP for 10 s after the answer"),
+    ("tandem_rtp_packets_total", "RTP packets relayed"),
+    ("tandem_rtp_lost_packets_total", "RTP packets lost, based on sequence numbers"),
+    ("tandem_rtp_dropped_total", "RTP and RTCP packets dropped, by reason"),
+    ("tandem_sip_messages_total", "SIP messages by method, status code (empty for requests) and direction"),
+    ("tandem_sip_rejected_total", "SIP messages dropped or rejected before call processing, by reason"),
+    ("tandem_takeover_calls_total", "Calls taken over from a failed node, by result"),
+    (
+        "tandem_calls_abandoned_total",
+        "Calls dropped locally without signalling because another node has or may have taken them over",
+    ),
+    (
+        "tandem_calls_resumed_total",
+        "Calls that went on here after this node was fenced, because no other node had taken them over",
+    ),
+    ("tandem_checkpoints_late_total", "Calls that proceeded before the standby node acknowledged their checkpoint"),
+    ("tandem_checkpoint_batches_lost_total", "Checkpoint batches that a standby node did not acknowledge"),
+    ("tandem_cdr_written_total", "CDR rows written to completed CSV files"),
+    ("tandem_cdr_unreplicated_total", "CDR rows written to CSV files before they were replicated to another node"),
+    ("tandem_cdr_inherited_total", "CDR rows taken over from removed nodes"),
+    ("tandem_cdr_failed_total", "CDRs that could not be stored"),
+    ("tandem_cdr_sync_failed_total", "Failed attempts to sync the CDR log to disk"),
+    ("tandem_sources_banned_total", "Source addresses temporarily banned after too many failed authentications"),
+    ("tandem_flow_searches_total", "Registrar searches for the party of an unanswered in-dialog request"),
+    ("tandem_calls_passed_total", "New calls that this node could not accept and forwarded to another node"),
+    (
+        "tandem_calls_redirected_total",
+        "Calls placed on another node than usual because that one reaches their trunks, by stage",
+    ),
+    ("tandem_sip_carried_total", "SIP messages forwarded to the node that handles their call"),
+    ("tandem_keys_readable_total", "SIP messages containing SRTP keys that were sent without TLS"),
+    ("tandem_registrations_unprotected_total", "Registrations accepted without a replica on another node"),
+    (
+        "tandem_credit_attempts_total",
+        "Attempts under credit control, by whether the node had credit allocated or had to request it",
+    ),
+    ("tandem_credit_refused_total", "Credit requests of calls that were denied, by reason"),
+    ("tandem_credit_ended_total", "Answered calls that were ended because the paying account ran out of credit"),
+    ("tandem_credit_unreachable_total", "Credit requests that failed because the ledger was unreachable"),
+    (
+        "tandem_trunk_leader_lost_total",
+        "Times that the coordinator of a trunk's channel and CPS limits was unreachable",
+    ),
+    ("tandem_mesh_refused_total", "Rejected connections and requests from other nodes, by reason"),
+    ("tandem_uplink_checks_total", "Checks of the uplink after silence from all partners, by result"),
+    ("tandem_mesh_forwarded_total", "Messages forwarded between two nodes whose direct link is down"),
+    ("tandem_relay_refused_total", "Calls that could not be allocated media ports"),
+    ("tandem_dns_timeouts_total", "Gateway DNS lookups that timed out"),
+    ("tandem_dns_failures_total", "DNS queries that no server answered; cached records are used meanwhile"),
+    ("tandem_http_evicted_total", "Idle API connections closed to make room for new ones"),
+    ("tandem_queue_full_total", "Entries dropped because an internal queue or table was full"),
+    ("tandem_ladders_evicted_total", "SIP traces of ended calls that were evicted, by reason"),
+    ("tandem_hep_packets_total", "SIP messages and RTCP reports for the HEP collector, sent or failed"),
+    ("tandem_otlp_spans_total", "Spans of traced calls for the OTLP collector, sent or failed"),
+    ("tandem_parcels_refused_total", "Messages from other nodes that could not be decoded"),
+    ("tandem_actor_restarts_total", "Actors restarted after a failure"),
+];
+
+/// Name and meaning of every gauge.
+pub(crate) const GAUGES: &[(&str, &str)] = &[
+    ("tandem_relay_free_port_pairs", "Free RTP/RTCP port pairs"),
+    ("tandem_relay_sessions", "Media sessions on the relay"),
+    ("tandem_registrations", "Registered addresses of record owned by this node"),
+    ("tandem_registrations_backed_up", "Addresses of record that this node holds as replicas for other nodes"),
+    (
+        "tandem_registrations_lacking",
+        "Addresses of record whose latest state has not reached the standby node or, after isolation, their owner",
+    ),
+    ("tandem_overload_level", "Share of new calls rejected because of overload"),
+    ("tandem_queue_delay_seconds", "Longest time that new requests waited for processing in the last half second"),
+    ("tandem_calls_unprotected", "Calls that are not replicated to another site"),
+    ("tandem_checkpoints_kept", "Calls of other nodes that are replicated to this node"),
+    ("tandem_takeover_waiting", "Calls queued for takeover on this node"),
+    ("tandem_cdr_storing", "1 if CDRs can be stored; while it is 0, the node accepts no new calls"),
+    ("tandem_cdr_undecided", "Calls whose CDR is held until the cluster agrees on which node writes it"),
+    ("tandem_cdr_unreplicated", "CDR rows that are not replicated to another node"),
+    ("tandem_cdr_unreplicated_seconds", "Time for which CDRs have not been replicated to another node"),
+    ("tandem_cdr_kept", "CDR rows held as replicas for other nodes"),
+    ("tandem_cdr_legacies", "Removed nodes whose CDRs have not been taken over yet"),
+    ("tandem_cdr_pending", "CDR rows not yet written to a completed CSV file"),
+    ("tandem_ladders_kept", "Ended calls whose SIP trace is retained"),
+    ("tandem_ladders_kept_bytes", "Memory used by the retained SIP traces"),
+    ("tandem_table_revision", "The configuration revision in use on this node"),
+    ("tandem_tables_astray", "1 if this node's tables have diverged from the cluster's and are being resynchronised"),
+    ("tandem_uplink_lost", "Whether the node is out of service because partners answer other nodes but not this one"),
+    ("tandem_raft_term", "The term of the Raft group"),
+    ("tandem_raft_leader", "1 if this node is the Raft leader"),
+    ("tandem_raft_log_lag", "Committed Raft entries that this node has not applied yet"),
+    ("tandem_raft_log_last", "Index of the last entry in this node's Raft log"),
+    (
+        "tandem_raft_waiting_seconds",
+        "Time for which pending Raft entries have not been committed; 0 while the log advances",
+    ),
+    ("tandem_lease_remaining_seconds", "Time until the node's cluster lease expires"),
+];
+
+/// Name, meaning and upper bounds of every histogram.
+pub(crate) const HISTOGRAMS: &[(&str, &str, &[f64])] = &[
+    (
+        "tandem_call_duration_seconds",
+        "Time from the answer to the end of a call",
+        &[1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 180.0, 300.0, 600.0, 1200.0, 1800.0, 3600.0, 7200.0, 14400.0],
+    ),
+    (
+        "tandem_post_dial_delay_seconds",
+        "Time from the caller's INVITE to the first ringing, labelled with the egress trunk",
+        &[0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.5, 10.0, 15.0, 30.0],
+    ),
+    (
+        "tandem_mos",
+        "Mean opinion score (MOS) per call leg, estimated with the E-model",
+        &[1.5, 2.0, 2.5, 2.8, 3.0, 3.2, 3.4, 3.6, 3.8, 4.0, 4.1, 4.2, 4.3, 4.4],
+    ),
+    (
+        "tandem_takeover_seconds",
+        "Time from a node failure until one of its calls was taken over",
+        &[0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 5.0, 10.0, 30.0],
+    ),
+    (
+        "tandem_media_gap_seconds",
+        "Audio gap per call leg caused by a takeover",
+        &[0.02, 0.05, 0.1, 0.2, 0.3, 0.5, 0.75, 1.0, 1.5, 2.0, 3.0, 5.0, 10.0],
+    ),
+    (
+        "tandem_checkpoint_lag_seconds",
+        "Time until the standby node acknowledged a checkpoint",
+        &[0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0],
+    ),
+    (
+        "tandem_checkpoint_wait_seconds",
+        "Time until the standby node acknowledged a checkpoint that was blocking a SIP message",
+        &[0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.25, 0.5, 1.0],
+    ),
+];
+
+/// The buckets for unlisted histograms, suited to short durations in seconds.
+const OTHER_BOUNDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 60.0];
+
+/// Renders what was recorded.
+#[derive(Clone)]
+pub struct Recorder {
+    handle: PrometheusHandle,
+    common: Arc<[(&'static str, String)]>,
+}
+
+impl std::fmt::Debug for Recorder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Recorder")
+    }
+}
+
+impl Recorder {
+    /// Installs the process's recorder. `node` and `site` become labels of every metric. Call it before creating any
+    /// metric handle, because earlier handles record nothing.
+    ///
+    /// # Errors
+    /// Fails if the process already has a recorder.
+    pub fn install(node: &str, site: &str) -> Result<Self, Error> {
+        let recorder = build(node, site)?;
+        let handle = recorder.handle();
+        metrics::set_global_recorder(recorder).map_err(|error| Error::Recorder(error.to_string()))?;
+        describe();
+        begin();
+        Ok(Self::of(handle, node, site))
+    }
+
+    /// Creates a recorder without installing it, for measuring the cost of metrics. Nothing is counted, and
+    /// [`Recorder::render`] returns only values sampled at scrape time.
+    ///
+    /// # Errors
+    /// A subset of those of [`Recorder::install`].
+    pub fn aside(node: &str, site: &str) -> Result<Self, Error> {
+        Ok(Self::of(build(node, site)?.handle(), node, site))
+    }
+
+    fn of(handle: PrometheusHandle, node: &str, site: &str) -> Self {
+        Self { handle, common: Arc::new([("node", node.to_owned()), ("site", site.to_owned())]) }
+    }
+
+    /// Renders the Prometheus text: recorded metrics, current samples and process metrics.
+    #[must_use]
+    pub fn render(&self, samples: Vec<Sample>) -> String {
+        let mut text = self.handle.render();
+        sample::render(&mut text, &self.common, samples);
+        process::render(&mut text);
+        text
+    }
+
+    /// Aggregates pending samples. Must run every few seconds, or they accumulate between scrapes.
+    pub fn upkeep(&self) {
+        self.handle.run_upkeep();
+    }
+}
+
+fn build(node: &str, site: &str) -> Result<PrometheusRecorder, Error> {
+    let failed = |error: metrics_exporter_prometheus::BuildError| Error::Recorder(error.to_string());
+    let mut builder = PrometheusBuilder::new().add_global_label("node", node).add_global_label("site", site);
+    builder = builder.set_buckets(OTHER_BOUNDS).map_err(failed)?;
+    for (name, _, bounds) in HISTOGRAMS {
+        builder = builder.set_buckets_for_metric(Matcher::Full((*name).to_owned()), bounds).map_err(failed)?;
+    }
+    Ok(builder.build_recorder())
+}
+
+/// Initialises series to 0 at startup, because Prometheus does not see the first increment of a new series as an
+/// increase.
+fn begin() {
+    for name in BEGUN {
+        metrics::counter!(*name).absolute(0);
+    }
+    metrics::gauge!("tandem_overload_level").set(0.0);
+    for (name, label, values) in BEGUN_BY_LABEL {
+        for value in *values {
+            metrics::counter!(*name, *label => *value).absolute(0);
+        }
+    }
+}
+
+/// Unlabelled counters for which a single increment matters.
+const BEGUN: &[&str] = &[
+    "tandem_calls_abandoned_total",
+    "tandem_calls_resumed_total",
+    "tandem_cdr_failed_total",
+    "tandem_cdr_sync_failed_total",
+    "tandem_cdr_unreplicated_total",
+    "tandem_checkpoints_late_total",
+    "tandem_dns_failures_total",
+    "tandem_dns_timeouts_total",
+    "tandem_http_evicted_total",
+    "tandem_relay_refused_total",
+];
+
+/// Like [`BEGUN`], with a label's name and all its values. Other values for `tandem_actor_restarts_total` are
+/// initialised by their supervisors.
+const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
+    (
+        "tandem_queue_full_total",
+        "queue",
+        &[
+            "call",
+            "calls_elsewhere",
+            "checkpoints",
+            "checkpoints_kept",
+            "connection",
+            "farewells",
+            "hep",
+            "log",
+            "mesh",
+            "mesh_asks",
+            "mesh_control",
+            "mesh_events",
+            "otlp",
+            "questions",
+            "records",
+            "records_kept",
+            "deliveries",
+            "registrations",
+            "relay",
+            "tables",
+            "udp_send",
+            "workbook",
+        ],
+    ),
+    ("tandem_actor_restarts_total", "actor", &["call", "link", "registration", "relay_worker", "trunk"]),
+    (
+        "tandem_takeover_calls_total",
+        "result",
+        &["kept", "ringing", "ended", "ended_elsewhere", "silent", "refused", "stale", "unreadable"],
+    ),
+    (
+        "tandem_sip_rejected_total",
+        "reason",
+        &["no_descriptors", "overload", "source_rate", "stalled", "too_many_connections", "unknown_source"],
+    ),
+    ("tandem_credit_attempts_total", "money", &["kept", "asked"]),
+    ("tandem_credit_refused_total", "reason", &["empty", "unreachable", "crowded"]),
+    ("tandem_hep_packets_total", "result", &["sent", "failed"]),
+    ("tandem_otlp_spans_total", "result", &["sent", "failed"]),
+    ("tandem_ladders_evicted_total", "reason", &["lives", "room", "time"]),
+];
+
+fn describe() {
+    for (name, meaning) in COUNTERS {
+        describe_counter!(*name, *meaning);
+    }
+    for (name, meaning) in GAUGES {
+        describe_gauge!(*name, *meaning);
+    }
+    for (name, meaning, _) in HISTOGRAMS {
+        describe_histogram!(*name, *meaning);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn histograms_are_buckets_with_their_own_bounds_and_the_labels_of_the_node() {
+        let recorder = build("fra-1", "fra").unwrap();
+        metrics::with_local_recorder(&recorder, || {
+            describe();
+            metrics::histogram!("tandem_mos").record(4.15);
+            metrics::counter!("tandem_call_attempts_total", "trunk" => "alpha", "direction" => "ingress").increment(2);
+        });
+        let text = recorder.handle().render();
+        let lines: Vec<&str> = text.lines().collect();
+        let counted = "tandem_call_attempts_total{node=\"fra-1\",site=\"fra\",trunk=\"alpha\",direction=\"ingress\"} 2";
+        assert!(lines.contains(&counted), "{text}");
+        assert!(lines.contains(&"# TYPE tandem_mos histogram"), "{text}");
+        assert!(lines.contains(&"tandem_mos_bucket{node=\"fra-1\",site=\"fra\",le=\"4.1\"} 0"), "{text}");
+        assert!(lines.contains(&"tandem_mos_bucket{node=\"fra-1\",site=\"fra\",le=\"4.2\"} 1"), "{text}");
+        assert!(lines.iter().any(|line| line.starts_with("# HELP tandem_mos ")), "{text}");
+    }
+
+    #[test]
+    fn bounds_rise_and_names_follow_the_rules() {
+        for (name, meaning, bounds) in HISTOGRAMS {
+            assert!(bounds.is_sorted(), "{name}");
+            assert!(!meaning.is_empty());
+        }
+        assert!(COUNTERS.iter().all(|(name, _)| name.ends_with("_total")));
+        assert!(GAUGES.iter().all(|(name, _)| !name.ends_with("_total")));
+    }
+}

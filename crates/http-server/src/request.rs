@@ -1,0 +1,71 @@
+//! Extractors for a request's parameters and body, with a uniform error format.
+
+use api::Problem;
+use axum::body::Bytes;
+use axum::extract::{FromRequest, FromRequestParts, Query, Request};
+use axum::http::header::{ACCEPT, CONTENT_TYPE};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Uri};
+use serde::de::DeserializeOwned;
+
+/// The query parameters.
+pub(crate) struct Parameters<T>(pub(crate) T);
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
+        parse(&parts.uri).map(Self)
+    }
+}
+
+fn parse<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
+    Query::try_from_uri(uri)
+        .map(|Query(value)| value)
+        .map_err(|error| Problem::new(400, error.body_text()).at("the parameters"))
+}
+
+/// Reads the parameters called `names`, which may be repeated, as pairs in order, and the others as `T`.
+pub(crate) fn split_parameters<T: DeserializeOwned>(
+    uri: &Uri,
+    names: &[&str],
+) -> Result<(Vec<(String, String)>, T), Problem> {
+    let part = |is_listed: bool| {
+        let pairs = uri.query().unwrap_or_default().split('&');
+        let pairs = pairs.filter(|pair| names.contains(&pair.split('=').next().unwrap_or_default()) == is_listed);
+        let uri = format!("/?{}", pairs.collect::<Vec<_>>().join("&")).parse::<Uri>();
+        uri.map_err(|error| Problem::new(400, error.to_string()).at("the parameters"))
+    };
+    Ok((parse(&part(true)?)?, parse(&part(false)?)?))
+}
+
+/// The media type of a response that has two: `alternative` if the client accepts only that.
+pub(crate) fn negotiate(headers: &HeaderMap, usual: &'static str, alternative: &'static str) -> &'static str {
+    if headers.get(ACCEPT).is_some_and(|accept| accept == alternative) { alternative } else { usual }
+}
+
+/// Whether the request's Content-Type is JSON.
+pub(crate) fn is_json(request: &Request) -> bool {
+    let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    kind.split(';').next().unwrap_or_default().trim() == "application/json"
+}
+
+/// A JSON body. A cross-origin page cannot send one without a CORS preflight, which we never allow.
+pub(crate) struct Body<T>(pub(crate) T);
+
+impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
+    type Rejection = Problem;
+
+    async fn from_request(request: Request, state: &S) -> Result<Self, Problem> {
+        if !is_json(&request) {
+            return Err(Problem::new(415, "the body is not JSON").mend("send `Content-Type: application/json`"));
+        }
+        let bytes = Bytes::from_request(request, state).await.map_err(|error| {
+            Problem::new(error.status().as_u16(), error.body_text()).at("the body").mend("send a smaller request")
+        })?;
+        serde_json::from_slice(&bytes).map(Self).map_err(|error| {
+            let place = format!("the body, line {} column {}", error.line(), error.column());
+            Problem::new(400, error.to_string()).at(place)
+        })
+    }
+}

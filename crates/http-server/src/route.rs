@@ -1,0 +1,140 @@
+//! The declaration of one operation: its handler, access rule, limits and schemas.
+
+use crate::auth::Scope;
+use axum::handler::Handler;
+use axum::http::{Method, StatusCode};
+use axum::routing::{MethodFilter, MethodRouter, on};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+use std::time::Duration;
+
+/// The default body size limit, in bytes.
+const BODY_MAX: usize = 1 << 20;
+/// The default response timeout.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The media type of a file. Client generators support no other one.
+pub(crate) const FILE: &str = "application/octet-stream";
+
+/// Makes a schema, and registers the named schemas that it refers to.
+pub(crate) type MakeSchema = Box<dyn Fn(&mut SchemaGenerator) -> Schema>;
+
+/// One form of a request or response body.
+pub(crate) struct Content {
+    pub(crate) media_type: &'static str,
+    pub(crate) schema: MakeSchema,
+}
+
+impl Content {
+    pub(crate) fn new(media_type: &'static str, schema: impl Fn(&mut SchemaGenerator) -> Schema + 'static) -> Self {
+        Self { media_type, schema: Box::new(schema) }
+    }
+
+    pub(crate) fn json<T: JsonSchema + 'static>() -> Self {
+        Self::new("application/json", SchemaGenerator::subschema_for::<T>)
+    }
+
+    pub(crate) fn text(media_type: &'static str) -> Self {
+        Self::new(media_type, |_| json_schema!({ "type": "string" }))
+    }
+
+    pub(crate) fn binary(media_type: &'static str) -> Self {
+        Self::new(media_type, |_| json_schema!({ "type": "string", "format": "binary" }))
+    }
+}
+
+/// A header's name and description.
+pub(crate) type Header = (&'static str, &'static str);
+
+/// One operation of a server whose handlers share the state `S`.
+pub(crate) struct Route<S> {
+    pub(crate) method: Method,
+    pub(crate) path: String,
+    pub(crate) summary: String,
+    /// The required scope; `None` if the route is public.
+    pub(crate) scope: Option<Scope>,
+    /// Object schemas whose properties are the query parameters.
+    pub(crate) query: Vec<MakeSchema>,
+    /// Optional request headers.
+    pub(crate) headers: Vec<Header>,
+    pub(crate) body: Vec<Content>,
+    /// The statuses of success.
+    pub(crate) statuses: Vec<StatusCode>,
+    pub(crate) response: Vec<Content>,
+    pub(crate) response_headers: Vec<Header>,
+    pub(crate) timeout: Duration,
+    /// The body size limit, in bytes.
+    pub(crate) body_max: usize,
+    pub(crate) handler: MethodRouter<S>,
+}
+
+impl<S: Clone + Send + Sync + 'static> Route<S> {
+    /// A route that requires the scope `read`, with the default limits. It answers 200, or 204 for DELETE.
+    pub(crate) fn new<T: 'static>(
+        method: Method,
+        path: impl Into<String>,
+        summary: impl Into<String>,
+        handler: impl Handler<T, S>,
+    ) -> Self {
+        let filter = MethodFilter::try_from(method.clone()).unwrap_or(MethodFilter::GET);
+        Self {
+            statuses: vec![if method == Method::DELETE { StatusCode::NO_CONTENT } else { StatusCode::OK }],
+            method,
+            path: path.into(),
+            summary: summary.into(),
+            scope: Some(Scope::Read),
+            query: Vec::new(),
+            headers: Vec::new(),
+            body: Vec::new(),
+            response: Vec::new(),
+            response_headers: Vec::new(),
+            timeout: TIMEOUT,
+            body_max: BODY_MAX,
+            handler: on(filter, handler),
+        }
+    }
+
+    pub(crate) fn public(self) -> Self {
+        Self { scope: None, ..self }
+    }
+
+    pub(crate) fn scope(self, scope: Scope) -> Self {
+        Self { scope: Some(scope), ..self }
+    }
+
+    /// Declares the fields of `T` as query parameters.
+    pub(crate) fn query<T: JsonSchema + 'static>(mut self) -> Self {
+        self.query.push(Box::new(T::json_schema));
+        self
+    }
+
+    pub(crate) fn body<T: JsonSchema + 'static>(self) -> Self {
+        self.body_as(Content::json::<T>())
+    }
+
+    pub(crate) fn body_as(mut self, content: Content) -> Self {
+        self.body.push(content);
+        self
+    }
+
+    pub(crate) fn response<T: JsonSchema + 'static>(self) -> Self {
+        self.response_as(Content::json::<T>())
+    }
+
+    pub(crate) fn response_as(mut self, content: Content) -> Self {
+        self.response.push(content);
+        self
+    }
+
+    pub(crate) fn response_header(mut self, name: &'static str, description: &'static str) -> Self {
+        self.response_headers.push((name, description));
+        self
+    }
+
+    pub(crate) fn timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
+    }
+
+    pub(crate) fn body_max(self, bytes: usize) -> Self {
+        Self { body_max: bytes, ..self }
+    }
+}

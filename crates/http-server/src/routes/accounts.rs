@@ -1,0 +1,118 @@
+//! Account balances and payments. Reading needs the same scope as CDRs; posting payments has its own.
+
+use super::{AppState, Route};
+use crate::auth::Scope;
+use crate::request::{Body, Parameters};
+use api::Problem;
+use api::now;
+use api::{Accounts, LIMIT_DEFAULT, LIMIT_MAX, Paid, Pay, Payments};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::Method;
+use control::accounts::{self, payment, unknown};
+use ledger::{Outcome, Payment, shown};
+use model::Currency;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, "/api/v1/accounts", "Accounts with their balance and today's spend", all)
+            .scope(Scope::Records)
+            .response::<Accounts>(),
+        Route::new(Method::GET, "/api/v1/accounts/{name}/payments", "Payments of an account, the newest first", paid)
+            .scope(Scope::Records)
+            .query::<Limit>()
+            .response::<Payments>(),
+        Route::new(
+            Method::POST,
+            "/api/v1/accounts/{name}/payments",
+            "Posts a payment, at most once per account and reference",
+            pay,
+        )
+        .scope(Scope::Accounts)
+        .body::<Pay>()
+        .response::<Paid>(),
+    ]
+}
+
+async fn all(State(state): State<AppState>) -> Json<Accounts> {
+    let (view, waits) = (state.tables.view(), state.tables.keeps_ledger().err());
+    let accounts = accounts::all(view.tables(), &state.tables.ledger(), now());
+    Json(Accounts { accounts, waits: waits.map(|why| why.to_string()) })
+}
+
+/// An account's currency; `None` if it was removed from the tables but is still in the ledger.
+fn currency(state: &AppState, name: &str) -> Result<Option<Currency>, Problem> {
+    let view = state.tables.view();
+    match view.account(name) {
+        Some(account) => Ok(Some(account.currency)),
+        None if state.tables.books().book(name).is_some() => Ok(None),
+        None => Err(unknown(view.tables(), name)),
+    }
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct Limit {
+    /// Maximum number of rows to return; 1,000 by default.
+    #[schemars(range(min = 1, max = LIMIT_MAX))]
+    limit: Option<usize>,
+}
+
+async fn paid(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    Parameters(Limit { limit }): Parameters<Limit>,
+) -> Result<Json<Payments>, Problem> {
+    let currency = currency(&state, &name)?;
+    let limit = limit.unwrap_or(LIMIT_DEFAULT).clamp(1, LIMIT_MAX);
+    let payments = state.tables.payments(Some(&name), limit).await?;
+    Ok(Json(Payments { payments: payments.iter().map(|one| payment(one, currency)).collect() }))
+}
+
+async fn pay(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    Body(asked): Body<Pay>,
+) -> Result<Json<Paid>, Problem> {
+    let currency = currency(&state, &name)?;
+    let is_correction = !asked.correction.trim().is_empty();
+    if currency.is_none() && !is_correction {
+        let what = format!("account `{name}` is no longer in the tables");
+        return Err(
+            Problem::new(409, what).mend("settle the remaining balance with a correction, or apply the account again")
+        );
+    }
+    let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).at(field);
+    let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
+    let wanted = Payment {
+        account: name.as_str().into(),
+        reference: asked.reference.trim().to_owned(),
+        amount: money,
+        at: now().0,
+        who: asked.who,
+        correction: asked.correction.trim().to_owned(),
+        request: 0,
+    };
+    wanted.check().map_err(|error| wrong("reference", error))?;
+    let (booked, known) = match state.tables.pay(wanted.clone()).await? {
+        Outcome::Done => (wanted, false),
+        Outcome::Known(there) if there.amount != wanted.amount => {
+            let what = format!(
+                "`{}` was already posted at {} with the amount {}, not {}",
+                there.reference,
+                payment(&there, currency).at,
+                shown(there.amount, currency),
+                shown(wanted.amount, currency)
+            );
+            return Err(Problem::new(409, what).at("reference").mend("use a new reference for a different payment"));
+        }
+        Outcome::Known(there) => (there, true),
+        Outcome::NoAccount => return Err(unknown(state.tables.view().tables(), &name)),
+        Outcome::Elsewhere(_) | Outcome::Stranger => {
+            return Err(Problem::new(500, "unexpected response from the ledger"));
+        }
+    };
+    let balance = state.tables.books().book(&name).map_or_else(Default::default, credit::Book::balance);
+    Ok(Json(Paid { payment: payment(&booked, currency), known, balance: shown(balance, currency) }))
+}

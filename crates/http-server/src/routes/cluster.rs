@@ -1,0 +1,57 @@
+//! Cluster routes: status, drain, node removal and rescue.
+
+use super::{AppState, Route};
+use crate::auth::Scope;
+use crate::request::Body;
+use api::Problem;
+use api::{Cluster, Drain, Rescue};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::{Method, StatusCode};
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, "/api/v1/cluster", "The cluster as this node sees it", cluster).response::<Cluster>(),
+        Route::new(
+            Method::POST,
+            "/api/v1/cluster/drain",
+            "Drains a node's calls and shards to other nodes, or returns it to service",
+            drain,
+        )
+        .scope(Scope::Cluster)
+        .body::<Drain>()
+        .response::<Drain>(),
+        Route::new(
+            Method::DELETE,
+            "/api/v1/cluster/nodes/{name}",
+            "Permanently removes a node; its ID is not reused, and another node may take over its vote",
+            remove,
+        )
+        .scope(Scope::Cluster),
+        Route::new(
+            Method::POST,
+            "/api/v1/cluster/rescue",
+            "Turns this node into a single-node cluster after all other nodes are permanently lost",
+            rescue,
+        )
+        .scope(Scope::Cluster)
+        .body::<Rescue>()
+        .response::<Rescue>(),
+    ]
+}
+
+async fn cluster(State(state): State<AppState>) -> Result<Json<Cluster>, Problem> {
+    Ok(Json(state.control.cluster().await?))
+}
+
+async fn drain(State(state): State<AppState>, Body(asked): Body<Drain>) -> Result<Json<Drain>, Problem> {
+    state.control.drain(asked.clone()).await.map(|()| Json(asked))
+}
+
+async fn remove(State(state): State<AppState>, Path(name): Path<String>) -> Result<StatusCode, Problem> {
+    state.control.remove(name).await.map(|()| StatusCode::NO_CONTENT)
+}
+
+async fn rescue(State(state): State<AppState>, Body(asked): Body<Rescue>) -> Result<Json<Rescue>, Problem> {
+    state.control.rescue(asked.clone()).await.map(|()| Json(asked))
+}

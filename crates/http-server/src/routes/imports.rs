@@ -1,0 +1,218 @@
+//! Routes for importing rates, DIDs, ported numbers and SIP users, and for backup and restore.
+
+mod parameters;
+
+use super::{AppState, IMPORT_MAX, Route, TIMEOUT_IMPORT};
+use crate::auth::Scope;
+use crate::request::{Parameters, negotiate, split_parameters};
+use crate::route::{Content, FILE};
+use crate::upload::upload;
+use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, Profile, UserOptions};
+use api::Problem;
+use api::show_time;
+use api::{Imported, Imports};
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, Method};
+use axum::response::IntoResponse;
+use clock::Wall;
+use control::Past;
+use control::{Import, ImportOf};
+use parameters::{Columns, OfBackup, OfNumbers, OfPorted, OfRates, OfUsers, RateProfile};
+use serde::de::DeserializeOwned;
+use std::convert::Infallible;
+use std::fmt::Display;
+use std::str::FromStr;
+use std::time::SystemTime;
+use tables::Signature;
+use tokio::sync::{Semaphore, mpsc};
+
+/// The content type of a backup.
+const OF_A_BACKUP: &str = "application/x-tandem-backup";
+/// Limits concurrent backups, because each keeps its revision of the tables in memory.
+static BACKUPS: Semaphore = Semaphore::const_new(2);
+/// The capacity of the queue of unsent backup chunks.
+const PIECES: usize = 4;
+
+pub(super) fn routes() -> Vec<Route> {
+    let import = |route: Route| {
+        let route = route.scope(Scope::Tables).timeout(TIMEOUT_IMPORT).body_max(IMPORT_MAX);
+        route.body_as(Content::binary(FILE)).response::<Imported>()
+    };
+    let sheet = |route: Route| import(route).query::<Columns>();
+    vec![
+        sheet(Route::new(Method::POST, "/api/v1/import/rates", "Imports rates of a deck as one revision", rates))
+            .query::<RateProfile>()
+            .query::<OfRates>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/numbers", "Imports DIDs as one revision", numbers))
+            .query::<OfNumbers>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/ported", "Imports ported numbers as one revision", ported))
+            .query::<OfPorted>(),
+        sheet(Route::new(Method::POST, "/api/v1/import/users", "Imports SIP users as one revision", users))
+            .query::<OfUsers>(),
+        import(Route::new(Method::POST, "/api/v1/restore", "Restores the tables from a backup", restore))
+            .query::<OfBackup>(),
+        Route::new(
+            Method::GET,
+            "/api/v1/backup",
+            "All tables with their secrets, as a file for /api/v1/restore",
+            backup,
+        )
+        .scope(Scope::Tables)
+        .response_as(Content::binary(OF_A_BACKUP))
+        .response_as(Content::binary(FILE)),
+        Route::new(Method::GET, "/api/v1/imports", "Running and recent imports on this node", list)
+            .response::<Imports>(),
+    ]
+}
+
+/// The parameters common to all imports.
+struct How {
+    profile: Profile,
+    sheet: Option<String>,
+    replace: bool,
+    dry_run: bool,
+    expect: Option<u64>,
+    file: Option<String>,
+    who: Option<String>,
+    comment: Option<String>,
+    id: Option<String>,
+}
+
+type Answered = Result<Json<Imported>, Problem>;
+
+/// The parameters of an import: the `options` of its profile, which may be repeated, and the others.
+fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Result<(Profile, T), Problem> {
+    let (pairs, asked) = split_parameters(request.uri(), options)?;
+    let mut profile = Profile::default();
+    for (option, value) in pairs {
+        profile.set(&option, &value).map_err(|error| Problem::new(400, error.what).at(option).mend(error.mend))?;
+    }
+    Ok((profile, asked))
+}
+
+async fn rates(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfRates) = with_profile(&request, Profile::RATE_OPTIONS)?;
+    let how = asked.how(profile);
+    let OfRates { deck, from, dates, decimal, deleted, simulate, dry_run, .. } = asked;
+    let from = from.map(|from| day_or_time(&from, &how.profile)).transpose()?;
+    let dates = word("dates", dates, DateOrder::of_word, "write `day-first` or `month-first`")?;
+    let decimal = word("decimal", decimal, DecimalSign::of_word, "write `comma` or `point`")?;
+    let deleted = word("deleted", deleted, Deleted::of_word, "write `closed` or `removed`")?.unwrap_or_default();
+    let past = Past::asked(&*state.control, simulate.as_deref(), dry_run).await?;
+    import(state, ImportOf::Rates { deck, from, dates, decimal, deleted, past }, how, request).await
+}
+
+/// Parses a parameter that is one of a few keywords.
+fn word<T>(name: &str, text: Option<String>, read: fn(&str) -> Option<T>, mend: &str) -> Result<Option<T>, Problem> {
+    let known = |word: String| {
+        read(&word).ok_or_else(|| Problem::new(400, format!("`{word}` is not valid")).at(name).mend(mend))
+    };
+    text.map(known).transpose()
+}
+
+async fn numbers(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    // Allow a space after the colon.
+    let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
+    let (to, country) = (given("to", to)?, given("country", asked.country)?);
+    let options = NumberOptions { replace: how.replace, account: asked.account.map(Into::into), to, country };
+    import(state, ImportOf::Numbers(options), how, request).await
+}
+
+async fn ported(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfPorted) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    import(state, ImportOf::Ported(given("country", asked.country)?), how, request).await
+}
+
+async fn users(state: State<AppState>, request: Request) -> Answered {
+    let (profile, mut asked): (_, OfUsers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+    let how = asked.how(profile);
+    let country = given("country", asked.country)?;
+    let options = UserOptions { replace: how.replace, account: asked.account.map(Into::into), country };
+    import(state, ImportOf::Users(options), how, request).await
+}
+
+/// Parses a parameter with `FromStr`, using the type's error message as the hint.
+fn given<T>(name: &str, text: Option<String>) -> Result<Option<T>, Problem>
+where
+    T: FromStr,
+    T::Err: Display,
+{
+    let read = |text: String| {
+        text.parse().map_err(|error: T::Err| {
+            Problem::new(400, format!("`{text}` is not valid")).at(name).mend(error.to_string())
+        })
+    };
+    text.map(read).transpose()
+}
+
+async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>, request: Request) -> Answered {
+    let OfBackup { dry_run, expect, file, who, comment, id } = asked;
+    let how = How { profile: Profile::default(), sheet: None, replace: true, dry_run, expect, file, who, comment, id };
+    import(state, ImportOf::Backup, how, request).await
+}
+
+/// Streams a backup. Rows are serialised on a blocking thread as the client reads, so a slow client buffers only a few
+/// chunks.
+async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<impl IntoResponse, Problem> {
+    let place = BACKUPS.try_acquire();
+    let place =
+        place.map_err(|_| Problem::new(503, "other backups are in progress").mend("try again when they are done"))?;
+    let (view, cluster) = (state.tables.view(), state.tables.cluster());
+    let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    let made = show_time(Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));
+    let ledger = state.tables.statement().await?;
+    let (to, pieces) = mpsc::channel(PIECES);
+    tokio::task::spawn_blocking(move || {
+        let _place = place;
+        tables::backup::write(&view, &cluster.id, &made, ledger, |piece| to.blocking_send(piece).is_ok());
+    });
+    let next = |mut pieces: mpsc::Receiver<Vec<u8>>| async move {
+        let piece = pieces.recv().await?;
+        Some((Ok::<_, Infallible>(piece), pieces))
+    };
+    let media_type = negotiate(&headers, OF_A_BACKUP, FILE);
+    Ok(([(CONTENT_TYPE, media_type)], Body::from_stream(futures_util::stream::unfold(pieces, next))))
+}
+
+async fn list(State(state): State<AppState>) -> Json<Imports> {
+    Json(Imports { imports: state.imports.list() })
+}
+
+async fn import(State(state): State<AppState>, what: ImportOf, how: How, request: Request) -> Answered {
+    let kind = if matches!(what, ImportOf::Backup) { OF_A_BACKUP } else { "text/csv" };
+    let body = sent_as(request, kind)?;
+    let How { profile, sheet, replace, dry_run, expect, file, who, comment, id } = how;
+    let file = file.unwrap_or_else(|| "the body".to_owned());
+    let (who, id) = (who.unwrap_or_default(), id.unwrap_or_default());
+    let running = state.imports.begin(&id, &what, &file, &who)?;
+    let progress = running.progress();
+    let (upload, pump) = upload(body, IMPORT_MAX, progress.clone());
+    let by = Signature { who, comment: comment.unwrap_or_default() };
+    let import = Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress };
+    // Run both concurrently: the import reads what the pump delivers, and an invalid file is still read to its end.
+    let (moved, imported) = tokio::join!(pump.run(), state.control.import(import));
+    let result = moved.and(imported);
+    running.end(result.as_ref().err());
+    result.map(Json)
+}
+
+/// Checks the content type. A cross-origin page cannot send it without a CORS preflight, which we never allow.
+fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
+    let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    if ![wanted, FILE].contains(&kind.split(';').next().unwrap_or_default().trim()) {
+        return Err(Problem::new(415, format!("the body is not {wanted}"))
+            .mend(format!("send `Content-Type: {wanted}` or `{FILE}`")));
+    }
+    Ok(request.into_body())
+}
+
+fn day_or_time(text: &str, profile: &Profile) -> Result<clock::Wall, Problem> {
+    let mend = "write it as 2026-01-31 or 2026-01-31T12:00:00Z";
+    profile.date(text).ok_or_else(|| Problem::new(400, format!("`{text}` is not a date")).at("from").mend(mend))
+}

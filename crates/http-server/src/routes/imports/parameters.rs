@@ -1,0 +1,118 @@
+//! The query parameters of imports.
+
+use super::How;
+use ::model::import::Profile;
+use schemars::JsonSchema;
+use serde::Deserialize;
+
+/// Defines an import's parameters: its own plus the common ones. `serde(flatten)` cannot refuse unknown ones.
+macro_rules! parameters {
+    ($name:ident { $($own:tt)* }) => {
+        #[derive(Deserialize, JsonSchema)]
+        #[serde(deny_unknown_fields)]
+        pub(super) struct $name {
+            $($own)*
+            /// Only show what would change.
+            #[serde(default)]
+            pub(super) dry_run: bool,
+            /// Fail unless the tables are at this revision.
+            pub(super) expect: Option<u64>,
+            /// The name of the file, for messages.
+            pub(super) file: Option<String>,
+            /// Author of the revision.
+            pub(super) who: Option<String>,
+            /// Comment stored with the revision.
+            pub(super) comment: Option<String>,
+            /// The ID under which `/api/v1/imports` lists the import.
+            pub(super) id: Option<String>,
+        }
+    };
+}
+
+/// As `parameters!`, for a CSV file or workbook.
+macro_rules! sheet_parameters {
+    ($name:ident { $($own:tt)* }) => {
+        parameters!($name {
+            $($own)*
+            /// The sheet to import, if a workbook has several.
+            sheet: Option<String>,
+            /// Delete rows that are not in the file.
+            #[serde(default)]
+            replace: bool,
+        });
+
+        impl $name {
+            pub(super) fn how(&mut self, profile: Profile) -> How {
+                let Self { sheet, replace, dry_run, expect, file, who, comment, id, .. } = self;
+                let (sheet, file, who) = (sheet.take(), file.take(), who.take());
+                let (replace, dry_run, expect) = (*replace, *dry_run, *expect);
+                How { profile, sheet, replace, dry_run, expect, file, who, comment: comment.take(), id: id.take() }
+            }
+        }
+    };
+}
+
+parameters!(OfBackup {});
+
+sheet_parameters!(OfRates {
+    /// The deck. It must exist, because it sets the currency.
+    pub(super) deck: String,
+    /// Effective date for rows without one (a date, or RFC 3339).
+    pub(super) from: Option<String>,
+    /// The order of day and month, if the dates of the file are ambiguous.
+    #[schemars(extend("enum" = ["day-first", "month-first"]))]
+    pub(super) dates: Option<String>,
+    /// The decimal sign, if the prices are ambiguous.
+    #[schemars(extend("enum" = ["comma", "point"]))]
+    pub(super) decimal: Option<String>,
+    /// Prefixes that the file marks as deleted: `closed` (default) blocks them, `removed` lets a shorter prefix apply.
+    #[schemars(extend("enum" = ["closed", "removed"]))]
+    pub(super) deleted: Option<String>,
+    /// With `dry_run`: show the effect on the calls of the last `30m`, `1h` or `1d`.
+    pub(super) simulate: Option<String>,
+});
+
+sheet_parameters!(OfNumbers {
+    /// Account for rows without one.
+    pub(super) account: Option<String>,
+    /// Destination for rows without one, such as `trunk:acme-pbx`.
+    pub(super) to: Option<String>,
+    /// Country of numbers without a country code, such as `GB`.
+    pub(super) country: Option<String>,
+});
+
+sheet_parameters!(OfPorted {
+    /// Country of numbers without a country code, such as `GB`.
+    pub(super) country: Option<String>,
+});
+
+sheet_parameters!(OfUsers {
+    /// Account for rows without one.
+    pub(super) account: Option<String>,
+    /// Country of numbers without a country code, such as `GB`.
+    pub(super) country: Option<String>,
+});
+
+/// Describes [`Profile::COLUMN_OPTIONS`].
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "`Profile::set` parses these, in the order in which they are given")]
+pub(super) struct Columns {
+    /// `HEADER=FIELD`: read a column, given by header or number, as a field.
+    column: Option<Vec<String>>,
+    /// Skip a column, given by header or number.
+    ignore_column: Option<Vec<String>>,
+}
+
+/// Describes the rest of [`Profile::RATE_OPTIONS`].
+#[derive(JsonSchema)]
+#[expect(dead_code, reason = "`Profile::set` parses these, in the order in which they are given")]
+pub(super) struct RateProfile {
+    /// `TEXT=MEANING`: a remark means `open`, `closed` or `deleted`.
+    remark: Option<Vec<String>>,
+    /// Skip titles and notes that contain this text, or the sheet of this name.
+    ignore_note: Option<Vec<String>>,
+    /// Billing increment for rows without one, such as `60/1`.
+    increment: Option<String>,
+    /// Time zone of dates without an offset, such as `Europe/Berlin`.
+    timezone: Option<String>,
+}

@@ -1,0 +1,24 @@
+//! The API's own description. Any client may request it without limit, so it is built only once.
+
+use super::Route;
+use crate::openapi;
+use crate::route::Content;
+use axum::body::Bytes;
+use axum::http::Method;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::IntoResponse;
+use schemars::json_schema;
+use std::sync::LazyLock;
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, "/api/v1/openapi.json", "The OpenAPI document", document)
+            .public()
+            .response_as(Content::new("application/json", |_| json_schema!({ "type": "object" }))),
+    ]
+}
+
+async fn document() -> impl IntoResponse {
+    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| openapi::document(&super::routes()).to_string().into());
+    ([(CONTENT_TYPE, "application/json")], DOCUMENT.clone())
+}

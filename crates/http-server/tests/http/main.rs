@@ -1,0 +1,13 @@
+//! The server over a real socket, with real tables and a control plane of one call.
+
+#![allow(clippy::unwrap_used, reason = "a test may fail anywhere")]
+
+mod access;
+mod cluster;
+mod imports;
+mod live;
+mod rude;
+mod secure;
+mod server;
+mod stop;
+mod tables;

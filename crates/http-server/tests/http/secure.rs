@@ -1,0 +1,72 @@
+//! HTTPS: who asks in the clear, and a certificate that is renewed.
+
+use crate::server::{TestServer, problem};
+use http_server::{Scope, Tls, Token};
+use std::path::Path;
+use std::sync::Arc;
+use ureq::tls::{Certificate, RootCerts, TlsConfig};
+
+/// Writes a certificate that stands for itself; answers it.
+fn certificate(files: &Tls) -> Certificate<'static> {
+    let rcgen::CertifiedKey { cert, signing_key } =
+        rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    std::fs::write(&files.cert, cert.pem()).unwrap();
+    std::fs::write(&files.key, signing_key.serialize_pem()).unwrap();
+    Certificate::from_der(cert.der()).to_owned()
+}
+
+fn files(folder: &Path) -> Tls {
+    Tls { cert: folder.join("http.pem"), key: folder.join("http.key") }
+}
+
+/// The status, for somebody who trusts this certificate; nothing if the other side does not show it.
+fn ask(server: &TestServer, path: &str, trusted: &Certificate<'static>, token: &str) -> Option<u16> {
+    let tls = TlsConfig::builder()
+        .root_certs(RootCerts::new_with_certs(std::slice::from_ref(trusted)))
+        .unversioned_rustls_crypto_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        .build();
+    let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).tls_config(tls).build().into();
+    let asked =
+        agent.get(format!("https://{}{path}", server.address)).header("authorization", format!("Bearer {token}"));
+    asked.call().ok().map(|answer| answer.status().as_u16())
+}
+
+const OLD: &str = "0123456789abcdef";
+const NEW: &str = "fedcba9876543210";
+
+fn token(text: &str) -> Token {
+    Token { token: text.to_owned(), scopes: vec![Scope::Read.as_str().to_owned()] }
+}
+
+#[test]
+fn certificate_and_tokens_are_renewed_while_it_answers() {
+    let folder = tempfile::tempdir().unwrap();
+    let files = files(folder.path());
+    let first = certificate(&files);
+    let server = TestServer::serving(vec![token(OLD)], Some(files.clone()));
+    assert_eq!(ask(&server, "/api/v1/nodes", &first, OLD), Some(200));
+    // A file that somebody is just writing changes nothing.
+    let whole = std::fs::read(&files.cert).unwrap();
+    std::fs::write(&files.cert, &whole[..whole.len() / 2]).unwrap();
+    let error = server.access.renew_certificate().unwrap_err().to_string();
+    assert!(error.contains("http.pem"), "{error}");
+    assert_eq!(ask(&server, "/healthz", &first, ""), Some(200));
+    let second = certificate(&files);
+    server.access.renew_certificate().unwrap();
+    assert_eq!((ask(&server, "/healthz", &first, ""), ask(&server, "/healthz", &second, "")), (None, Some(200)));
+    server.access.renew_tokens(&[token(OLD), token(NEW)]).unwrap();
+    assert_eq!([OLD, NEW].map(|token| ask(&server, "/api/v1/nodes", &second, token)), [Some(200); 2]);
+    server.access.renew_tokens(&[token(NEW)]).unwrap();
+    assert_eq!([OLD, NEW].map(|token| ask(&server, "/api/v1/nodes", &second, token)), [Some(401), Some(200)]);
+}
+
+#[test]
+fn who_asks_in_the_clear_is_told_of_https_and_still_hears_whether_the_node_lives() {
+    let folder = tempfile::tempdir().unwrap();
+    let files = files(folder.path());
+    certificate(&files);
+    let server = TestServer::serving(vec![token(OLD)], Some(files));
+    assert_eq!(server.get("/healthz"), (200, "alive\n".to_owned()));
+    let (status, text) = server.get("/api/v1/nodes");
+    assert_eq!((status, problem(&text).mend.is_some_and(|mend| mend.contains("https://"))), (400, true), "{text}");
+}

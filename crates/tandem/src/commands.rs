@@ -1,0 +1,84 @@
+//! The commands and their arguments.
+
+#[cfg(test)]
+mod documented;
+mod examples;
+mod manual;
+mod mistyped;
+
+pub(crate) use mistyped::tell;
+
+use crate::{demo, load_command, node_command};
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// Tandem, a clustered class-4 softswitch.
+#[derive(Parser)]
+#[command(name = "tandem", version, about, propagate_version = true)]
+pub(crate) struct Cli {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Run one node.
+    Node(node_command::Arguments),
+    /// Run a three-site demo cluster with simulated carriers and real audio.
+    Demo(demo::Arguments),
+    #[command(flatten)]
+    Client(cli::Command),
+    /// Generate SIP calls and RTP for load tests.
+    Load(load_command::Arguments),
+    /// Print a completion script for a shell.
+    Completions {
+        /// bash, elvish, fish, powershell or zsh.
+        #[arg(value_name = "SHELL", hide_possible_values = true)]
+        shell: clap_complete::Shell,
+    },
+    /// Write a man page for each command into a directory.
+    Man {
+        /// The directory; it is created if needed.
+        #[arg(value_name = "DIR")]
+        directory: PathBuf,
+    },
+}
+
+/// The command line definition, with an example in each command's help.
+fn command() -> clap::Command {
+    examples::add(Cli::command(), "tandem")
+}
+
+/// Parses the process's arguments.
+///
+/// # Errors
+/// A usage error, or a request for help or the version.
+pub(crate) fn parse() -> Result<Cli, clap::Error> {
+    Cli::from_arg_matches(&command().try_get_matches()?)
+}
+
+/// Runs a command.
+///
+/// # Errors
+/// A one-line description of the invalid input.
+pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
+    match cli.command {
+        Command::Node(arguments) => node_command::run(arguments),
+        Command::Demo(arguments) => demo::run(&arguments),
+        Command::Completions { shell } => manual::completions(shell, command()),
+        Command::Man { directory } => manual::pages(&directory, command()),
+        Command::Load(arguments) => load_command::run(&arguments),
+        Command::Client(command) => command.run(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_commands_are_sound() {
+        Cli::command().debug_assert();
+    }
+}

@@ -1,0 +1,77 @@
+//! The examples at the end of each command's `--help` and man page.
+
+use clap::Command;
+
+/// Each line is shown for the command that it runs, and for that command's parent group.
+const EXAMPLES: &[&str] = &[
+    "tandem node -c /etc/tandem/node.toml --check",
+    "tandem demo --calls 50 --exit",
+    "tandem apply -f tables.toml --dry-run",
+    "tandem export --node http://192.0.2.11:8060",
+    "tandem history 42",
+    "tandem rollback 41 --dry-run",
+    "tandem route acme-pbx +442079460000 --caller +442071230001",
+    "tandem calls --trunk acme-pbx",
+    "tandem calls show 2a7.1.9f3c --pcap call.pcap",
+    "tandem calls hangup --trunk acme-pbx",
+    "tandem trunks --json",
+    "tandem accounts --json",
+    "tandem accounts pay acme 250.00 --ref INV-2041",
+    "tandem accounts payments acme --limit 10",
+    "tandem numbers --limit 500",
+    "tandem registrations --limit 500",
+    "tandem nodes --json",
+    "tandem top --once --columns 120",
+    "tandem cluster status --node http://192.0.2.11:8060",
+    "tandem cluster certs --out certs fra-1 lon-1 ams-1",
+    "tandem cluster drain ams-1 --timeout 600",
+    "tandem cluster undrain ams-1",
+    "tandem cluster remove ams-1",
+    "tandem cluster rescue lon-1 ams-1",
+    "tandem backup tables.backup",
+    "tandem restore tables.backup --dry-run",
+    "tandem import rates alpha.xlsx --deck alpha --dry-run",
+    "tandem import rates alpha.csv --deck alpha --column Setup=connect_fee --ignore-column ASR",
+    "tandem import numbers dids.csv --account acme --to trunk:acme-pbx --country GB",
+    "tandem import ported ported.csv --country US",
+    "tandem import users users.csv --account acme",
+    "tandem cdr --since 30m --failed",
+    "tandem load --target 127.0.0.1:5060 --callee 127.0.9.2:5060 --rate 50 --audio",
+    "tandem completions bash",
+    "tandem man /usr/local/share/man/man1",
+];
+
+/// Adds the examples to all subcommands of `command`, whose full name is `path`.
+pub(super) fn add(command: Command, path: &str) -> Command {
+    command.mut_subcommands(|inner| {
+        let path = format!("{path} {} ", inner.get_name());
+        let lines = EXAMPLES.iter().filter(|example| example.starts_with(&path));
+        let text = lines.fold("Examples:".to_owned(), |text, line| format!("{text}\n  {line}"));
+        add(inner.after_help(text), path.trim_end())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assert_has_examples(command: &Command) {
+        for inner in command.get_subcommands() {
+            let help = inner.get_after_help().map(ToString::to_string).unwrap_or_default();
+            assert!(help.contains("\n  tandem "), "`{}` has no example", inner.get_name());
+            assert_has_examples(inner);
+        }
+    }
+
+    #[test]
+    fn every_command_has_an_example_that_parses() {
+        let command = crate::commands::command();
+        assert_has_examples(&command);
+        for example in EXAMPLES {
+            command
+                .clone()
+                .try_get_matches_from(example.split(' '))
+                .unwrap_or_else(|error| panic!("{example}: {error}"));
+        }
+    }
+}
