@@ -117,9 +117,11 @@ fn audio_of_a_stranger_does_not_pass_and_takes_nothing() {
     let node = Node::start(&lab, &Tables::usual(&lab));
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0");
     let (a, b, caller, callee) = connect(&lab, &node, Sipp::new(&lab, CALLER, "caller_hung_up"), callee);
-    assert_hears(&a, &b, 100);
-    assert_hears(&b, &a, 200);
     let stranger = End { socket: Datagrams::bind(&lab, 40, MEDIA_PORT), relay: a.relay.clone(), ssrc: 0x3333 };
+    // Before the party's first packet, and again after it.
+    assert_silent(&stranger, &b, 280);
+    assert_hears(&b, &a, 200);
+    assert_hears(&a, &b, 100);
     assert_silent(&stranger, &b, 300);
     assert_hears(&b, &a, 220);
     assert_eq!(stranger.socket.receive(SILENCE), None, "audio was bled to a stranger");

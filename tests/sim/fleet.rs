@@ -149,6 +149,7 @@ impl Seat {
             sip,
             media,
             clear_keys: true,
+            destinations: Default::default(),
             // Nobody has a name there, and nobody is asked for one.
             name_servers: vec![([127, 0, 0, 53], 53).into()],
             mesh: Some(mesh),

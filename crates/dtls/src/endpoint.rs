@@ -137,6 +137,12 @@ impl Endpoint {
         self.is_foreign
     }
 
+    /// Whether the peer's address is verified by ICE.
+    #[must_use]
+    pub const fn has_ice(&self) -> bool {
+        self.agent.is_some()
+    }
+
     fn with(identity: &Arc<Identity>, terms: &Terms, remote: Option<SocketAddr>, stage: Stage) -> Self {
         Self {
             identity: Arc::clone(identity),

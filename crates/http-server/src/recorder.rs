@@ -21,6 +21,10 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_rtp_dropped_total", "RTP and RTCP packets dropped, by reason"),
     ("tandem_sip_messages_total", "SIP messages by method, status code (empty for requests) and direction"),
     ("tandem_sip_rejected_total", "SIP messages dropped or rejected before call processing, by reason"),
+    (
+        "tandem_destinations_refused_total",
+        "SIP messages and media addresses refused because their destination is closed to peers",
+    ),
     ("tandem_takeover_calls_total", "Calls taken over from a failed node, by result"),
     (
         "tandem_calls_abandoned_total",

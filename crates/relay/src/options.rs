@@ -21,6 +21,8 @@ pub struct Options {
     /// Networks inside that NAT, or on the inner side of a dual-homed node. Parties there get a bound address from
     /// these networks, if there is one, advertised as is.
     pub local: Vec<Network>,
+    /// Networks from which a stream is accepted although neither the party's SDP nor its SIP is from that host.
+    pub latch_from: Arc<[Network]>,
     /// UDP ports; RTP takes the even ones and RTCP the odd one after (RFC 3550 §11).
     pub ports: RangeInclusive<u16>,
     /// The offset into the port range for the first session; any number. A process that restarts quickly must not reuse
@@ -58,6 +60,7 @@ impl Options {
             addresses,
             advertise: Vec::new(),
             local: Vec::new(),
+            latch_from: Arc::default(),
             ports,
             start: 0,
             listens: Duration::ZERO,

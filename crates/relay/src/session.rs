@@ -70,6 +70,8 @@ struct Own {
     /// The wall time at the monotonic clock's origin.
     origin: Wall,
     identity: Option<Arc<Identity>>,
+    /// See [`crate::Options::latch_from`].
+    latch_from: Arc<[crate::Network]>,
     /// The call was answered, on this or another node, so both parties have our SDP and act on it.
     is_answered: bool,
     /// The call was taken over: any of its keys may have been used on another node.
@@ -123,7 +125,12 @@ impl Session {
     /// DTLS identity.
     pub fn introduce(&mut self, now: Instant, wall: Wall, identity: Option<Arc<Identity>>) {
         let origin = Wall(wall.0.saturating_sub(now.as_micros() / 1000));
-        self.own = Own { origin, identity, ..Own::default() };
+        self.own = Own { origin, identity, ..std::mem::take(&mut self.own) };
+    }
+
+    /// Accepts streams from unknown hosts in these networks, from the next update on.
+    pub fn latch_from(&mut self, networks: Arc<[crate::Network]>) {
+        self.own.latch_from = networks;
     }
 
     /// Appends an unconfigured stream, unless there are already [`MAX_STREAMS`].

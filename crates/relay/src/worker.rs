@@ -155,6 +155,7 @@ impl Worker {
         let Opening { id, endpoints, hosts, events, tap } = opening;
         let mut session = Session::new(now, endpoints.len(), self.handle.shared.options.silence);
         session.introduce(now, calendar(), self.handle.shared.options.identity.clone());
+        session.latch_from(self.handle.shared.options.latch_from.clone());
         session.expect(hosts);
         let ready = smallvec![[[0; 2]; 2]; endpoints.len()];
         let index = self.slots.insert(Box::new(Slot { id, session, endpoints, events, tap, ready, due: None }));

@@ -107,6 +107,17 @@ fn plain(sequence: u8) -> Vec<u8> {
 }
 
 #[test]
+fn a_handshake_from_an_unknown_host_is_not_answered() {
+    let phone = identity();
+    let mut call = Call::new(&phone, &phone);
+    let Some(Output::Send { bytes: hello, .. }) = call.phone.poll_output() else { panic!("no ClientHello") };
+    for (source, is_answered) in [("203.0.113.66:4000", false), (PHONE, true)] {
+        call.session.handle_handshake(call.now, Side::A, 0, Component::Rtp, address(source), &hello);
+        assert_eq!(call.session.poll_transmit(call.now).is_some(), is_answered, "{source}");
+    }
+}
+
+#[test]
 fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);

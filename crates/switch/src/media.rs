@@ -4,6 +4,7 @@ use crate::calls::message::CallMessage;
 use crate::calls::place::CallRef;
 use crate::calls::slot::CallSlot;
 use crate::chance;
+use crate::destinations::Guard;
 use crate::transport::resolver::Resolver;
 use ::call::Input;
 use ::call::effect::{self, MediaSide, Steer, Wanted};
@@ -12,6 +13,7 @@ use dtls::Failure;
 use relay::{Event, Events, Payload, PayloadKind, Port, Protection, Protocol, Remote, Side, Stage, Stats, Update};
 use sip::{Transport, sdp};
 use smallvec::SmallVec;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// An arbitrary port: see [`Media::locate`].
@@ -22,6 +24,7 @@ const PORT: u16 = 9;
 pub(crate) struct Media {
     pub(crate) relay: relay::Handle,
     pub(crate) resolver: Resolver,
+    pub(crate) guard: Arc<Guard>,
     /// Whether SRTP keys may be sent over unencrypted signalling.
     pub(crate) clear_keys: bool,
 }
@@ -59,22 +62,31 @@ impl Media {
     /// Passes a call's negotiated or offered SDP parameters to the relay.
     pub(crate) fn steer(&self, slot: &CallSlot, steer: &Steer) {
         let Some(session) = slot.media() else { return };
-        if self.relay.update(session, update(steer)).is_err() {
+        let mut update = update(steer);
+        self.guard.restrict(&mut update);
+        if self.relay.update(session, update).is_err() {
             metrics::counter!("tandem_queue_full_total", "queue" => "relay").increment(1);
         }
-        if let Some(host) = steer.unknown.as_ref().and_then(|unknown| unknown.host.clone()) {
-            let (media, side) = (self.clone(), side(steer.side));
-            tokio::spawn(async move { media.locate(session, side, host).await });
+        if let Some(effect::Unknown { host: Some(host), port }) = steer.unknown.clone() {
+            let (media, side, source) = (self.clone(), side(steer.side), steer.host);
+            tokio::spawn(async move { media.locate(session, side, (host, port), source).await });
         }
     }
 
     /// Resolves a host name from an SDP (RFC 8866 §5.7). If that fails, the relay latches onto the party's audio.
-    async fn locate(&self, session: relay::SessionId, side: Side, host: Arc<str>) {
+    async fn locate(
+        &self,
+        session: relay::SessionId,
+        side: Side,
+        (host, port): (Arc<str>, u16),
+        source: Option<IpAddr>,
+    ) {
         // With a port, only address records are queried.
         let targets = self.resolver.targets(&host, Some(PORT), Some(Transport::Udp), chance::seed()).await;
         match targets {
             Ok(targets) => {
-                let addresses = targets.iter().map(|target| target.address.ip()).collect();
+                let addresses = targets.iter().map(|target| target.address.ip());
+                let addresses = addresses.filter(|ip| self.guard.permits_media((*ip, port), source)).collect();
                 self.relay.locate(session, side, host, addresses);
             }
             Err(why) => tracing::debug!(%host, %why, "media: failed to resolve an address in SDP"),

@@ -9,6 +9,7 @@ use crate::cluster::{self, Cluster, ParcelReceiver, QueryHandler, SipProbe};
 use crate::contexts::Contexts;
 use crate::credit::{self, Credit};
 use crate::data_dir::Claim;
+use crate::destinations::Guard;
 use crate::dialog_events::DialogEvents;
 use crate::dispatch::Dispatcher;
 use crate::effects::CallEffects;
@@ -29,6 +30,7 @@ use ::call::{KeySecret, Local, Locals, Settings};
 use mesh::Mesh;
 use model::Cidr;
 use placement::NodeId;
+use protection::destinations::Destinations;
 use ractor::{Actor, ActorCell, ActorRef};
 use rand::Rng;
 use sip::digest::Challenger;
@@ -61,6 +63,8 @@ pub struct Options {
     pub media: relay::Options,
     /// Whether SRTP keys may be sent over unencrypted signalling.
     pub clear_keys: bool,
+    /// The management listeners and allowed networks. The node adds its SIP and media addresses.
+    pub destinations: Destinations,
     /// Name servers; empty for those of the system.
     pub name_servers: Vec<SocketAddr>,
     /// SIP trace settings.
@@ -357,7 +361,11 @@ fn assemble(
     let listeners = locals.sip.iter().map(|local| (local.transport, local.bound));
     let resolver = Resolver::new(&options.name_servers, listeners);
     let contexts = Arc::new(Contexts::new(tables.clone(), Arc::clone(&locals)));
+    let listeners: Vec<_> = transports.locals().into_iter().flat_map(|(_, bound, told)| [bound, told]).collect();
+    let guard = Arc::new(Guard::new(options.destinations.clone(), &listeners, &options.media));
     let outlet = Arc::new(Outlet {
+        guard: Arc::clone(&guard),
+        tables: tables.clone(),
         transports: Arc::clone(&transports),
         cluster: Arc::clone(&cluster),
         locals,
@@ -381,7 +389,7 @@ fn assemble(
         outlet: Arc::clone(&outlet),
         trunks: Arc::clone(&trunks),
         registrar: Arc::clone(&registrar),
-        media: Media { relay: relay.clone(), resolver, clear_keys: options.clear_keys },
+        media: Media { relay: relay.clone(), resolver, guard, clear_keys: options.clear_keys },
         credit: Arc::clone(&credit),
         records: cdr.clone(),
         deliveries: crate::cluster::deliveries::Deliveries::default(),

@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::counters::{Messages, Way, status};
+use crate::destinations::Guard;
 use crate::transport::{Sender, Sent, Transports};
 use ::call::Locals;
 use bytes::Bytes;
@@ -15,6 +16,9 @@ pub(crate) struct Outlet {
     /// Our addresses.
     pub(crate) locals: Arc<Locals>,
     pub(crate) messages: Arc<Messages>,
+    pub(crate) guard: Arc<Guard>,
+    /// The trunks, whose addresses are exempt from the guard.
+    pub(crate) tables: tables::Handle,
 }
 
 impl Outlet {
@@ -47,7 +51,15 @@ impl Outlet {
             Some((method, code)) => self.messages.count(Way::Out, method, code),
             None => self.messages.count_sent(&bytes),
         }
-        self.transports.send(bytes, &way, sender)
+        self.send_here(bytes, &way, sender)
+    }
+
+    /// Sends through a socket of this node, unless the destination is closed to peers. The message is not counted.
+    pub(crate) fn send_here(&self, bytes: Bytes, to: &Flow, sender: Option<Sender>) -> Sent {
+        if !self.guard.permits_sip(to, bytes.starts_with(b"SIP/2.0 "), || self.tables.view()) {
+            return Sent::Unreachable;
+        }
+        self.transports.send(bytes, to, sender)
     }
 
     /// Sends a response along the path of its request (RFC 3261 §18.2.2, RFC 3581 §4).

@@ -137,6 +137,7 @@ fn media(config: &Config) -> relay::Options {
     }
     let mut options = relay::Options::new(config.media.addresses(), first..=last);
     options.advertise = config.media.advertised();
+    options.latch_from = config.latch_from();
     options.local = config.local_networks();
     let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     options.start = usize::try_from(since_1970.subsec_nanos()).unwrap_or(0);
@@ -156,6 +157,7 @@ fn options(config: &Config) -> anyhow::Result<switch::Options> {
         sip: sip_options(config, workers)?,
         media: media(config),
         clear_keys: config.media.clear_keys,
+        destinations: config.destinations(),
         name_servers: Vec::new(),
         mesh: config.cluster.listen.map(|listen| mesh_options(config, listen)).transpose()?,
         ladder: config.ladder.options(),

@@ -67,6 +67,10 @@ impl Handshake {
         }
     }
 
+    pub(super) fn has_ice(&self) -> bool {
+        self.endpoint.as_ref().is_some_and(|endpoint| endpoint.has_ice())
+    }
+
     pub(super) const fn is_some(&self) -> bool {
         self.endpoint.is_some()
     }

@@ -10,12 +10,14 @@
 //! - any other stream in the first seconds after the answer or an SDP change, if the original source has been silent
 //!   since, again until it resumes.
 //!
-//! A source on an unknown host must first send two consecutive packets of one SSRC, so a port scan with one packet per
-//! port never latches.
+//! A new stream from an unknown host is never accepted, unless the host is in one of the operator's `latch_from`
+//! networks. There it must first send two consecutive packets of one SSRC, so a port scan never latches.
 
+use crate::Network;
 use clock::Instant;
 use sip::Realm;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long after an SDP a side may still latch to another address.
@@ -56,11 +58,13 @@ impl Numbers {
     }
 }
 
-/// An unverified source and the packet that would confirm it. Plain datagrams have no numbers.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Confirms a new source by two consecutive packets.
+#[derive(Clone, Debug, Default)]
 pub(super) struct Probation {
-    source: SocketAddr,
-    next: Option<Numbers>,
+    /// The networks in which unknown hosts are considered at all.
+    latch_from: Arc<[Network]>,
+    /// An unverified source and the packet that would confirm it. Plain datagrams have no numbers.
+    expected: Option<(SocketAddr, Option<Numbers>)>,
 }
 
 /// How well a source matches the side's known addresses.
@@ -174,6 +178,11 @@ impl Learn {
         self.fit(source) > Fit::Stranger
     }
 
+    /// Whether `source` is on a known host or on the latched one.
+    pub(super) fn is_at(&self, source: SocketAddr) -> bool {
+        self.knows(source) || [self.bound_ip(), self.chosen.map(|chosen| chosen.ip())].contains(&Some(source.ip()))
+    }
+
     /// The host from which the party's SIP comes.
     pub(super) const fn host(&self) -> Option<IpAddr> {
         self.sip
@@ -235,7 +244,7 @@ impl Learn {
         now: Instant,
         source: SocketAddr,
         numbers: Numbers,
-        probation: &mut Option<Probation>,
+        probation: &mut Probation,
     ) -> bool {
         // With ICE, the packet has already been authenticated with the party's keys.
         let is_its = self.chosen.is_some() || self.accept(now, source, Some(numbers), probation);
@@ -252,25 +261,21 @@ impl Learn {
     }
 
     /// Like `accept_rtp` for an opaque datagram. Two from one source count as a stream.
-    pub(super) fn accept_datagram(
-        &mut self,
-        now: Instant,
-        source: SocketAddr,
-        probation: &mut Option<Probation>,
-    ) -> bool {
+    pub(super) fn accept_datagram(&mut self, now: Instant, source: SocketAddr, probation: &mut Probation) -> bool {
         self.accept(now, source, None, probation)
     }
 
     /// Whether an RTCP report or keepalive (RFC 6263 §4) comes from the party. Such packets only locate a party that
     /// has not sent media yet.
-    pub(super) fn accept_sign(&mut self, source: SocketAddr, probation: &mut Option<Probation>) -> bool {
+    pub(super) fn accept_sign(&mut self, source: SocketAddr, probation: &mut Probation) -> bool {
         if self.chosen.is_some() {
             return true;
         }
         if self.source.is_some() {
             return self.source == Some(source) || self.signalled == Some(source);
         }
-        let is_its = self.sign == Some(source) || self.fit(source) > Fit::Stranger || shows(probation, source, None);
+        let fit = self.fit(source);
+        let is_its = self.sign == Some(source) || fit > Fit::Stranger || probation.confirms(source, fit, None);
         if is_its {
             self.sign = Some(source);
         }
@@ -282,7 +287,7 @@ impl Learn {
         now: Instant,
         source: SocketAddr,
         numbers: Option<Numbers>,
-        probation: &mut Option<Probation>,
+        probation: &mut Probation,
     ) -> bool {
         if self.source != Some(source) {
             let is_late = self.source.is_none() && self.left == Some(source) && now < self.told + WINDOW;
@@ -300,12 +305,13 @@ impl Learn {
         now: Instant,
         source: SocketAddr,
         numbers: Option<Numbers>,
-        probation: &mut Option<Probation>,
+        probation: &mut Probation,
     ) -> bool {
         let fit = self.fit(source);
         let goes_on = numbers.zip(self.last).is_some_and(|(numbers, last)| numbers.follows(last));
         let Some(bound) = self.source else {
-            return (fit > Fit::Stranger || goes_on || shows(probation, source, numbers)) && self.bind(source, None);
+            return (fit > Fit::Stranger || goes_on || probation.confirms(source, fit, numbers))
+                && self.bind(source, None);
         };
         let quiet = now.since(self.heard);
         if fit == Fit::Exact || self.former == Some(source) {
@@ -317,11 +323,13 @@ impl Learn {
             return self.bind(source, None);
         }
         if fit > self.fit(bound) {
-            return shows(probation, source, numbers) && self.bind(source, None);
+            return probation.confirms(source, fit, numbers) && self.bind(source, None);
         }
         let is_there = (source.ip() == bound.ip() || fit > Fit::Stranger) && quiet >= GONE;
         let is_told = self.heard < self.told && now < self.told + WINDOW;
-        (is_there || is_told) && shows(probation, source, numbers) && self.bind(source, self.former.or(Some(bound)))
+        (is_there || is_told)
+            && probation.confirms(source, fit, numbers)
+            && self.bind(source, self.former.or(Some(bound)))
     }
 
     fn bind(&mut self, source: SocketAddr, former: Option<SocketAddr>) -> bool {
@@ -338,7 +346,7 @@ impl Learn {
         let host = Some(source.ip());
         if self.signalled == Some(source) {
             Fit::Exact
-        } else if self.signalled_ip() == host {
+        } else if self.signalled_ip() == host || self.signalled.is_some_and(|named| is_unbound(named, source)) {
             Fit::Host
         } else if [self.sip, self.outside].contains(&host) {
             Fit::Known
@@ -348,14 +356,32 @@ impl Learn {
     }
 }
 
-/// Whether a packet confirms a stream from `source`, because the previous one belonged to the same stream.
-fn shows(probation: &mut Option<Probation>, source: SocketAddr, numbers: Option<Numbers>) -> bool {
-    if *probation == Some(Probation { source, next: numbers }) {
-        *probation = None;
-        return true;
+/// Whether a party on this machine sends from the socket that its SDP names, under another of the machine's addresses.
+/// The kernel picks 127.0.0.1 as the source for a socket that is bound to no address.
+fn is_unbound(named: SocketAddr, source: SocketAddr) -> bool {
+    let has_default = [named.ip(), source.ip()].contains(&Ipv4Addr::LOCALHOST.into());
+    source.ip().is_loopback() && named.port() == source.port() && has_default
+}
+
+impl Probation {
+    pub(super) fn new(latch_from: &Arc<[Network]>) -> Self {
+        Self { latch_from: Arc::clone(latch_from), expected: None }
     }
-    *probation = Some(Probation { source, next: numbers.map(Numbers::next) });
-    false
+
+    /// Whether an unknown host at this address may become the party's.
+    pub(super) fn permits(&self, source: SocketAddr) -> bool {
+        self.latch_from.iter().any(|network| network.holds(source.ip()))
+    }
+
+    /// Whether a packet confirms a stream from `source`, because the previous one belonged to the same stream.
+    fn confirms(&mut self, source: SocketAddr, fit: Fit, numbers: Option<Numbers>) -> bool {
+        if fit == Fit::Stranger && !self.permits(source) {
+            return false;
+        }
+        let is_confirmed = self.expected == Some((source, numbers));
+        self.expected = (!is_confirmed).then(|| (source, numbers.map(Numbers::next)));
+        is_confirmed
+    }
 }
 
 /// Latching for a side's separate RTCP port. It does not affect RTP latching.

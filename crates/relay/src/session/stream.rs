@@ -34,7 +34,7 @@ struct Datagrams {
 struct Party {
     rtp: Learn,
     rtcp: Reports,
-    probation: Option<Probation>,
+    probation: Probation,
     /// Whether its offer/answer exchange is complete.
     is_described: bool,
     /// The host and port in its SDP, if the host was unresolved at the time.
@@ -72,6 +72,7 @@ pub(super) struct Stream {
 
 impl Stream {
     pub(super) fn update(&mut self, now: Instant, own: &Own, mut update: Update) {
+        self.parties.iter_mut().for_each(|party| party.probation = Probation::new(&own.latch_from));
         let (party, other) = self.of(update.side);
         // DTLS keys that did not come from this stream's own handshake have been used before.
         let has_dtls_keys = update.handshake.is_some() && matches!(update.protection, Protection::Keys { .. });
@@ -107,6 +108,11 @@ impl Stream {
         datagram: &[u8],
     ) -> bool {
         let party = &mut self.parties[side.index()];
+        // A handshake costs a key pair and is answered with a larger flight. ICE authenticates its sender first.
+        let has_ice = component == Component::Rtp && party.handshake.has_ice();
+        if !has_ice && !party.rtp.is_at(source) && !party.probation.permits(source) {
+            return false;
+        }
         let host = party.rtp.host();
         match component {
             Component::Rtp => party.handshake.handle_datagram(now, host, source, datagram),
@@ -360,7 +366,7 @@ impl Party {
     fn leave(&mut self, now: Instant, own: &Own, protocol: Protocol) {
         self.rtp.forget();
         self.rtcp = Reports::default();
-        (self.probation, self.host) = (None, None);
+        (self.probation, self.host) = (Probation::new(&own.latch_from), None);
         (self.is_described, self.is_deaf, self.rtcp_mux) = (false, false, false);
         (self.sends, self.receives) = (false, false);
         (self.protocol, self.handshake, self.rtcp_dtls) = (protocol, Handshake::default(), None);

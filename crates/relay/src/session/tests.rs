@@ -9,6 +9,7 @@ use clock::Instant;
 use proptest::prelude::*;
 use smallvec::SmallVec;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 const A: &str = "192.0.2.1:4000";
@@ -48,9 +49,15 @@ fn session() -> Session {
 /// The same, but side A names an address that means nothing here.
 fn behind_nat() -> Session {
     let mut session = Session::new(at(0), 1, SILENCE);
+    session.latch_from(nat_pool());
     session.handle_update(at(0), Update { remote: Remote::At(address("10.0.0.5:4000")), ..update(Side::A) });
     session.handle_update(at(0), update(Side::B));
     session
+}
+
+/// The addresses of a NAT that may give a party's SIP and media different ones. [`STRANGER`] is not among them.
+fn nat_pool() -> Arc<[crate::Network]> {
+    Arc::from([crate::Network { address: address("203.0.113.0:0").ip(), bits: 28 }])
 }
 
 fn rtp(payload_type: u8, sequence: u16, ssrc: u32) -> Vec<u8> {
@@ -288,7 +295,9 @@ fn who_has_offered_hears_what_overtakes_the_answer() {
     session.handle_update(at(1_000), offered(true));
     assert_eq!(to_a(&mut session, 1_001, A, &rtp(8, 3, 7)), Verdict::Drop(Reason::Held));
     to_b(&mut session, 1_001, STRANGER, &rtp(8, 1, 9));
-    assert_eq!(to_b(&mut session, 1_002, STRANGER, &rtp(8, 2, 9)), forward(Component::Rtp, address(A)));
+    assert_eq!(to_b(&mut session, 1_002, STRANGER, &rtp(8, 2, 9)), Verdict::Drop(Reason::Source));
+    session.expect([address(A).ip(), address(STRANGER).ip()]);
+    assert_eq!(to_b(&mut session, 1_003, STRANGER, &rtp(8, 3, 9)), forward(Component::Rtp, address(A)));
 }
 
 #[test]
@@ -323,6 +332,7 @@ fn who_wants_nothing_sent_may_still_play_music() {
 #[test]
 fn a_host_by_name_is_learnt_until_it_is_found() {
     let mut session = Session::new(at(0), 1, SILENCE);
+    session.latch_from(nat_pool());
     let named = |host: Option<&str>| Update {
         remote: Remote::Unknown { host: host.map(Into::into), port: 4000 },
         ..update(Side::A)

@@ -86,7 +86,7 @@ impl Inside {
         outlet.messages.count_sent(&carried.bytes);
         let flow = Flow { edge: 0, ..carried.flow };
         // The other node's transaction detects a failure by timing out.
-        let _ = outlet.transports.send(carried.bytes, &flow, None);
+        let _ = outlet.send_here(carried.bytes, &flow, None);
         true
     }
 }

@@ -34,6 +34,7 @@ async fn node(folder: &std::path::Path) -> (Node, SocketAddr) {
         sip: transport::Options { udp: vec![at], tcp: Vec::new(), workers: 1, ..transport::Options::default() },
         media,
         clear_keys: true,
+        destinations: Default::default(),
         name_servers: Vec::new(),
         mesh: None,
         ladder: trace::Options::default(),

@@ -64,6 +64,7 @@ impl Bench {
             },
             media,
             clear_keys: true,
+            destinations: Default::default(),
             name_servers,
             mesh: None,
             ladder: switch::trace::Options::default(),

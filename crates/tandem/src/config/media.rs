@@ -1,5 +1,6 @@
 //! `[media]`
 
+use super::networks::Block;
 use serde::Deserialize;
 use std::net::IpAddr;
 
@@ -21,6 +22,9 @@ pub(crate) struct Media {
     /// Whether SRTP keys may be sent in SIP without TLS.
     #[serde(default = "yes")]
     pub clear_keys: bool,
+    /// Networks from which a party may send media although neither its SDP nor its SIP is from there.
+    #[serde(default)]
+    pub latch_from: Vec<Block>,
 }
 
 const fn yes() -> bool {
@@ -45,6 +49,7 @@ impl Media {
             ports: default_ports(),
             workers: None,
             clear_keys: true,
+            latch_from: Vec::new(),
         }
     }
 

@@ -23,11 +23,29 @@ impl TryFrom<String> for Block {
     }
 }
 
+fn network(Block(block): Block) -> relay::Network {
+    relay::Network { address: block.network(), bits: block.length() }
+}
+
 impl Config {
+    /// `[media] latch_from`
+    pub(crate) fn latch_from(&self) -> std::sync::Arc<[relay::Network]> {
+        self.media.latch_from.iter().copied().map(network).collect()
+    }
+
+    /// The listeners that are closed to peers, and `[node] allow_destinations`.
+    pub(crate) fn destinations(&self) -> switch::Destinations {
+        let listeners = [Some(self.http.listen), self.cluster.listen, self.cluster.advertised()];
+        switch::Destinations {
+            allowed: self.node.allow_destinations.iter().map(|block| block.0).collect(),
+            closed: listeners.into_iter().flatten().collect(),
+            own: Vec::new(),
+        }
+    }
+
     /// The configured local networks. By default, all private ranges if this node has both private and public
     /// addresses, so that each peer gets the address on its own side.
     pub(crate) fn local_networks(&self) -> Vec<relay::Network> {
-        let network = |Block(block): Block| relay::Network { address: block.network(), bits: block.length() };
         match &self.node.local_networks {
             Some(blocks) => blocks.iter().copied().map(network).collect(),
             None if self.stands_between() => {

@@ -20,6 +20,9 @@ pub(crate) struct Node {
     /// Networks whose peers reach this node at its local addresses instead of through NAT.
     #[serde(default)]
     pub local_networks: Option<Vec<Block>>,
+    /// Loopback, link-local or management networks to which peers may direct SIP and media.
+    #[serde(default)]
+    pub allow_destinations: Vec<Block>,
     /// How long a stopping node may wait for its calls to move or end; 0 ends them immediately.
     #[serde(default = "default_drain_seconds")]
     pub drain_seconds: u32,

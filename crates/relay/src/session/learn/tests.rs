@@ -17,11 +17,16 @@ const fn at(ms: u64) -> Instant {
 }
 
 /// A side, and the stream of somebody who is on probation.
-struct Side(Learn, Option<Probation>);
+struct Side(Learn, Probation);
+
+/// Considers every host, as with `latch_from = ["0.0.0.0/0"]`.
+fn anywhere() -> Probation {
+    Probation::new(&Arc::from([Network { address: Ipv4Addr::UNSPECIFIED.into(), bits: 0 }]))
+}
 
 impl Side {
     fn told(sdp: &str) -> Self {
-        let mut side = Self(Learn::default(), None);
+        let mut side = Self(Learn::default(), anywhere());
         side.0.signal(at(0), Some(address(sdp)));
         side
     }
@@ -209,7 +214,7 @@ fn a_host_behind_a_nat_is_known_when_it_names_another_port() {
 
 #[test]
 fn who_spoke_before_he_was_described_is_there_until_somebody_fits_better() {
-    let mut side = Side(Learn::default(), None);
+    let mut side = Side(Learn::default(), anywhere());
     side.0.meet(address(OUTSIDE).ip());
     assert!(side.hears(0, OUTSIDE, 7, 1));
     side.0.signal(at(20), Some(address(HIDDEN)));
@@ -231,7 +236,7 @@ fn who_names_no_address_is_where_it_was() {
 
 #[test]
 fn a_host_that_nobody_has_found_is_sought_where_its_sip_comes_from() {
-    let mut side = Side(Learn::default(), None);
+    let mut side = Side(Learn::default(), anywhere());
     side.0.meet(address(OUTSIDE).ip());
     side.0.search(at(0), 4000);
     assert_eq!(side.places(), ["203.0.113.5:4000"]);
@@ -273,4 +278,30 @@ fn reports_come_from_the_host_of_the_audio() {
     assert!(side.hears(9_000, "192.0.2.99:1024", 7, 2));
     assert!(reports.accept(at(9_010), address("192.0.2.99:1025"), &side.0), "the party has moved");
     assert!(!reports.accept(at(9_020), address("203.0.113.5:9055"), &side.0));
+}
+
+#[test]
+fn an_unknown_host_never_latches_by_default() {
+    for (mut side, party) in [(Side::told(SDP), SDP), (Side::hidden(), OUTSIDE)] {
+        side.1 = Probation::default();
+        let places = side.places();
+        for _ in 0..3 {
+            assert!(!side.follows(0, STRANGER, 1), "before the party's first packet");
+            assert!(!side.0.accept_datagram(at(0), address(STRANGER), &mut side.1));
+            assert!(!side.0.accept_sign(address(STRANGER), &mut side.1));
+        }
+        assert_eq!(side.places(), places);
+        assert!(side.hears(10, party, 7, 1));
+        side.0.reopen(at(1_000));
+        assert!(!side.follows(1_001, STRANGER, 1), "after the answer");
+        assert!(side.hears(2_000, "192.0.2.99:1024", 7, 2), "the party's own stream may still move");
+    }
+}
+
+#[test]
+fn an_unbound_socket_on_this_machine_is_known_by_its_port() {
+    let mut side = Side::told("127.0.9.1:4000");
+    side.1 = Probation::default();
+    assert!(!side.follows(0, "127.0.0.1:4002", 1) && !side.follows(0, "127.0.9.2:4000", 1));
+    assert!(side.hears(0, "127.0.0.1:4000", 7, 1));
 }
