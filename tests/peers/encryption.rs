@@ -279,7 +279,7 @@ fn a_call_of_which_nothing_can_be_decrypted_ends_and_its_record_says_so() {
     assert_eq!((&*rows[0].ended_by, &*rows[0].reason), ("switch", "media cannot be decrypted"), "{}", node.log());
     // The customer has no TLS, and whoever reads its messages could listen.
     node.wait_metric("tandem_keys_readable_total", "", |count| count > 0.0);
-    assert!(node.log().contains("keys of encrypted audio are sent without TLS"), "{}", node.log());
+    assert!(node.log().contains("SRTP keys are sent without TLS"), "{}", node.log());
     let says_whose = |line: &str| line.contains("call: failed to decrypt a party's audio") && line.contains("pbx");
     assert!(node.log().lines().any(says_whose), "{}", node.log());
     assert!(node.metric("tandem_rtp_dropped_total", "reason=\"forged\"") > 0.0);

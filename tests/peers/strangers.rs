@@ -41,7 +41,7 @@ fn whoever_speaks_the_wrong_way_or_not_at_all_is_told_and_named() {
     let hello = [0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3];
     for (address, said, answer, why, reason) in [
         (tls(&lab), plain.as_bytes(), &b"SIP/2.0 400 TLS"[..], "plain text to a TLS port", "plain_on_tls"),
-        (node.sip(), &hello[..], &ALERT[..], "speaks TLS on a port without it", "tls_on_plain"),
+        (node.sip(), &hello[..], &ALERT[..], "started TLS on a plain-text port", "tls_on_plain"),
         (tls(&lab), &hello[..3], &b""[..], "timed out", "tls_handshake"),
     ] {
         let mut peer = TcpStream::connect(&address).expect("somebody listens");

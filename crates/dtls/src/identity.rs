@@ -28,13 +28,13 @@ pub struct Identity {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// Generating the key or certificate failed.
-    #[error("cannot make a certificate for DTLS: {0}")]
+    #[error("failed to generate the DTLS certificate: {0}")]
     Certificate(#[from] rcgen::Error),
     /// The DTLS library for browsers failed to initialise.
-    #[error("DTLS cannot be set up: {0}")]
+    #[error("failed to initialise DTLS 1.3: {0}")]
     Setup(dimpl::Error),
     /// The DTLS library for phones failed to initialise.
-    #[error("DTLS with phones cannot be set up: {0}")]
+    #[error("failed to initialise DTLS 1.2: {0}")]
     Phones(String),
 }
 

@@ -150,7 +150,7 @@ impl Service {
 
 fn refused(from: &Identity, status: &Status) {
     count_refused("admission");
-    tracing::debug!(node = from.node, name = %from.name, reason = status.message(), "refused another node");
+    tracing::debug!(node = from.node, name = %from.name, reason = status.message(), "cluster: rejected a request from another node");
 }
 
 fn certificate<T>(request: &Request<T>) -> Option<Arc<str>> {
@@ -194,7 +194,7 @@ async fn control(
             let (wall_ms, steady_us) = (wall_ms(), core.now().as_micros());
             let echo = control_reply::Frame::Echo(Heartbeat { sent_us, wall_ms, steady_us, reaches: Vec::new() });
             let echo = ControlReply { frame: Some(echo) };
-            replies.push(echo, 0).map_err(|_| Status::resource_exhausted("answers are not read"))?;
+            replies.push(echo, 0).map_err(|_| Status::resource_exhausted("the client does not read its responses"))?;
         }
         core.event(Event::Asked { node, incarnation, frame, replies: replies.clone() });
     }

@@ -109,7 +109,7 @@ pub fn decode_ported(bytes: &[u8]) -> Result<Vec<Ported>, BadBlock> {
     for at in 0..count {
         (number, lrn) = (reader.digits(number)?, reader.digits(lrn)?);
         let whole = |digits: crate::Prefix| {
-            E164::of_word(digits.word()).ok_or(BadBlock::Damaged("it holds digits that are no number"))
+            E164::of_word(digits.word()).ok_or(BadBlock::Damaged("it holds digits that are not an E.164 number"))
         };
         let row = Ported { number: whole(number)?, lrn: whole(lrn)? };
         if at > 0 && ported[at - 1].number >= row.number {

@@ -147,7 +147,7 @@ impl Cluster {
             return Err(Stale::Founded);
         }
         if id.is_empty() || id.len() > MAX_NAME_BYTES {
-            return Err(Stale::Malformed(format!("a cluster's id has 1 to {MAX_NAME_BYTES} bytes")));
+            return Err(Stale::Malformed(format!("a cluster ID must have 1 to {MAX_NAME_BYTES} bytes")));
         }
         founder.check().map_err(Stale::Malformed)?;
         (self.id, self.secret) = (id.to_owned(), secret);

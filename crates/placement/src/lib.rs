@@ -143,10 +143,10 @@ impl TryFrom<Stored> for Cluster {
     fn try_from(stored: Stored) -> Result<Self, String> {
         let Stored { id, secret, version, members, shards, last_id } = stored;
         if shards.len() != usize::from(SHARDS) || shards.iter().any(|shard| shard.past.len() > PAST) {
-            return Err(format!("a cluster has {SHARDS} shards with {PAST} earlier owners each at most"));
+            return Err(format!("a cluster must have {SHARDS} shards with at most {PAST} earlier owners each"));
         }
         if members.len() > MAX_MEMBERS || members.iter().any(|(id, member)| *id != member.id || *id > last_id) {
-            return Err(format!("a cluster has {MAX_MEMBERS} members at most, each under its number"));
+            return Err(format!("a cluster must have at most {MAX_MEMBERS} members, each under its own ID"));
         }
         members.values().try_for_each(Member::check)?;
         Ok(Self { id, secret, version, members, shards, last_id })

@@ -72,15 +72,17 @@ impl Member {
     pub(super) fn check(&self) -> Result<(), String> {
         for (what, name) in [("name", &self.name), ("site", &self.site)] {
             if name.is_empty() || name.len() > MAX_NAME_BYTES || name.chars().any(char::is_control) {
-                return Err(format!("a node's {what} has 1 to {MAX_NAME_BYTES} bytes without control characters"));
+                return Err(format!(
+                    "a node's {what} must have 1 to {MAX_NAME_BYTES} bytes without control characters"
+                ));
             }
         }
         if self.sip.len() > MAX_SIP_ADDRESSES {
-            return Err(format!("a node has {MAX_SIP_ADDRESSES} SIP addresses at most"));
+            return Err(format!("a node may have at most {MAX_SIP_ADDRESSES} SIP addresses"));
         }
         let mut addresses = [&self.mesh, &self.http].into_iter().chain(&self.sip);
         if addresses.any(|address| address.len() > MAX_ADDRESS_BYTES || address.chars().any(char::is_control)) {
-            return Err(format!("an address has {MAX_ADDRESS_BYTES} bytes at most, without control characters"));
+            return Err(format!("an address must have at most {MAX_ADDRESS_BYTES} bytes and no control characters"));
         }
         Ok(())
     }

@@ -124,19 +124,17 @@ impl Options {
         let of_family = |is_ipv4: bool| self.advertise.iter().filter(|shown| shown.is_ipv4() == is_ipv4).count();
         if !self.advertises_each() && (of_family(true) > 1 || of_family(false) > 1) {
             return Err(Error::Options(
-                "media needs one address of a family to advertise, or one of the same family for each address",
+                "media needs either one advertised address per address family, or one of the same family per bound address",
             ));
         }
         if *self.ports.start() == 0 || self.pairs().count() < 2 {
-            return Err(Error::Options(
-                "the media port range needs at least two even ports with the odd ones after them",
-            ));
+            return Err(Error::Options("the media port range must hold at least two even/odd port pairs"));
         }
         if self.workers == 0 || self.workers > 1024 {
             return Err(Error::Options("media workers must be between 1 and 1024"));
         }
         if self.dscp > 63 {
-            return Err(Error::Options("a DSCP is between 0 and 63"));
+            return Err(Error::Options("the DSCP must be between 0 and 63"));
         }
         if self.silence.is_zero() || self.queue == 0 {
             return Err(Error::Options("the media timeout and the queue must not be zero"));

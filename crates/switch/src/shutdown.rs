@@ -128,7 +128,7 @@ pub(crate) async fn end_drain(here: &Calls, data_dir: &Path) {
 /// Converts a self-initiated drain into an operator's drain, which persists across a restart.
 pub(crate) fn keep_drained(data_dir: &Path) {
     if let Err(error) = fs::remove_file(data_dir.join(MARK)) {
-        tracing::warn!(%error, "cannot remove {MARK} from data_dir: the drain will end with the next start");
+        tracing::warn!(%error, "drain: failed to remove {MARK} from data_dir; the drain will end at the next start");
     }
 }
 

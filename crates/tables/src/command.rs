@@ -71,9 +71,9 @@ impl fmt::Display for Command {
             Self::Change { money: Some(_), .. } => write!(f, "a change of the ledger"),
             Self::Change { base, revisions, .. } => write!(f, "{} revisions on {base}", revisions.len()),
             Self::Cluster { .. } => write!(f, "a change of the cluster"),
-            Self::Stage { piece, body, .. } => write!(f, "piece {piece} of a revision, {} bytes", body.len()),
-            Self::CommitStaged { pieces, base, .. } => write!(f, "a revision of {pieces} pieces on {base}"),
-            Self::Discard { .. } => write!(f, "the end of what was staged"),
+            Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),
+            Self::CommitStaged { pieces, base, .. } => write!(f, "a revision of {pieces} chunks based on {base}"),
+            Self::Discard { .. } => write!(f, "a discard of staged chunks"),
         }
     }
 }

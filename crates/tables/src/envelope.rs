@@ -98,7 +98,7 @@ impl Parts {
             open.push_back(Open { id, next: 0, body: Vec::new() });
         }
         let at = open.iter().position(|question| question.id == id && question.next == number);
-        let lost = || Error::NoQuorum("a part of the change was lost on the way".into());
+        let lost = || Error::NoQuorum("a part of the change was lost in transit".into());
         let question = at.and_then(|at| open.get_mut(at)).filter(|_| of <= PARTS).ok_or_else(lost)?;
         question.body.extend_from_slice(part);
         question.next += 1;

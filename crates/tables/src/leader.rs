@@ -51,7 +51,7 @@ pub(crate) fn serve(
 pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error> {
     let running = shared.running().map_err(Error::told)?;
     let waiting = shared.waiting.lock().get(&id).cloned();
-    let unknown = || Error::NoQuorum("the leader no longer has it".into());
+    let unknown = || Error::NoQuorum("the leader no longer has the pending request".into());
     in_time(&running, wait(waiting.ok_or_else(unknown)?)).await
 }
 
@@ -120,7 +120,7 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
         Ask::SetVoters(voters) => running.set_voters(voters.clone()).await?,
         Ask::RemoveLearner(node) => running.remove_learner(*node).await?,
         Ask::Propose { .. } | Ask::Apply { .. } | Ask::Rollback { .. } | Ask::Commit { .. } => {
-            return Err(Error::Fault("a revision is made in the queue".into()));
+            return Err(Error::Fault("a revision must go through the proposal queue".into()));
         }
     };
     Ok(Reply { index, outcome: Outcome::Nothing })
@@ -143,7 +143,7 @@ async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
 async fn stage(running: &Running, import: RequestId, piece: u32, body: Bytes) -> Result<u64, Error> {
     // An entry too large to replicate would block all later commits.
     let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= ENTRY);
-    let length = length.ok_or_else(|| Error::Fault(format!("a piece of {} bytes is too long", body.len())))?;
+    let length = length.ok_or_else(|| Error::Fault(format!("a chunk of {} bytes is too long", body.len())))?;
     running.write(Command::Stage { import, piece, length, body }).await.map(|(index, _)| index)
 }
 

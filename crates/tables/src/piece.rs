@@ -167,7 +167,7 @@ fn push(json: &mut Vec<u8>, follows: bool, item: &impl Serialize) -> Result<(), 
     if follows {
         json.push(b',');
     }
-    serde_json::to_writer(json, item).map_err(|error| Error::Fault(format!("a row cannot be written: {error}")))
+    serde_json::to_writer(json, item).map_err(|error| Error::Fault(format!("failed to encode a row: {error}")))
 }
 
 impl<I: Iterator<Item = Row>> Iterator for Pieces<I> {
@@ -250,7 +250,7 @@ impl Joiner {
             Some((&MORE, part)) => (true, part),
             Some((&LAST, part)) => (false, part),
             Some(_) | None if self.0.is_empty() => return read(body).map(Some),
-            Some(_) | None => return Err("the last part of it is missing".into()),
+            Some(_) | None => return Err("its last part is missing".into()),
         };
         if self.0.len() + part.len() > LONGEST {
             return Err(format!("it has more than {LONGEST} bytes"));

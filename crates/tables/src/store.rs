@@ -126,7 +126,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
 
 /// Encodes a value as JSON, so that later versions can read it.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, Error> {
-    serde_json::to_vec(value).map_err(|error| Error::Fault(format!("a value cannot be written: {error}")))
+    serde_json::to_vec(value).map_err(|error| Error::Fault(format!("failed to encode a value: {error}")))
 }
 
 /// The value of a key, if it is there.

@@ -45,11 +45,11 @@ impl Trouble {
     const fn text(self) -> &'static str {
         match self {
             Self::Plain => "a peer sent plain text to a TLS port",
-            Self::Encrypted => "a peer speaks TLS on a port without it",
-            Self::Handshake => "no TLS with a peer: the handshake failed",
+            Self::Encrypted => "a peer started TLS on a plain-text port",
+            Self::Handshake => "TLS handshake with a peer failed",
             Self::Stranger => "ignored a client certificate; the peer must authenticate by address or password",
             Self::Upgrade => "WebSocket handshake with a peer failed",
-            Self::Readable => "keys of encrypted audio are sent without TLS, to this peer and perhaps to others",
+            Self::Readable => "SRTP keys are sent without TLS, to this peer and possibly others",
         }
     }
 }
@@ -64,7 +64,7 @@ impl Notices {
     pub(crate) fn tell_readable(&self, peer: IpAddr) {
         let trouble = Trouble::Readable;
         if self.is_news(supervise::now().mono, IpAddr::V4(Ipv4Addr::UNSPECIFIED), trouble) {
-            let mend = "have it connect over TLS, or forbid such keys by `clear_keys = false` in [media]";
+            let mend = "connect the peer over TLS, or forbid this with `clear_keys = false` in [media]";
             tracing::warn!(%peer, "{}; {mend}", trouble.text());
         }
     }

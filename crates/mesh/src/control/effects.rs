@@ -161,7 +161,7 @@ impl Control {
             let made = match duty {
                 Duty::Fence { node, incarnation } => {
                     let name = core.name(node);
-                    tracing::warn!(node, %name, incarnation, "fencing a node: its lease has run out");
+                    tracing::warn!(node, %name, incarnation, "cluster: fencing a node because its lease has expired");
                     changed(&tables, ClusterChange::Fence { node, incarnation }).await
                 }
                 Duty::Place(moves) => changed(&tables, ClusterChange::Place(moves)).await,

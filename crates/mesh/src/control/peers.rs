@@ -60,8 +60,10 @@ impl Control {
             self.changed = true;
             let name = self.core.name(*node);
             match route.via.map(|via| self.core.name(via)) {
-                Some(via) => tracing::info!(%name, %via, "no direct link to a node: its traffic goes through another"),
-                None => tracing::info!(%name, "traffic to a node no longer goes through another"),
+                Some(via) => {
+                    tracing::info!(%name, %via, "cluster: no direct link to a node; routing its traffic through a third node")
+                }
+                None => tracing::info!(%name, "cluster: traffic to a node is no longer routed through a third node"),
             }
         }
         self.core.routes.store(Arc::new(routes));

@@ -29,7 +29,7 @@ pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
     loop {
         // Wait until this node has an incarnation.
         if me.wait_for(|me| me.incarnation > 0).await.is_err() {
-            return "the mesh has ended".to_owned();
+            return "the mesh has stopped".to_owned();
         }
         me.mark_unchanged();
         let ended = tokio::select! {
@@ -108,7 +108,7 @@ async fn greet(core: &Core, node: NodeId, connection: &Connection, client: &mut 
     let peer = in_time(connection, client.hello(request)).await?.from.unwrap_or_default();
     let me = core.connections.me();
     if peer.node != node || peer.cluster != me.cluster {
-        return Err(format!("there is node {} ({}) of cluster `{}`", peer.node, peer.name, peer.cluster));
+        return Err(format!("the address belongs to node {} ({}) of cluster `{}`", peer.node, peer.name, peer.cluster));
     }
     check_protocol(&peer).map_err(|status| status.message().to_owned())?;
     if peer.incarnation == 0 {

@@ -335,7 +335,7 @@ pub enum BadCidr {
     #[error("write an IP address alone, such as 192.0.2.11, or a block of them: 192.0.2.0/24")]
     Form,
     /// Host bits are set.
-    #[error("the address has bits set past its length; the block is {0}")]
+    #[error("the address has bits set beyond its prefix length; the block is {0}")]
     Bits(Cidr),
 }
 

@@ -418,7 +418,8 @@ impl<'a> Planner<'a> {
         let (places, is_meant) = trade.arrange(&mut offers);
         if !is_meant {
             let why = || {
-                "order = \"cost\" has nothing to compare: no trunk has a known price; by priority instead".to_owned()
+                "order = \"cost\" has nothing to compare: no trunk has a known price; ordering by priority instead"
+                    .to_owned()
             };
             self.note(true, || (format!("plan {}", index.name), String::new(), why()));
         }

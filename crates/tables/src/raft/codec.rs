@@ -13,7 +13,7 @@ const VERSION: u8 = 1;
 
 /// Encodes a header followed by bodies.
 pub(crate) fn write<T: Serialize>(header: &T, bodies: &[&[u8]]) -> Result<Bytes, Error> {
-    let unwritable = |what: String| Error::Fault(format!("a message cannot be written: {what}"));
+    let unwritable = |what: String| Error::Fault(format!("failed to encode a message: {what}"));
     let mut frame = vec![VERSION, 0, 0, 0, 0];
     serde_json::to_writer(&mut frame, header).map_err(|error| unwritable(error.to_string()))?;
     let length = u32::try_from(frame.len() - 5).map_err(|error| unwritable(error.to_string()))?;

@@ -150,7 +150,7 @@ impl Inbox {
                     || (id.index < applied.index && id.leader_id > applied.leader_id)
             });
             if let Some(other) = other {
-                let what = format!("they result from entry {applied}, but the leader's log has {other} there");
+                let what = format!("this node applied entry {applied}, but the leader's log has {other} at that index");
                 return Err(Error::Astray(what));
             }
         }

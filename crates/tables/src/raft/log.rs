@@ -374,7 +374,7 @@ fn key(index: u64) -> [u8; 8] {
 }
 
 fn broken(engine: &Engine, what: &str) -> Error {
-    engine.broken(format!("an entry of the log: {what}"))
+    engine.broken(format!("unreadable Raft log entry: {what}"))
 }
 
 fn stopped() -> io::Error {

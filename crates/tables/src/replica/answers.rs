@@ -38,7 +38,7 @@ impl Answers {
             let (id, stored): (RequestId, Stored) =
                 serde_json::from_slice(value).map_err(|error| engine.broken(format!("an answer: {error}")))?;
             if answers.queue.is_empty() {
-                let number = number.try_into().map_err(|_| engine.broken("an answer has no number"))?;
+                let number = number.try_into().map_err(|_| engine.broken("a cached reply has no sequence number"))?;
                 answers.first = u64::from_be_bytes(number);
             }
             answers.queue.push_back(id);

@@ -40,7 +40,7 @@ impl Imports {
         let mut imports = Self::default();
         engine.scan(Family::Staged, &[], |key, _| {
             let (import, piece) =
-                of_key(key).ok_or_else(|| engine.broken(format!("a piece has the key {key:02x?}")))?;
+                of_key(key).ok_or_else(|| engine.broken(format!("an import chunk has the invalid key {key:02x?}")))?;
             imports.open.entry(import).or_default().numbers.insert(piece);
             Ok(true)
         })?;
@@ -117,7 +117,7 @@ fn each<P: DeserializeOwned>(
     pieces: u32,
     mut take: impl FnMut(P),
 ) -> Result<(), Error> {
-    let broken = |what: String| engine.broken(format!("a piece of an import: {what}"));
+    let broken = |what: String| engine.broken(format!("unreadable import chunk: {what}"));
     let mut joiner = Joiner::default();
     engine.scan(Family::Staged, &key(import, 0), |key, value| {
         if of_key(key).is_none_or(|(of, piece)| of != import || piece >= pieces) {

@@ -60,7 +60,7 @@ impl Replica {
     fn dump(&self, to: &mut Summed<impl Write>) -> Result<(Option<Id>, Members), Error> {
         let engine = &self.engine;
         let (mut applied, mut members) = (None, Members::default());
-        let read = |error: serde_json::Error| engine.broken(format!("what is applied: {error}"));
+        let read = |error: serde_json::Error| engine.broken(format!("unreadable last applied entry: {error}"));
         let mut families = FAMILIES.to_vec();
         families.push(Family::Meta);
         // Hold the state lock, so that the snapshot never sees part of a multi-batch revision.

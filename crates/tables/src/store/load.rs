@@ -25,7 +25,7 @@ pub(crate) fn load(engine: &Engine) -> Result<Loaded, Error> {
     let stored = engine.get(Family::Meta, HEAD_KEY)?;
     let head: Head = stored
         .and_then(|bytes| serde_json::from_slice(&bytes).ok())
-        .ok_or_else(|| engine.broken("its head is not readable"))?;
+        .ok_or_else(|| engine.broken("its head record is unreadable"))?;
     let (tables, found, sum) = rows(engine, head.sum())?;
     if found != head.rows {
         return Err(
@@ -69,7 +69,8 @@ pub(crate) fn count(tables: &Tables) -> u64 {
 fn rows(engine: &Engine, known: Option<Sum>) -> Result<(Tables, u64, Sum), Error> {
     let (mut tables, mut found, mut sum) = (Tables::default(), 0, Sum::default());
     engine.scan(Family::Rows, &[], |key, value| {
-        let named = RowKey::of_bytes(key).ok_or_else(|| engine.broken(format!("a row has the key {key:02x?}")))?;
+        let named =
+            RowKey::of_bytes(key).ok_or_else(|| engine.broken(format!("a row has the invalid key {key:02x?}")))?;
         let row: Row = serde_json::from_slice(value).map_err(|error| engine.broken(format!("{named}: {error}")))?;
         if row.key() != named {
             return Err(engine.broken(format!("{named} holds {}", row.key())));
@@ -94,7 +95,7 @@ fn history(engine: &Engine) -> Result<VecDeque<RevisionInfo>, Error> {
             serde_json::from_slice(value).map_err(|error| engine.broken(format!("the history: {error}")))?;
         let follows = history.back().is_none_or(|last| last.revision + 1 == info.revision);
         if key != info.revision.to_be_bytes() || !follows {
-            return Err(engine.broken(format!("the history breaks off before revision {}", info.revision)));
+            return Err(engine.broken(format!("the history has a gap before revision {}", info.revision)));
         }
         history.push_back(info);
         Ok(true)

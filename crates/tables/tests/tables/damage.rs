@@ -138,7 +138,7 @@ async fn rows_that_do_not_fit_their_store_are_refused() {
         ("rows, but", |db| db.delete_cf(db.cf_handle("rows").unwrap(), b"Aother").unwrap()),
         ("without their plan", |db| db.delete_cf(db.cf_handle("rows").unwrap(), b"Pretail2").unwrap()),
         ("account other", |db| db.put_cf(db.cf_handle("rows").unwrap(), b"Aother", b"{}").unwrap()),
-        ("a row has the key", |db| db.put_cf(db.cf_handle("rows").unwrap(), b"?", b"{}").unwrap()),
+        ("a row has the invalid key", |db| db.put_cf(db.cf_handle("rows").unwrap(), b"?", b"{}").unwrap()),
         ("head", |db| db.delete_cf(db.cf_handle("meta").unwrap(), b"head").unwrap()),
         ("history", |db| db.delete_cf(db.cf_handle("history").unwrap(), 2u64.to_be_bytes()).unwrap()),
     ];

@@ -47,7 +47,7 @@ pub(super) fn plan(name: &str, text: &str) -> Result<Plan, Error> {
         if written.at_ms < last_ms {
             return Err(place.wrong(
                 "at_ms",
-                format!("{} ms is before the step above", written.at_ms),
+                format!("{} ms is earlier than the previous step", written.at_ms),
                 "sort the steps",
             ));
         }
@@ -96,7 +96,7 @@ impl Place<'_> {
         let link = Link { one: self.target(key, one)?, other: self.target(key, other)? };
         let fixed = |target: &Target| matches!(target, Target::Node(_) | Target::Site(_));
         if link.one == link.other || !fixed(&link.one) || !fixed(&link.other) {
-            return Err(self.wrong(key, format!("nothing can be cut between `{one}` and `{other}`"), mend));
+            return Err(self.wrong(key, format!("there is no link to cut between `{one}` and `{other}`"), mend));
         }
         Ok(link)
     }

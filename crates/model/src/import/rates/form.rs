@@ -244,7 +244,7 @@ impl Form for RateForm {
         notes.extend(tally.note(match deleted {
             Deleted::Removed => "deleted prefixes that fall back to a shorter prefix",
             Deleted::Closed => {
-                "deleted prefixes among them, which --deleted removed lets fall back to a shorter prefix"
+                "deleted prefixes among them (with `--deleted removed` they fall back to a shorter prefix)"
             }
         }));
         self.list.report = Report { columns, notes, warnings };
