@@ -8,7 +8,7 @@ use std::thread;
 
 use crate::signalling::{Switch, ends};
 
-/// Where the calls of one of several switches come from and go to.
+/// The caller and callee addresses for one of several switches.
 pub(crate) fn ends_of(number: u16) -> (SocketAddr, SocketAddr) {
     let (mut caller, mut callee) = ends();
     caller.set_port(caller.port() + number);

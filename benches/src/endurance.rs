@@ -1,4 +1,5 @@
-//! What a call costs after minutes of calls, beside what it cost at first: whatever piles up in a node shows here.
+//! Compares the CPU time per call after minutes of traffic with that at the start, which reveals any state that
+//! accumulates in a node.
 
 use anyhow::Result;
 
@@ -7,10 +8,10 @@ use crate::figure::{Figure, Limit, Spread};
 use crate::node::{self, Node};
 use crate::signalling::{WARM, ends, spans};
 
-/// Later a call may cost so many times what it costs at first. Half a minute beside another differs by an eighth where nothing piles
-/// up; what this was made for was a factor of three.
+/// The allowed ratio of late to early CPU time per call. Half-minute samples normally differ by an eighth; the
+/// regression that prompted this benchmark was a factor of three.
 const LIMIT: f64 = 1.2;
-/// Calls a second.
+/// Calls per second.
 const RATE: f64 = 1_000.0;
 /// Seconds of calls: dozens of exports of records.
 const LASTS: u64 = 180;

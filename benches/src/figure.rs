@@ -1,4 +1,4 @@
-//! A measured figure beside its peer's and its limit, and the table of them all.
+//! A measured figure with the peer's figure and the limit, and the table of all figures.
 
 use serde::Serialize;
 use std::fmt::Write;
@@ -27,7 +27,7 @@ impl Spread {
     }
 }
 
-/// What a figure is held against.
+/// The limit that a figure is compared with.
 #[derive(Clone, Copy, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Limit {

@@ -47,7 +47,7 @@ pub(crate) fn start(core: usize, callee: SocketAddr, folder: &Path) -> Result<Op
     Ok(Some(process))
 }
 
-/// Whether somebody listens at a UDP address.
+/// Whether a UDP address is in use.
 pub(crate) fn taken(address: &str) -> bool {
     UdpSocket::bind(address).is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse)
 }

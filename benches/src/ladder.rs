@@ -1,5 +1,5 @@
-//! What it costs to see a node and to be able to explain a call afterwards: a node as it comes, beside one that keeps no ladder, and
-//! beside one that neither counts nor logs anything either.
+//! Measures the cost of observability: a default node, compared with one without SIP traces, and with one that also has
+//! no metrics or logs.
 
 use anyhow::Result;
 
@@ -11,7 +11,7 @@ use crate::signalling::{Switch, WARM};
 
 /// A call may cost so many times what it costs without its ladder; and without metrics and spans as well.
 const LIMIT: f64 = 1.05;
-/// Calls a second through each of them.
+/// Calls per second through each node.
 const RATE: f64 = 850.0;
 /// Seconds of calls that make one sample.
 const SAMPLE: u64 = 16;
@@ -19,8 +19,8 @@ const SAMPLE: u64 = 16;
 const NODES: [(&str, Seen); 3] =
     [("tandem", Seen::All), ("without a ladder", Seen::NoLadder), ("unseen", Seen::Nothing)];
 
-/// Three nodes on one core, called at the same time ([`beside`]), which have carried as many calls. The place among them matters too, by a hundredth or two:
-/// they are measured in one order and in the other.
+/// Measures three equally warmed-up nodes on one core under simultaneous load ([`beside`]). Their order affects the
+/// result by one or two percent, so both orders are measured.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let Some(binary) = options.binary() else {
         eprintln!("ladder: skipped, no tandem binary");

@@ -32,13 +32,13 @@ enum What {
     Signalling,
     /// CPU a relayed packet.
     Media,
-    /// Calls over TLS, and new connections beside calls.
+    /// Calls over TLS, and new connections during calls.
     Tls,
-    /// What a call's copy in another site costs.
+    /// The cost of replicating a call to another site.
     Protection,
-    /// What a call's ladder costs.
+    /// The cost of a call's SIP trace.
     Ladder,
-    /// What prices and credit cost a call.
+    /// The cost of rating and credit control per call.
     Priced,
     /// CPU a call after minutes of calls.
     Endurance,
@@ -50,13 +50,13 @@ enum What {
     All,
 }
 
-/// Capacity of Tandem beside its peers.
+/// Compares Tandem's capacity with its peers'.
 #[derive(Clone, Debug, Parser)]
 struct Options {
     /// What to measure.
     #[arg(value_enum, default_value = "all")]
     what: What,
-    /// The binary under test; without it `target/release/tandem`, or the one beside this program.
+    /// The binary under test. Defaults to `target/release/tandem`, or the one next to this program.
     #[arg(long)]
     tandem: Option<PathBuf>,
     /// Seconds of each measurement.
@@ -65,8 +65,7 @@ struct Options {
     /// How often each measurement is made.
     #[arg(long, default_value_t = 3)]
     repeat: usize,
-    /// Instead of a search for the peak both switches are called at the same time, at this rate each, calls a second; may be given several
-    /// times.
+    /// Instead of searching for the peak, load both switches simultaneously at this CPS each. Repeatable.
     #[arg(long)]
     rate: Vec<f64>,
     /// The calls held for the memory figure.

@@ -1,4 +1,5 @@
-//! CPU a relayed packet, beside rtpengine's userspace daemon at the same packet rates in the same run.
+//! Measures CPU time per relayed packet, compared with rtpengine's userspace daemon at the same packet rates in the
+//! same run.
 
 use anyhow::{Result, bail};
 use load::audio::{Audio, LegId, Tone};
@@ -21,11 +22,11 @@ const LIMIT: f64 = 1.0;
 const ENCRYPTED_PEER_LIMIT: f64 = 0.8;
 /// And so many times a plain one.
 const ENCRYPTED_LIMIT: f64 = 1.6;
-/// Packets a second through the relay, both directions together.
+/// Packets per second through the relay, in both directions together.
 const RATES: [u64; 2] = [10_000, 50_000];
-/// Packets a second of one call.
+/// Packets per second of one call.
 const CALL: u64 = 100;
-/// Calls set up a second.
+/// Calls set up per second.
 const SETUP: u64 = 200;
 /// Time to settle before and after the window that is measured.
 const SETTLE: Duration = Duration::from_secs(1);
@@ -168,7 +169,7 @@ fn through_rtpengine(
     Ok((cost, audio.report()))
 }
 
-/// Sends and hears for a while.
+/// Sends and receives packets for a while.
 fn pace(audio: &mut Audio, now: &impl Fn() -> u64, length: Duration) {
     let until = Instant::now() + length;
     while Instant::now() < until {

@@ -13,7 +13,7 @@ use crate::signalling::ends;
 
 /// KB a call.
 const LIMIT: f64 = 24.0;
-/// Calls set up a second.
+/// Calls set up per second.
 const SETUP: u64 = 500;
 
 /// Until the last of the calls is as quiet as held calls are: their ladders are packed after four seconds, and all of them are
@@ -30,9 +30,9 @@ const RUNS: usize = 2;
 
 /// Holds many calls and looks at the node's proportional set size before and after.
 ///
-/// A relayed call needs four sockets, so with media the limit of open files decides how many can be held. What is asked
-/// for and cannot be held is said to be not measured; what can be is measured, and the cost of one more call beside it,
-/// which does not carry what is allocated once.
+/// A relayed call needs four sockets, so the open file limit bounds how many calls with media can be held. Sizes beyond
+/// it are reported as not measured. For the others, the marginal cost of one call is reported too, which excludes
+/// one-time allocations.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     if options.binary().is_none() {
         eprintln!("memory: skipped, no tandem binary");

@@ -15,7 +15,7 @@ pub(crate) const ADDRESS: &str = "127.77.1.1:5060";
 /// Nodes of a cluster, each in a site of its own.
 const SITES: u8 = 3;
 
-/// A node's folder and binary; it can be started more than once.
+/// A node's directory and binary. It can be started more than once.
 pub(crate) struct Node {
     binary: PathBuf,
     folder: PathBuf,
@@ -39,7 +39,7 @@ const WITHOUT_LADDER: &str = "[ladder]\nmessages = 0\n";
 const UNSEEN: &[(&str, &str)] = &[("TANDEM_METRICS", "off"), ("TANDEM_LOG", "off")];
 
 impl Node {
-    /// A node alone: writes its file into `folder`.
+    /// Creates a standalone node and writes its node.toml into `folder`.
     pub(crate) fn new(binary: PathBuf, folder: &Path, core: usize) -> Result<Self> {
         Self::at(binary, folder, core, (1, false), "")
     }
@@ -69,7 +69,7 @@ impl Node {
         SocketAddr::new(self.http.ip(), 5060)
     }
 
-    /// A node alone beside [`Node::sites`].
+    /// A standalone node that can run next to [`Node::sites`].
     pub(crate) fn beside_sites(binary: &Path, folder: &Path, core: usize) -> Result<Self> {
         Self::at(binary.to_owned(), folder, core, (SITES + 1, false), "")
     }
@@ -109,7 +109,7 @@ impl Node {
         Ok(())
     }
 
-    /// What the node tells Prometheus.
+    /// The node's Prometheus metrics.
     pub(crate) fn metrics(&self) -> Result<Metrics> {
         let (code, body) = self.get("/metrics")?;
         match code {

@@ -1,5 +1,5 @@
-//! What it costs that a call has prices, goes the cheapest way and is paid for in advance: a node that does all of this beside one whose calls have no
-//! price at all.
+//! Measures the cost of rating, least-cost routing and prepaid credit control: a node that does all three, compared
+//! with one whose calls are not rated.
 
 use anyhow::Result;
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use crate::signalling::{Switch, WARM};
 
 /// A call with prices and credit may cost so many times what it costs without.
 const LIMIT: f64 = 1.1;
-/// Calls a second through each of them.
+/// Calls per second through each node.
 const RATE: f64 = 1000.0;
 /// Seconds of calls that make one sample.
 const SAMPLE: u64 = 16;

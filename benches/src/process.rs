@@ -49,7 +49,7 @@ impl Process {
         Ok(Self { child, name, log: log.to_owned() })
     }
 
-    /// Waits until `ready` says so, for `limit` at most.
+    /// Waits until `ready` returns true, for at most `limit`.
     pub(crate) fn wait_until(&mut self, limit: Duration, mut ready: impl FnMut() -> bool) -> Result<()> {
         let start = Instant::now();
         while !ready() {

@@ -1,8 +1,10 @@
-//! What protection costs: a call through one of three sites, whose state and record go to another one, beside the same call
-//! through a node alone; and how long the other site takes to confirm a state.
+//! Measures the cost of replication: a call through one of three sites, whose checkpoint and CDR go to another site,
+//! compared with the same call through a standalone node. Also measures how long the other site takes to acknowledge a
+//! checkpoint.
 //!
-//! The node alone and the three run on one core and are called at the same time ([`beside`]). What a cluster costs without calls is
-//! measured first and taken off: it does not grow with them. How long a state waits is measured with nothing beside the cluster.
+//! The standalone node and the three cluster nodes run on one core under simultaneous load ([`beside`]). The cluster's
+//! idle cost is measured first and subtracted, because it does not grow with calls. The acknowledgement time is
+//! measured with only the cluster running.
 
 use anyhow::{Result, bail};
 use std::path::Path;
@@ -17,7 +19,7 @@ use crate::signalling::{self, WARM};
 
 /// With checkpoints a call may cost so many times what it costs without.
 const LIMIT: f64 = 1.3;
-/// Calls a second, of each group of nodes.
+/// Calls per second for each group of nodes.
 const RATE: f64 = 1000.0;
 /// Seconds of calls that make one sample.
 const SAMPLE: u64 = 16;
@@ -75,8 +77,8 @@ struct Cost {
     others: f64,
 }
 
-/// A node alone and three of a cluster, called at the same time, `repeat` samples. Who is started first and called first is worth a
-/// hundredth or two.
+/// Takes `repeat` samples of a standalone node and a three-node cluster under simultaneous load. The start order
+/// affects the result by one or two percent.
 fn costs(binary: &Path, options: &Options, alone_first: bool) -> Result<Vec<Cost>> {
     let folder = tempfile::tempdir()?;
     let alone =
@@ -120,8 +122,8 @@ fn costs(binary: &Path, options: &Options, alone_first: bool) -> Result<Vec<Cost
     Ok(costs)
 }
 
-/// What a cluster with nothing beside it says of its states: the p99 of the time until one was confirmed, in milliseconds, and how many
-/// calls did not wait.
+/// The checkpoint metrics of a cluster that runs alone: the p99 acknowledgement time in milliseconds, and how many
+/// calls did not wait for it.
 fn confirmations(binary: &Path, options: &Options) -> Result<(f64, f64)> {
     let folder = tempfile::tempdir()?;
     let group = Group::start(Node::sites(binary, folder.path(), options.core)?, 0)?;

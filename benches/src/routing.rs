@@ -1,5 +1,5 @@
-//! Routing: the look-up in a plan of a million prefixes (criterion, in the `routing` crate), its way from disk, and how
-//! long an INVITE waits while a change beside it is swapped in.
+//! Measures routing: the lookup in a plan of a million prefixes (criterion, in the `routing` crate), loading that plan
+//! from disk, and how long an INVITE waits while a change is applied.
 
 use anyhow::{Context, Result, bail};
 use load::Progress;
@@ -20,7 +20,7 @@ const LOOKUP_LIMIT: f64 = 1000.0;
 
 /// Milliseconds that an INVITE may wait while a change is swapped in.
 const WAIT_LIMIT: f64 = 5.0;
-/// Calls a second while changes are swapped in, and how far apart those are.
+/// Calls per second while changes are applied, and the interval between the changes.
 const RATE: f64 = 200.0;
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -112,8 +112,8 @@ fn loading(options: &Options) -> Result<Vec<Figure>> {
     ])
 }
 
-/// The longest time from an INVITE to the ringing that comes back through the node, while one row is changed again and
-/// again beside the plan, and while nothing is changed: the machine's own share.
+/// The longest time from INVITE to ringing through the node, both while one row is changed repeatedly and, as a
+/// baseline, while nothing changes.
 fn waiting(options: &Options, node: &Node) -> Result<Figure> {
     let mut samples = [Vec::new(), Vec::new()];
     for _ in 0..options.repeat {

@@ -78,7 +78,7 @@ impl Control {
         self.ask(&body).map(|_| ())
     }
 
-    /// Describes one end; returns where the other one is to send, and what it is told.
+    /// Sends one party's SDP. Returns the address that the other party should send to, and the SDP that it receives.
     fn side(&mut self, command: &str, call: u64, end: SocketAddr, keys: Option<&Keys>) -> Result<(SocketAddr, String)> {
         let (protocol, crypto) = match keys {
             Some(keys) => ("SAVP", format!("a=crypto:1 {} {}\r\n", keys.suite(), keys.to_sdes())),

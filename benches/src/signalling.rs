@@ -1,4 +1,5 @@
-//! CPU a call through the B2BUA, beside Kamailio's dialog-stateful proxy at the same rates in the same run.
+//! Measures CPU time per call through the B2BUA, compared with Kamailio as a dialog-stateful proxy at the same rates in
+//! the same run.
 
 use anyhow::{Result, anyhow};
 use load::{Progress, Report};
@@ -14,7 +15,7 @@ use crate::{Options, beside, kamailio, node};
 
 /// A call through ours may cost so many times what it costs through the peer.
 const LIMIT: f64 = 1.5;
-/// The rate at which every switch is asked, calls a second.
+/// The CPS at which every switch is measured.
 const LOW: f64 = 1000.0;
 /// The search for the peak starts here and multiplies by [`STEP`] until a short window fails, then halves the interval
 /// with full windows: [`WARM`] seconds and those of the measurement. A rate that a switch holds only until it has to forget as many
@@ -24,7 +25,7 @@ const STEP: f64 = 1.5;
 const HALVINGS: usize = 3;
 /// Seconds of a short window: enough to see that a rate is far too high.
 const SHORT: u64 = 3;
-/// What a rate is multiplied by when it held in a short window and not in full ones.
+/// The factor by which a rate is reduced if it held in a short window but not in full ones.
 const BACK: f64 = 0.85;
 /// No switch here is slower than this; the search ends.
 const LOWEST: f64 = 100.0;
@@ -119,8 +120,8 @@ impl Switch {
     }
 }
 
-/// What grows by calls at `rate`, such as CPU in microseconds, over the `seconds` after the switch at `address` is warm: per call,
-/// and what the generator saw of all calls.
+/// Measures a per-call quantity, such as CPU microseconds, at `rate` for `seconds` after the switch at `address` has
+/// warmed up. Also returns the generator's report.
 pub(crate) fn warm(
     address: SocketAddr,
     rate: f64,
@@ -159,8 +160,8 @@ pub(crate) fn spans<const SPANS: usize>(
     Ok((costs, report))
 }
 
-/// What was left over of a failed run must not spoil the next one: a proxy keeps the transactions of calls that it lost for
-/// the 32 s of timers B and H, and falls over again when it is asked before they are gone.
+/// Waits after a failed run, so that it does not affect the next. A proxy keeps the transactions of lost calls for the
+/// 32 s of timers B and H, and overloads again if it gets traffic before they expire.
 fn rest_after(report: &Report) -> Duration {
     match report.is_clean() {
         true => Duration::from_millis(300),
@@ -221,7 +222,8 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     Ok(figures)
 }
 
-/// Both on the one core at the same time ([`beside`]), each called at this rate: the machine may be uneasy, but is so for both.
+/// Measures both switches on one core under simultaneous load at this rate ([`beside`]), so that machine noise affects
+/// both equally.
 fn together(options: &Options, folder: &Path, rate: f64) -> Result<Figure> {
     let folder = tempfile::tempdir_in(folder)?;
     let ours = ours(options, folder.path())?;

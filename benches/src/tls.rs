@@ -1,5 +1,5 @@
-//! SIP over TLS: what a call costs over a connection that is open, beside the same call over UDP; and whether calls that are up bear that
-//! hundreds of new connections are made beside them.
+//! Measures SIP over TLS: the cost of a call over an open connection compared with UDP, and whether established calls
+//! are affected while hundreds of new connections are opened.
 
 use anyhow::{Context, Result, bail};
 use load::Progress;
@@ -22,14 +22,14 @@ use crate::signalling::{ends, warm};
 
 /// A call whose caller has a connection open may cost so many times what it costs over UDP.
 const LIMIT: f64 = 1.3;
-/// Calls a second.
+/// Calls per second.
 const RATE: f64 = 500.0;
-/// Where the node takes TLS, and the one who speaks for the callers takes their datagrams.
+/// The node's TLS address, and the UDP address of the callers' TLS proxy.
 const TLS: &str = "127.77.1.1:5061";
-/// New connections a second, beside so many calls a second with audio.
+/// New connections per second, and the CPS of the concurrent calls with audio.
 const CONNECTIONS: u64 = 500;
 const BESIDE: f64 = 50.0;
-/// Who makes them, each in a thread of its own.
+/// The number of client threads that open connections.
 const CLIENTS: u64 = 10;
 
 type Stream = StreamOwned<ClientConnection, TcpStream>;
@@ -78,7 +78,8 @@ fn connect(from: Ipv4Addr, clients: &Arc<ClientConfig>) -> Result<Stream> {
     Ok(StreamOwned::new(connection, socket))
 }
 
-/// Takes the callers' datagrams and sends them over one connection, and what comes there back to them, until `stops`. Says when it is `ready`.
+/// Proxies the callers' datagrams over one connection, in both directions, until `stops`. Signals `ready` once
+/// connected.
 fn speak_for(
     caller: SocketAddr,
     clients: &Arc<ClientConfig>,
@@ -125,7 +126,7 @@ fn speak_for(
     Ok(())
 }
 
-/// How long the first message is, if it is whole; what only keeps the connection alive is one too.
+/// The length of the first message, if it is complete. A keepalive counts as a message.
 fn message(heard: &[u8]) -> Option<usize> {
     if heard.starts_with(b"\r\n") {
         return Some(2);
@@ -208,8 +209,8 @@ fn cost(tested: &Tested, seconds: u64, is_tls: bool) -> Result<f64> {
     Ok(cost)
 }
 
-/// Calls with audio while connections are made: how many suffered, how many connections a second were missing, and how busy the node was
-/// in percent.
+/// Runs calls with audio while connections are opened. Returns the number of impaired calls, the shortfall in
+/// connections per second, and the node's CPU use in percent.
 fn storm(tested: &Tested, seconds: u64) -> Result<[f64; 3]> {
     let (stops, made) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {

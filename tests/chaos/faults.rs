@@ -1,4 +1,4 @@
-//! What breaks while calls are up, and what must hold all the same.
+//! Faults during live calls, and the guarantees that must still hold.
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ pub(crate) enum Fault {
     Rolling,
     /// Every node gets the new release by the runbook, one after the other, and then the former one again.
     Upgrade,
-    /// Every node is told to end and started again, one after the other, and nothing else: it empties itself.
+    /// A rolling restart by SIGTERM alone, so that each node drains itself.
     Ending,
     /// kill -9 of a node, and of the one that takes over the most of its calls, as soon as it has begun. Five nodes.
     KillHeir,
@@ -41,18 +41,19 @@ pub(crate) enum Fault {
 const PHONE: u8 = 130;
 /// The site of three nodes.
 const LARGE: &str = "fra";
-/// How long a node stands still, and a link is cut.
+/// How long a node is paused or a link is cut.
 const LASTS: Duration = Duration::from_secs(10);
 /// In a restart storm: from the kill of a node to its start, and from there to the kill of the next.
 const STORM: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(4));
-/// How long it may take until all calls have a copy again.
+/// The timeout for all calls to be replicated again.
 const PROTECT_LIMIT: Duration = Duration::from_secs(30);
 /// A node looks at all of its calls once in so long.
 const ROUND: Duration = Duration::from_secs(3);
-/// How long call records may take: a node that comes back asks the others first.
+/// The timeout for CDRs. A restarted node queries the others first.
 const RECORDS_LIMIT: Duration = Duration::from_secs(60);
-/// After a fault the partners listen on for so long. A call that falls silent, or for which two nodes speak, gives no sign to wait for; so it is
-/// longer than any takeover takes, that from a second copy too, which waits two seconds for the first.
+/// How long the peers keep listening after a fault. A call that goes silent or runs on two nodes gives no signal to
+/// wait for, so this exceeds any takeover, including one from a secondary replica, which waits two seconds for the
+/// primary.
 const SETTLE: Duration = Duration::from_secs(5);
 
 impl Fault {
@@ -72,7 +73,7 @@ impl Fault {
         }
     }
 
-    /// Where it happens: three nodes are not enough where more than one of them dies.
+    /// The topology to use. Three nodes are not enough if more than one fails.
     fn place(self, lab: &Lab) -> Cluster<'_> {
         match self {
             Self::KillHeir | Self::KillTwo => Cluster::five_nodes(lab),
@@ -93,7 +94,7 @@ impl Fault {
         }
     }
 
-    /// Whether who was registered may be forgotten: both nodes that knew of a phone may die at once.
+    /// Whether registrations may be lost, because both nodes that held one may fail at once.
     const fn forgets_phones(self) -> bool {
         matches!(self, Self::KillHeir | Self::KillBoth)
     }
@@ -103,7 +104,7 @@ impl Fault {
         (self == Self::KillBoth).then_some(LARGE)
     }
 
-    /// Makes it happen, and tells whom it met.
+    /// Injects the fault, and returns what it affected.
     fn happen(self, cluster: &mut Cluster<'_>) -> Met {
         let leader = cluster.leader().expect("somebody leads");
         let follower = cluster.other_than(&leader).name().to_owned();
@@ -145,7 +146,7 @@ impl Fault {
     }
 }
 
-/// What a fault met.
+/// The nodes and calls that a fault affected.
 #[derive(Default)]
 pub(crate) struct Met {
     /// Nodes that are dead now.
@@ -185,8 +186,8 @@ fn running<'c>(cluster: &'c Cluster<'_>) -> impl Iterator<Item = &'c Member> {
     cluster.members().iter().filter(|member| member.is_started())
 }
 
-/// Kills a node, and its foremost heir in the middle of its work. What the heir has just taken, and its own calls that had
-/// their copy at the first, may be known to nobody else yet: a quarter of its calls at most.
+/// Kills a node, and then its main successor during the takeover. The calls that the successor has just taken, and its
+/// own calls whose standby was the first node, may not be replicated yet: at most a quarter of its calls.
 fn kill_heir(cluster: &mut Cluster<'_>, first: String) -> Met {
     let first = kill(cluster, first);
     let mut heir = None;
@@ -205,8 +206,8 @@ fn kill_heir(cluster: &mut Cluster<'_>, first: String) -> Met {
     Met { doomed, ..first.and(second) }
 }
 
-/// Kills a node of the large site and, at the same moment, the node elsewhere that keeps calls of that site: half of what the one
-/// carried is then known to nobody but its neighbours.
+/// Kills a node of the large site and, at the same moment, the remote standby for that site's calls. Half of the first
+/// node's calls then survive only on its neighbours.
 fn kill_both(cluster: &mut Cluster<'_>, leader: &str) -> Met {
     let is = |member: &&Member, large: bool| member.name() != leader && (member.site() == LARGE) == large;
     let one = running(cluster).find(|member| is(member, true)).expect("three are there").name().to_owned();
@@ -230,7 +231,7 @@ fn wait_protected(cluster: &Cluster<'_>, carried: u64) {
     wait_until("the calls are taken over", PROTECT_LIMIT, || {
         running(cluster).map(taken).sum::<u64>() * 2 >= carried && everywhere("tandem_takeover_waiting") == 0.0
     });
-    // A node tells what it found when it last looked at each of its calls. New ones are always there of which a state is on its way.
+    // A node reports the result of its last scan of each call, and some new calls always have a checkpoint in transit.
     sleep_until(Instant::now() + ROUND);
     wait_until("all calls had a copy when they were last looked at", PROTECT_LIMIT, || {
         everywhere("tandem_calls_unprotected") == 0.0
@@ -285,7 +286,7 @@ fn roll(cluster: &mut Cluster<'_>, executable: Option<&Path>) -> u64 {
     moved
 }
 
-/// Tells every node to end, and starts it again as soon as it has; how many calls were moved for that.
+/// Stops each node with SIGTERM and restarts it as soon as it has exited. Returns how many calls were moved.
 fn end_each(cluster: &mut Cluster<'_>) -> u64 {
     let names = names(cluster);
     let mut moved = 0;
@@ -316,7 +317,7 @@ fn bring_back(cluster: &mut Cluster<'_>, names: &[String]) {
     cluster.wait_formed();
 }
 
-/// The tables of each node, and who is registered by its word.
+/// Each node's tables and registrations.
 fn kept(cluster: &Cluster<'_>) -> Vec<String> {
     let told = |member: &Member| {
         let phones = member.json(&["registrations"])["registrations"].as_array().cloned().unwrap_or_default();
@@ -351,7 +352,7 @@ pub(crate) fn survive(size: Size, fault: Fault) {
     });
     assert!(is_kept, "tables and registrations were {before:?} and are {after:?}\n{}", cluster.logs());
     let mut verdict = Verdict::of(fault.name(), met, heard);
-    // What is missing then is a figure of its row.
+    // Anything still missing then is counted in the result row.
     holds_within(RECORDS_LIMIT, || {
         verdict.count(&cluster);
         verdict.has_all_records()

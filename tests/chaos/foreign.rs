@@ -1,5 +1,5 @@
-//! Calls of user agents that nobody here wrote, through three sites of which the one that carries them dies: SIPp, pjsua2, baresip
-//! and Chromium follow the call to another node by re-INVITE, as the load generator's own do in `faults.rs`.
+//! Calls by third-party user agents through three sites, of which the one that carries them fails. SIPp, pjsua2,
+//! baresip and Chromium follow the call to another node by re-INVITE, as the load generator does in `faults.rs`.
 
 mod baresip;
 mod browser;
@@ -20,11 +20,11 @@ use tests::{Cdr, Cluster, Lab};
 const CALLERS: [u8; 2] = [141, 142];
 /// Host numbers of partners that are called.
 const CALLEES: [u8; 2] = [151, 152];
-/// What each of them is called by.
+/// The number of each user agent.
 const NUMBERS: [&str; 2] = ["+447700900001", "+493012345602"];
 /// Audio is back within so long of its last packet before the kill, in milliseconds.
 const PAUSE_MS: u64 = 3_000;
-/// How long records may take: a node that comes back asks the others first.
+/// The timeout for CDRs. A restarted node queries the others first.
 const RECORDS_LIMIT: Duration = Duration::from_secs(60);
 const LIMIT: Duration = Duration::from_secs(10);
 /// Where each node takes SIP over TLS, if it does.
@@ -45,7 +45,7 @@ impl<'lab> Sites<'lab> {
         Self::on(lab, Cluster::serving(lab))
     }
 
-    /// Sites that take phones over TLS, and browsers, with one certificate for all: nobody here checks it.
+    /// Starts sites that accept TLS phones and browsers, with one shared certificate that no client here verifies.
     #[track_caller]
     fn start_encrypted(lab: &'lab Lab) -> Self {
         let key = rcgen::KeyPair::generate().expect("a key");
@@ -78,7 +78,7 @@ impl<'lab> Sites<'lab> {
         Self { cluster, carrier }
     }
 
-    /// Where the node takes SIP that will die.
+    /// The SIP address of the node that will fail.
     fn sip(&self) -> String {
         self.cluster.member(&self.carrier).sip()
     }

@@ -11,9 +11,9 @@ mod verdict;
 use faults::Fault;
 use partners::Size;
 
-/// What `make test` has time for.
+/// The size that fits into `make test`.
 const SMALL: Size = Size { rate: 8, hold_s: 6, ring_ms: 1_000, exact: false };
-/// 1,000 calls with audio, a hundred of them ringing, 50 new ones a second.
+/// 1,000 calls with audio, a hundred of them ringing, at 50 CPS.
 const FULL: Size = Size { rate: 50, hold_s: 18, ring_ms: 2_000, exact: true };
 
 #[test]
@@ -73,7 +73,7 @@ fn an_upgrade_and_the_way_back_drop_no_call() {
     faults::survive(SMALL, Fault::Upgrade);
 }
 
-// The table of `make failover`: a thousand established calls with audio, fifty new ones a second.
+// The table of `make failover`: 1,000 established calls with audio, at 50 CPS.
 
 #[test]
 #[ignore = "takes a minute and the whole machine: make failover"]

@@ -1,5 +1,5 @@
-//! Ten thousand calls of one node at once: when it dies they are led on at a pace that no partner is harmed by, and new calls go on
-//! meanwhile. They carry no audio: what is asked here is how many re-INVITEs a partner gets in a second.
+//! Ten thousand concurrent calls on one node. When it fails they are taken over at a pace that harms no peer, while new
+//! calls continue. They carry no audio, because the test is about how many re-INVITEs a peer gets per second.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -15,17 +15,18 @@ use tests::{Cluster, Lab};
 /// Calls of the node that dies, and how fast they are placed.
 const CALLS: u64 = 10_000;
 const PLACED: f64 = 400.0;
-/// New calls a second at the nodes that live, while the others are led on.
+/// The CPS of new calls at the surviving nodes during the takeover.
 const FRESH: f64 = 50.0;
 /// No call ends by itself before its run is over.
 const HOLD: Duration = Duration::from_secs(600);
 const FRESH_HOLD: Duration = Duration::from_secs(2);
-/// A node takes so many calls over in a second, and half a second's worth at once after a rest, whatever the partners bear.
+/// The calls that a node takes over per second, regardless of the peers. After a pause it may burst half a second's
+/// worth.
 const NODE: u64 = 500 + 250;
 /// In which all must have been led on.
 const LIMIT: Duration = Duration::from_secs(60);
 const RECORDS_LIMIT: Duration = Duration::from_secs(60);
-/// How often the partners are looked at.
+/// The interval for polling the peers.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// A generator in a thread of its own.
@@ -81,7 +82,7 @@ fn options(caller: SocketAddr, callee: Option<SocketAddr>, entrances: &[SocketAd
     options
 }
 
-/// How the calls of a dead node were led on.
+/// The progress of the takeover of a failed node's calls.
 struct Course {
     /// From the kill to the first one, and to the last one.
     first: Duration,

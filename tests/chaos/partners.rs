@@ -13,10 +13,10 @@ use tests::{Cluster, Lab};
 /// How long a run may take at all.
 const LONGEST: Duration = Duration::from_secs(600);
 
-/// How much is under way.
+/// The amount of traffic.
 #[derive(Clone, Copy)]
 pub(crate) struct Size {
-    /// New calls a second.
+    /// New calls per second.
     pub(crate) rate: u32,
     /// From answer to BYE.
     pub(crate) hold_s: u64,
@@ -68,12 +68,12 @@ impl Partners {
         partners
     }
 
-    /// Where they stand.
+    /// The peers' current counters.
     pub(crate) fn snapshot(&self) -> Snapshot {
         self.progress.snapshot()
     }
 
-    /// Hangs up what is open, and tells what they heard.
+    /// Hangs up the open calls, and returns the peers' reports.
     #[track_caller]
     pub(crate) fn end(self) -> Report {
         self.progress.stop();

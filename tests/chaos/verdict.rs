@@ -1,4 +1,4 @@
-//! What the partners heard and the nodes recorded, as a row of the table.
+//! The peers' measurements and the nodes' CDRs, as a row of the result table.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ pub(crate) struct Verdict {
     name: &'static str,
     met: Met,
     heard: Report,
-    /// The callers' Call-IDs that have a final record. One that heard 503 somewhere has one of each node that it tried.
+    /// The callers' Call-IDs that have a final CDR. A call that got a 503 has one from each node that it tried.
     callers: BTreeSet<String>,
     /// Final records by call, as text.
     finals: BTreeMap<String, Vec<String>>,
@@ -50,13 +50,13 @@ impl Verdict {
         }
     }
 
-    /// Calls that have a record to expect: all but those that no node has ever heard of.
+    /// The calls that must have a CDR: all except those that reached no node.
     fn expected(&self) -> u64 {
         let unheard = self.heard.failures.get("no response to INVITE").copied().unwrap_or(0);
         self.heard.offered - unheard
     }
 
-    /// Calls that rang and of which both copies are gone: nobody knows of them.
+    /// Ringing calls that lost both replicas, so that no node knows them.
     fn unknown(&self) -> u64 {
         if self.met.doomed > 0 { self.heard.failed_ringing } else { 0 }
     }
@@ -112,7 +112,7 @@ impl Verdict {
         ));
     }
 
-    /// What is promised.
+    /// Checks the guarantees.
     #[track_caller]
     pub(crate) fn hold(&self, size: Size, fault: Fault, cluster: &Cluster<'_>) {
         let heard = &self.heard;

@@ -1,6 +1,6 @@
-//! Whatever comes to the port of the mesh: it is refused with the reason and counted, and harms nobody meanwhile.
+//! Invalid traffic on the mesh port is rejected with a reason and counted, without affecting the cluster.
 //!
-//! Without TLS, which takes everything to be on this machine, anybody may speak; with it nobody comes so far.
+//! Without TLS, which assumes a single machine, any client is accepted. With TLS none of these gets that far.
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::TcpStream;
@@ -24,9 +24,9 @@ use crate::raw::{
 const WAIT: Duration = Duration::from_secs(4);
 /// Whatever has to come by itself comes within this, on a busy machine too.
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Whoever reads takes the next message within this.
+/// A live reader takes the next message within this time.
 const TAKEN: Duration = Duration::from_secs(1);
-/// A connection that says nothing sensible is closed within this.
+/// A connection that sends nothing valid is closed within this time.
 const CLOSED: Duration = Duration::from_secs(8);
 /// More than a node takes at once.
 const CONNECTIONS: usize = 700;
@@ -35,7 +35,7 @@ const STREAMS: usize = 400;
 const TOO_LARGE: usize = 5 << 20;
 /// By how much the abused node may grow, in MB: what all limits allow together is more than it takes here.
 const GROWTH: u64 = 150;
-/// How HTTP/2 begins, with empty settings.
+/// The HTTP/2 preface, with empty settings.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 fn refused(node: &Member, reason: &str) -> f64 {
@@ -94,7 +94,7 @@ fn is(told: &Status, code: Code, words: &str) {
     assert!(told.code() == code && told.message().contains(words), "{code:?} with `{words}` expected: {told:?}");
 }
 
-/// gRPC of someone who is not who it says it is.
+/// gRPC requests from a client that claims a false identity.
 async fn strangers(raw: &Raw, lon: &Identity) {
     let nothing = raw.ask::<Hello, Hello>("/tandem.v1.Mesh/Nothing", Hello::default()).await.expect_err("no such call");
     is(&nothing, Code::Unimplemented, "");
@@ -129,7 +129,7 @@ async fn strangers(raw: &Raw, lon: &Identity) {
 /// One of the cluster that asks for much and never reads an answer: it is cut off, or its answers are dropped.
 async fn never_reads(node: &Member, me: &Identity) {
     let full = |queue: &str| node.metric("tandem_queue_full_total", &format!("queue=\"{queue}\""));
-    // First, for it is fenced a second after its last heartbeat.
+    // Do this first, because it is fenced a second after its last heartbeat.
     let raw = Raw::to(node).await.expect("it listens");
     let (to, sent): (Sender<Parcels>, _) = channel(64);
     to.send(Parcels { opening: Some(me.clone()), ..Parcels::default() }).await.expect("room");
@@ -142,8 +142,9 @@ async fn never_reads(node: &Member, me: &Identity) {
             let sent = to.send(Parcels { ask: Some(ask), ..Parcels::default() });
             is_heard = match tokio::time::timeout(TAKEN, sent).await {
                 Ok(sent) => sent.is_ok(),
-                // It is never heard: where its questions take three seconds it is fenced meanwhile, and nobody reads on. It would wait for
-                // ever, for HTTP/2 does not tell one who leaves answers unread.
+                // It sends no heartbeats, so if its requests take three seconds it is fenced meanwhile and the node
+                // stops reading. It would then wait forever, because HTTP/2 does not notify a client that leaves
+                // responses unread.
                 Err(_) => {
                     let seen = node.sees(&me.name);
                     assert!(began.elapsed() < PATIENCE, "nobody reads question {id} of a member, seen as {seen:?}");
@@ -181,7 +182,7 @@ async fn never_reads(node: &Member, me: &Identity) {
     report(&format!("{sent_us} heartbeats and {id} questions, of which no answer was read"));
 }
 
-/// Streams that are opened and say nothing: each is ended, though its connection stands.
+/// Streams that are opened but stay silent are each ended, although the connection stays up.
 async fn mute_streams(raw: &Raw) {
     let open = |_| {
         let raw = raw.clone();
@@ -199,7 +200,7 @@ async fn mute_streams(raw: &Raw) {
     }
 }
 
-/// More connections than there are places, none of which says anything: a node that comes back finds a place soon.
+/// With more silent connections than the limit, a returning node still gets a slot soon.
 async fn mute_connections(node: &Member) {
     let full = refused(node, "connections");
     let held: Vec<_> = (0..CONNECTIONS).filter_map(|_| TcpStream::connect(node.node().mesh).ok()).collect();

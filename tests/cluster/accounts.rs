@@ -1,4 +1,4 @@
-//! What accounts have, as operators see it: payments, and what calls have cost, whatever dies between a record and the ledger.
+//! Account balances as operators see them: payments and call charges, whatever fails between a CDR and the ledger.
 
 use std::collections::HashSet;
 use std::fs;
@@ -22,7 +22,7 @@ const WAIT: Duration = Duration::from_secs(4);
 /// Records of a node that died are decided on when it is back, and files have been written.
 const SETTLED: Duration = Duration::from_secs(60);
 const LOST: &str = "lon-1";
-/// The host number of who bills the customers.
+/// The host number of the billing system.
 const BILLING: u8 = 60;
 /// Every second of a call costs another amount with six decimals.
 const PRICES: &str = "
@@ -63,7 +63,7 @@ fn talk(pbx: &Agent, node: &Node<'_>) {
     assert_eq!(pbx.ask(&call, "BYE", &node.sip()).map(|(code, _)| code), Some(200));
 }
 
-/// What `acme` has spent, by every running node alike.
+/// The spend of `acme`, on which all running nodes must agree.
 fn spent(cluster: &Cluster<'_>) -> Option<i64> {
     let all: HashSet<i64> = running(cluster).map(|member| balance(&member.json(&["accounts"]), "acme")).collect();
     all.iter().next().filter(|_| all.len() == 1).map(|balance| 1_000_000_000 - balance)
@@ -107,7 +107,7 @@ fn every_call_is_charged_once_whichever_node_dies_while_it_books() {
     agrees(&cluster, &rows);
 }
 
-/// The others have heard how most of them ended, and not of all. Some had come from another node before.
+/// The other nodes know how most of these calls ended, but not all. Some had been taken over from another node before.
 #[test]
 fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
     const CALLS: usize = 24;
@@ -116,7 +116,7 @@ fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
     }
     let lab = Lab::shared();
     let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
-    // What is in a file, or is about to be, is settled: nobody would look at it again.
+    // A row that is in a file, or about to be, is final and never re-examined.
     cluster.member(LOST).keep_records(10);
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
@@ -197,7 +197,7 @@ fn node_with<'lab>(lab: &'lab Lab, prices: &str) -> Node<'lab> {
     Node::start(lab, &tables.with(&carrier(lab)).with(prices))
 }
 
-/// Takes the next call of a web hook; what it says.
+/// Accepts the next webhook request, and returns its body.
 #[track_caller]
 fn hooked(listener: &TcpListener) -> Value {
     let mut asked = None;
@@ -225,7 +225,7 @@ fn a_web_hook_is_called_while_a_long_call_spends_the_money() {
     billing.set_nonblocking(true).expect("a socket can be asked without waiting");
     let url = format!("http://{}/low", billing.local_addr().expect("it is bound"));
     let warned = format!("prepaid\"\nwarn_below = \"9.50\"\nwarn_url = \"{url}\"");
-    // A fifth of a unit a second.
+    // A fifth of a unit per second.
     let prices = PRICES.replace("1000.00", "10.00").replace("0.6173", "12.00").replace("prepaid\"", &warned);
     let node = node_with(&lab, &prices);
     let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
@@ -325,7 +325,7 @@ fn a_backup_brings_the_balances_to_another_cluster_once() {
     let left = 1_007_500_000 - cost;
     wait_until("the call is charged", WAIT, || has(&first) == left);
     says(&first, &["backup", &file], 0, &["rows of revision"]);
-    // Where it comes from, the ledger goes on.
+    // In the backup's own cluster the ledger is unchanged.
     says(&first, &["accounts", "pay", "acme", "1", "--ref", "SEPA 2"], 0, &["posted"]);
     says(&first, &["restore", &file], 0, &["nothing to change"]);
     assert_eq!(has(&first), left + 1_000_000);

@@ -18,7 +18,7 @@ const FIRST: &str = "fra-1";
 const OTHERS: [&str; 2] = ["lon-1", "ams-1"];
 /// The host number of the first one when they have moved one after the other, and when they have moved all at once.
 const NEW: [u8; 2] = [241, 245];
-/// What a node says of another that has moved while nobody could change the tables.
+/// The log line about a node whose address changed while the tables could not be updated.
 const MOVED: &str = "found at a different address than the one recorded";
 
 /// Writes new addresses into the files of these nodes, from this host number on, and where the others are then.
@@ -35,7 +35,7 @@ fn readdress(lab: &Lab, cluster: &mut Cluster<'_>, names: &[&str], host: u8) {
     }
 }
 
-/// Each node is for every other where its file says.
+/// Every node knows every other at the address in its node.toml.
 #[track_caller]
 fn all_know_where_all_are(cluster: &Cluster<'_>) {
     wait_until("all have the new addresses", WAIT, || {
@@ -78,7 +78,7 @@ fn nodes_get_new_addresses_one_after_the_other_and_then_all_at_once() {
     assert!(pbx.hang_up_all(WAIT), "each call went on, and ends: {}", cluster.logs());
     cluster.type_at(FIRST, stop, &[]);
     readdress(&lab, &mut cluster, &NODES, NEW[1]);
-    // `systemctl start` returns before the node has found anybody.
+    // `systemctl start` returns before the node has found any other.
     NODES.iter().for_each(|name| cluster.start(name));
     cluster.wait_formed();
     let has_looked =

@@ -14,7 +14,7 @@ use crate::calls::wide;
 const OTHER: &str = "[[account]]\nname = \"else\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"";
 /// The backup of the page.
 const PRINTED: &str = "/var/backups/tandem/tables-2026-01-01.backup";
-/// How long a restored revision may take to be everywhere.
+/// The timeout for a restored revision to reach all nodes.
 const EVERYWHERE: Duration = Duration::from_secs(20);
 
 fn deck(rates: u32) -> String {
@@ -25,7 +25,7 @@ fn deck(rates: u32) -> String {
     csv
 }
 
-/// Runs a command that has to succeed; what it said.
+/// Runs a command that must succeed, and returns its output.
 #[track_caller]
 fn done(run: (Option<i32>, String)) -> String {
     assert_eq!(run.0, Some(0), "{}", run.1);
@@ -65,7 +65,7 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
         assert!(done(member.cli(&["export"])) == whole, "{} has other tables", member.name());
     }
     assert!(done(node.cli(&["restore", &file])).contains("nothing to change"));
-    // What it undid can be brought back in its turn.
+    // The restore can itself be rolled back.
     done(node.cli(&["rollback", &revision.to_string()]));
 
     // One byte of a rate.

@@ -9,7 +9,7 @@ use tests::{Agent, Cluster, Lab};
 /// A PBX without a limit: its calls ask no other node for anything.
 const WIDE: u8 = 140;
 const WAIT: Duration = Duration::from_secs(4);
-/// What a setup may take on a machine that is busy with an election as well.
+/// The timeout for call setup on a machine that is also busy with an election.
 const SETUP: Duration = Duration::from_millis(500);
 /// Longer than any lease, detection or election.
 const WATCH: Duration = Duration::from_secs(6);

@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 use tests::process::report;
 use tests::{Cluster, Lab};
 
-/// Clients at each node: each makes its next change when the last one is in force at its node.
+/// The clients per node. Each makes its next change once the previous one is active on its node.
 const CLIENTS: usize = 6;
-/// Changes a second that are asked of a release build.
+/// The changes per second required of a release build.
 const RELEASE: f64 = 500.0;
-/// What is asked of any build on a machine that does other things: a tenth.
+/// The rate required of any build on a busy machine: a tenth.
 const ANY: f64 = 50.0;
 
-/// A change of one row, told apart by its limit.
+/// A change of one row, identified by its limit.
 fn change(client: &str, number: u32) -> String {
     format!("[[account]]\nname = \"{client}\"\ncurrency = \"EUR\"\ndaily_spend_limit = \"{number}.00\"\n")
 }

@@ -1,4 +1,4 @@
-//! The wall clock of a node jumps by an hour, and nothing happens but that its records say so.
+//! A node's wall clock jumps by an hour, which affects only the times in its CDRs.
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,7 +13,7 @@ use crate::distance::steady;
 /// The node whose clock jumps.
 const JUMPER: &str = "lon-1";
 pub(crate) const HOUR: i64 = 3_600;
-/// How long is watched after a jump: longer than any lease, detection or retransmission.
+/// How long to observe after a jump: longer than any lease, failure detection or retransmission.
 const WATCH: Duration = Duration::from_secs(4);
 const WAIT: Duration = Duration::from_secs(4);
 /// A record is in a closed file soon after the call.
@@ -86,13 +86,15 @@ struct World<'c> {
 }
 
 impl World<'_> {
-    /// For a while calls are made at every node, those that stand still do, and the phone is called through all.
+    /// For a while, checks that new calls work at every node, established calls stay up, and the phone can be called
+    /// through all nodes.
     #[track_caller]
     fn goes_on(&self) {
         let until = Instant::now() + WATCH;
         while Instant::now() < until {
             for (call, node) in &self.standing {
-                // What waits in the sockets as a clock jumps ahead is dropped: the machine may have stood still. It is sent again.
+                // Packets queued in the sockets when a clock jumps ahead are dropped, because the machine may have been
+                // paused. They are retransmitted.
                 let told = (0..2).find_map(|_| self.pbx.ask(call, "INFO", node)).map(|(code, _)| code);
                 assert_eq!(told, Some(200), "a standing call at {node}\n{}", self.cluster.logs());
                 let called = self.pbx.dial(node, NUMBER, WAIT);

@@ -1,4 +1,4 @@
-//! The money of a prepaid account holds over all nodes together, whoever dies or is cut off, and its ledger adds up.
+//! A prepaid balance is enforced across all nodes, despite failures and partitions, and the ledger adds up.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ const THRIFTY: u8 = 141;
 const WAIT: Duration = Duration::from_secs(20);
 /// Until all is spent, with what a dead node had: that is free when its records are booked.
 const SPENT: Duration = Duration::from_secs(150);
-/// What the account has, in millionths.
+/// The account's balance, in millionths.
 const BALANCE: i64 = 10_000_000;
 /// Calls at once, over all nodes.
 const CALLS: usize = 300;
@@ -47,7 +47,7 @@ fn active(cluster: &Cluster<'_>) -> f64 {
     all(cluster, "tandem_calls_active", "direction=\"ingress\"")
 }
 
-/// What the account has by the word of a node.
+/// The account's balance according to a node.
 fn balance(member: &Member) -> Option<i64> {
     balance_of(member, "thrifty")
 }
@@ -65,7 +65,7 @@ fn exported(member: &Member, account: &str) -> (i64, String) {
     (lines.map(|row| millionths(row[amount])).sum(), export)
 }
 
-/// What all records of the account come to, once each call has its final one.
+/// The total of the account's CDRs, once each call has its final one.
 #[track_caller]
 fn charged(cluster: &Cluster<'_>, answered: &[String]) -> i64 {
     let mut rows = Vec::new();
@@ -125,7 +125,7 @@ fn spend(cents: i64, cut_off: Duration) {
     ["fra", "lon"].iter().for_each(|other| cluster.set_cut(&cut(other), false));
     cluster.wait_formed();
 
-    // What a second costs, which is the step of the price.
+    // The price of one second, which is the billing increment.
     let step = (cents * 10_000 + 59) / 60;
     wait_until("nothing is left, nor kept by a node that was dead", SPENT, || {
         if active(&cluster) == 0.0 {

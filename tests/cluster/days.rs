@@ -15,10 +15,10 @@ use crate::sites::{all_is_well, registered};
 const WAIT: Duration = Duration::from_secs(10);
 const FIRST: &str = "fra-1";
 const OTHERS: [&str; 2] = ["lon-1", "ams-1"];
-/// Another name of the account, and a row that nobody wanted.
+/// A new name for the account, and an unwanted row.
 const RENAMED: &str = "[[account]]\nname = \"acme-ltd\"\ncurrency = \"EUR\"\n";
 const WRONG: &str = "[[account]]\nname = \"wrong\"\ncurrency = \"EUR\"\n";
-/// What cannot be typed as it stands in the text of an alert: it lacks a word, or changes the tables.
+/// Commands in alert texts that cannot be run verbatim, because they lack an argument or change the tables.
 const IN_PART: [&str; 6] = [
     "tandem apply",
     "tandem apply --dry-run",
@@ -28,7 +28,7 @@ const IN_PART: [&str; 6] = [
     "tandem route",
 ];
 
-/// Types these commands at a node, one after the other; what was said.
+/// Runs these commands against a node in order, and returns their output.
 #[track_caller]
 fn types(cluster: &mut Cluster<'_>, at: &str, commands: &[String], instead: &[(&str, &str)]) -> String {
     let mut all = String::new();
@@ -63,7 +63,7 @@ fn pay(cluster: &mut Cluster<'_>) {
     assert_eq!((has("acme") - before, has("acme-ltd")), (224_300_000, 13_200_000), "{said}");
 }
 
-/// What explains a call, and all that the pages of alerts have one look at.
+/// Runs the commands that explain a call, and all those that the alert runbooks use for diagnosis.
 fn look(cluster: &mut Cluster<'_>, lab: &Lab) {
     let calls = cluster.member(FIRST).json(&["calls"]);
     let call = calls["calls"][0]["id"].as_str().expect("calls are up").to_owned();
@@ -74,7 +74,7 @@ fn look(cluster: &mut Cluster<'_>, lab: &Lab) {
     assert!(lab.path("call.pcap").exists(), "{said}");
 
     let mut commands = Page::read("operate/alerts.md").mentions();
-    // What ends calls is typed by others: these here are to go on.
+    // Other tests run the commands that end calls; these calls must continue.
     commands.retain(|command| command.starts_with("tandem ") && !command.starts_with("tandem calls hangup"));
     commands.retain(|command| !IN_PART.contains(&command.as_str()));
     commands.sort();
@@ -118,7 +118,7 @@ fn drain(cluster: &mut Cluster<'_>) {
     cluster.wait_formed();
 }
 
-/// What the machine carries, with fewer calls than the page has.
+/// Measures the machine's capacity, with fewer calls than the manual uses.
 fn measure(cluster: &mut Cluster<'_>, lab: &Lab) {
     let [node, caller, callee] =
         [cluster.member(FIRST).sip(), format!("{}:5060", lab.host(PBX)), format!("{}:{CARRIER_PORT}", lab.host(ALPHA))];

@@ -15,7 +15,7 @@ const MOVED: usize = 8;
 const REQUESTS: usize = 201;
 /// Of BYE, each of which takes a call of its own.
 const ENDINGS: usize = 51;
-/// What another node in between may cost.
+/// The allowed extra latency of forwarding through another node.
 const ADDED: Duration = Duration::from_millis(2);
 
 /// A call through `node` that is up; its Call-ID.
@@ -74,7 +74,7 @@ fn a_request_that_comes_before_its_call_is_back_is_not_refused() {
     let (pbx, carrier) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
     let call = call(&cluster, &pbx, &carrier, "lon-1");
     let node = cluster.member("lon-1").sip();
-    // Sooner than anybody holds it to be dead: its shards stay with it, and its calls come back to it.
+    // It returns before it is declared dead, so it keeps its shards and gets its calls back.
     cluster.kill("lon-1");
     cluster.restart("lon-1");
     let mut asked = 0;
@@ -110,7 +110,7 @@ fn a_call_that_was_taken_over_is_found_when_its_shard_has_moved_on() {
     for at in ["fra-1", "lon-1", "ams-1"] {
         let node = cluster.member(at).sip();
         for call in &calls {
-            // Nothing is said while a shard has just moved; then its call must be found.
+            // There is no response just after a shard has moved; after that its call must be found.
             let answered = || pbx.ask(call, "INFO", &node).map(|(code, _)| assert_eq!(code, 200, "at {at}")).is_some();
             wait_until("a request within the call is answered", BACK, answered);
         }

@@ -9,11 +9,11 @@ use tests::{Agent, Cluster, Lab, Tool};
 
 /// From one site to another and back.
 const TRIP: Duration = Duration::from_millis(80);
-/// A change must be in force everywhere within this.
+/// A change must be active on all nodes within this time.
 const VISIBLE: Duration = Duration::from_secs(1);
 /// Changes that are timed.
 const CHANGES: usize = 20;
-/// The tables take changes again within this after the death of who led them.
+/// The tables accept changes again within this time after the leader fails.
 const WRITABLE: Duration = Duration::from_secs(3);
 const WAIT: Duration = Duration::from_secs(4);
 /// The phone's host number, and its number of the tables.
@@ -24,8 +24,8 @@ fn account(name: &str) -> String {
     format!("[[account]]\nname = \"{name}\"\ncurrency = \"EUR\"\n")
 }
 
-/// What is true while nothing happens: everybody up in everybody's eyes, as far away as it is, with a lease that has never
-/// run out, under the same leader of the same term. Watched until `ended`; the least that was left of a lease, in ms.
+/// Checks the steady state until `ended`: all nodes see each other as up with the expected round-trip time, no lease
+/// expires, and the leader and term do not change. Returns the lowest remaining lease, in ms.
 #[track_caller]
 pub(crate) fn steady(cluster: &Cluster<'_>, trip: Duration, ended: &AtomicBool) -> u64 {
     let term = cluster.members()[0].status().expect("it answers")["term"].clone();
@@ -50,7 +50,7 @@ pub(crate) fn steady(cluster: &Cluster<'_>, trip: Duration, ended: &AtomicBool) 
     least
 }
 
-/// Applies one change after the other, each at the next node; how long each took to be in force everywhere.
+/// Applies changes one at a time, each at the next node. Returns how long each took to become active on all nodes.
 #[track_caller]
 fn changes(cluster: &Cluster<'_>) -> Vec<Duration> {
     let at = cluster.members().iter().cycle();

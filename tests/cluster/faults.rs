@@ -104,7 +104,7 @@ fn a_node_that_stood_still_for_ten_seconds_lends_nothing_as_it_wakes_and_comes_b
     wait_until("its shards are with the others", Duration::from_secs(10), || owned("lon-1") == Some(0));
     let state = witness.sees("lon-1").expect("it is a member still")["state"].clone();
     assert!(state == "fenced" || state == "down", "{state}");
-    // What the sleeper held is counted for three seconds more.
+    // The paused node's quota stays counted for three more seconds.
     sleep_until(began + Duration::from_secs(6));
     // Every channel is taken at another node, and wanted by a call that waits in the socket of the one that sleeps.
     let offer = |node: &str| (0..NARROW).map(|trunk| pbx.call(node, &number(trunk))).collect();

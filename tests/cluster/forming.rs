@@ -11,7 +11,7 @@ use tests::{Cluster, Lab};
 const WAIT: Duration = Duration::from_secs(20);
 /// The phone's host number.
 const PHONE: u8 = 130;
-/// How soon a phone and a PBX send again what nobody has answered.
+/// How soon a phone and a PBX retransmit an unanswered request.
 const AGAIN: Duration = Duration::from_millis(100);
 
 #[test]
@@ -49,7 +49,7 @@ fn a_node_that_cannot_join_yet_says_what_it_waits_for_and_joins_when_it_can() {
     cluster.wait_formed();
 }
 
-/// Whoever is told 503 stays away for a minute.
+/// A client that gets a 503 stays away for a minute.
 #[test]
 fn a_node_that_is_just_starting_sends_nobody_away() {
     let lab = Lab::shared();
@@ -72,7 +72,7 @@ fn a_node_that_is_just_starting_sends_nobody_away() {
     assert!(answer.is_some_and(|answer| answer.starts_with("SIP/2.0 401 ")), "it is asked for its password");
     let last = calls.split_off(calls.len() - 1);
     assert_eq!(pbx.settle(last, WAIT).answered.len(), 1, "{}", cluster.logs());
-    // What came before it had a socket is lost, and sent again.
+    // Requests that arrive before the socket exists are lost and retransmitted.
     let offered = pbx.settle(calls, Duration::ZERO);
     assert!(offered.refused.is_empty(), "{offered:?}\n{}", cluster.logs());
 }

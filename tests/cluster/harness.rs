@@ -11,7 +11,7 @@ use tokio::net::{TcpListener, TcpSocket};
 /// Whether a datagram passes from one socket to the other.
 fn passes(from: &UdpSocket, to: &UdpSocket) -> bool {
     let address = to.local_addr().expect("bound");
-    // The kernel says at once that a datagram of its own was dropped.
+    // The kernel reports at once that it dropped an outgoing datagram.
     if from.send_to(b"x", address).is_err() {
         return false;
     }
@@ -40,8 +40,8 @@ fn a_cut_link_carries_nothing_in_either_direction_and_others_go_on() {
     assert!(passes(one, three), "nothing stays behind");
 }
 
-/// Says a word over a new connection from one address, and hears it back twice; how long that took each time, the
-/// connection in the first.
+/// Sends a word over a new connection from one address, and has it echoed twice. Returns both durations; the first
+/// includes connecting.
 async fn says(from: IpAddr, to: SocketAddr) -> [Duration; 2] {
     let began = Instant::now();
     let socket = TcpSocket::new_v4().expect("a socket");

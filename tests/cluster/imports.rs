@@ -12,13 +12,13 @@ use crate::calls::wide;
 
 /// Rates of the file.
 const RATES: u32 = 1_000_000;
-/// From the first byte to the rates in force everywhere.
+/// The time limit from the first byte until the rates are active on all nodes.
 const IMPORTED: Duration = Duration::from_secs(60);
-/// How much longer an INVITE may wait for its first answer because of it.
+/// How much longer an INVITE may wait for its first response during the import.
 const LONGER: Duration = Duration::from_millis(5);
 /// Watched before: as long as an import may take, of which as much is compared as it took.
 const BEFORE: Duration = Duration::from_secs(30);
-/// What is looked at to know what memory costs, in bytes.
+/// The bytes allocated to measure the cost of fresh memory.
 const FRESH: usize = 1 << 29;
 const PAGE: usize = 4096;
 /// Between two calls.
@@ -49,8 +49,8 @@ fn used_by_all(cluster: &Cluster<'_>) -> [f64; 3] {
     cluster.members().iter().map(used).fold([0.0; 3], |sum, one| std::array::from_fn(|at| sum[at] + one[at]))
 }
 
-/// What it takes to be given memory: microseconds a page, and the longest wait for one. On a machine whose host has taken its free
-/// memory back all that runs on a processor waits for each page: to be known before an import is judged.
+/// Measures the cost of fresh memory: microseconds per page, and the longest wait for one. On a VM whose host has
+/// reclaimed its free memory, each new page stalls the CPU, which must be known before judging an import.
 fn fresh_memory() -> (f64, Duration) {
     let mut memory = vec![0u8; FRESH];
     let began = Instant::now();
@@ -88,7 +88,7 @@ fn calls_go_on(lab: &Lab, rates: u32, before: Duration) {
     }
     let ended = Instant::now();
     let (took, after_it) = (ended - began, used_by_all(&cluster));
-    // What was placed in the last moment is answered in the next.
+    // Calls placed at the last moment are answered just after it.
     sleep_until(ended + Duration::from_secs(1));
     let compared = took.min(before);
     let (quiet, busy) = (pacer.between(began - compared, began), pacer.between(began, ended));

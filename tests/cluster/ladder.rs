@@ -9,7 +9,7 @@ use tests::{Cluster, Lab};
 use crate::calls::wide;
 
 const WAIT: Duration = Duration::from_secs(4);
-/// How long a move may take, that of a node which has to be given up first included.
+/// The timeout for a takeover, including detecting the node's failure.
 const MOVED: Duration = Duration::from_secs(15);
 /// The columns of an operator's terminal.
 const TERMINAL: usize = 80;
@@ -20,7 +20,7 @@ fn explained(cluster: &Cluster<'_>, node: &str, id: &str) -> Value {
     cluster.member(node).json(&["calls", "show", id])
 }
 
-/// Texts of the rungs that a node tells, and of what kind.
+/// The texts and kinds of the trace entries that a node reports.
 fn told<'v>(call: &'v Value, node: &str, way: &str) -> Vec<&'v str> {
     let rungs = call["ladder"].as_array().unwrap_or_else(|| panic!("no ladder: {call}")).iter();
     let of = rungs.filter(|rung| rung["node"] == node && (rung["way"] == "note") == (way == "note"));

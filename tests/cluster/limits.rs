@@ -1,4 +1,4 @@
-//! The ten channels of a carrier hold over all nodes together, however the calls come and whoever dies.
+//! A carrier's limit of ten channels holds across all nodes, however calls arrive and whichever node fails.
 
 use std::time::{Duration, Instant};
 
@@ -131,7 +131,7 @@ fn a_node_that_is_left_alone_has_its_share_of_the_channels() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
     let partners = Partners::new(&lab);
-    // Of these a node that is alone lets twenty begin at once, and twenty a second.
+    // Of this limit, an isolated node allows a burst of twenty calls, and 20 CPS.
     narrow(&cluster, &lab, 60);
     let pbx = Agent::bind(&lab, WIDE, 5060);
     let offer = |node: &str| pbx.settle((0..NARROW).map(|trunk| pbx.call(node, &number(trunk))).collect(), SETTLED);

@@ -1,4 +1,5 @@
-//! A node of a release to come speaks to one of today: what is not known is ignored or refused and counted, the rest is heard.
+//! A node of a future release talks to a current one: unknown parts are ignored, or rejected and counted, and the rest
+//! is processed.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use crate::raw::{
     join, nobody,
 };
 
-/// A kind of parcel, a call of Raft and a protocol that nobody has thought of yet.
+/// A message kind, a Raft RPC and a protocol version that do not exist yet.
 const KIND: u32 = 200;
 const CALL: u32 = 77;
 const PROTOCOL: u32 = placement::PROTOCOL + 2;
@@ -43,7 +44,7 @@ async fn a_newer_peer_is_heard_as_far_as_it_is_understood() {
     let node = cluster.member("fra-1");
     let raw = Raw::to(node).await.expect("it listens");
     wait_until("it leads", SOON, || cluster.leader().as_deref() == Some("fra-1"));
-    // It says more of itself than is known, and speaks newer protocols too.
+    // It sends unknown identity fields, and supports newer protocols too.
     let newer = Identity { protocol: PROTOCOL, news: "more of me".to_owned(), ..nobody() };
     assert_eq!(raw.hello(newer.clone()).await.expect("it is heard").name, "fra-1");
     let only = Identity { oldest_protocol: PROTOCOL, ..newer.clone() };
@@ -79,7 +80,7 @@ async fn control(node: &Member, raw: &Raw, me: &Identity) {
     wait_refused(node, "unknown_frame", before + 1.0);
 }
 
-/// A kind that is not known is counted, and refused where an answer is waited for; the next one is heard.
+/// An unknown message kind is counted, and rejected if it expects a response. The next message is still processed.
 async fn parcels(node: &Member, raw: &Raw, me: &Identity) {
     let before = refused(node, "unknown_frame");
     let (to, sent): (Sender<Parcels>, _) = channel(16);

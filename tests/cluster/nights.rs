@@ -1,4 +1,4 @@
-//! Nights on which what the nodes rely on gives way: two sites at once, a disk, whoever reads the log.
+//! Failures of the nodes' environment: two sites at once, a disk, and the log consumer.
 
 use std::fs::{File, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -19,7 +19,7 @@ const WAIT: Duration = Duration::from_secs(4);
 const SETTLED: Duration = Duration::from_secs(15);
 /// Calls of each of the two sites that carry any.
 const CALLS: usize = 6;
-/// What a call costs at once and a minute, by the prices of `priced`.
+/// The connect fee and the rate per minute in `priced`.
 const PRICE: (f64, f64) = (0.0107, 0.6173);
 
 #[test]
@@ -108,7 +108,7 @@ fn a_node_whose_disk_is_full_has_the_others_take_its_calls_until_there_is_room()
     assert_eq!(finals[last.as_str()].node, FULL.0, "it carries calls again");
 }
 
-/// The node whose log goes into a pipe that nobody reads.
+/// The node whose log goes into a pipe that is never read.
 const UNREAD: &str = "lon-1";
 /// It has room for some thousand lines before it loses any.
 const LOST: Duration = Duration::from_secs(60);
@@ -120,7 +120,7 @@ fn a_node_whose_log_nobody_reads_carries_calls_and_counts_the_lines_that_are_los
     let pipe = lab.path("unread");
     let made = Command::new("mkfifo").arg(&pipe).status().expect("mkfifo starts");
     assert!(made.success(), "there is no pipe: {made}");
-    // Open at both ends, so that whoever opens it to write need not wait for a reader.
+    // Open both ends, so that the writer need not wait for a reader.
     let _reader = File::options().read(true).write(true).open(&pipe).expect("it was made");
     let script = format!("#!/bin/sh\nexec '{}' \"$@\" 2>'{}'\n", executable().display(), pipe.display());
     let program = lab.write("tandem-unread", &script);

@@ -17,7 +17,7 @@ const BESIDE: &str = "442071230003";
 const SETTLED: Duration = Duration::from_secs(8);
 /// A node that starts looks for the others for ten seconds.
 const ALONE: Duration = Duration::from_secs(30);
-/// A dead owner is noticed within a second, fenced within another, and its shards move at once.
+/// A failed owner is detected within a second, fenced within another, and its shards move at once.
 const BACK: Duration = Duration::from_secs(6);
 
 /// The node that keeps the phone's registration.
@@ -85,7 +85,7 @@ fn is_called_through_all(cluster: &Cluster<'_>, pbx: &Agent, phone: &Agent) {
     }
 }
 
-/// It has given its shards away before, and nobody is there to give it others.
+/// The node gave its shards away earlier, and no other node is up to give it new ones.
 #[test]
 fn a_phone_registers_at_a_node_that_starts_when_all_others_are_gone_and_is_called_there() {
     let lab = Lab::shared();
@@ -266,11 +266,11 @@ fn two_nodes_that_are_left_alone_call_the_phones_of_each_other() {
     }
 }
 
-/// Phones of one account, and who registers them at the same time.
+/// The number of phones in one account, and of concurrent clients that register them.
 const PHONES: usize = 20_000;
 const HANDS: u8 = 4;
 
-/// Nobody registers anew here: what the survivors know afterwards they had, or found with each other.
+/// No phone registers again here, so the survivors must already have the registrations or get them from each other.
 #[test]
 #[ignore = "a figure: make figures"]
 fn figure_twenty_thousand_registrations_outlive_their_node() {
@@ -278,7 +278,7 @@ fn figure_twenty_thousand_registrations_outlive_their_node() {
     let mut cluster = Cluster::serving(&lab);
     let name = |phone: usize| format!("many{phone}");
     let user = |phone| format!("[[user]]\nname = \"{}\"\naccount = \"acme\"\npassword = \"secret\"\n", name(phone));
-    // Whoever is named may ask more than a stranger.
+    // A configured address has a higher rate limit than an unknown one.
     let from = (0..HANDS).map(|hand| format!("\"{}/32\"", lab.host(PHONE + hand))).collect::<Vec<_>>().join(", ");
     let access = format!(
         "[[trunk]]\nname = \"access\"\naccount = \"acme\"\n[trunk.ingress]\nfrom = [{from}]\nplan = \"retail\"\n"

@@ -1,5 +1,4 @@
-//! Speaks gRPC to a node as anybody could, with messages of its own: they share no line with those of the node, and have
-//! fields that no release knows.
+//! A raw gRPC client for a node. Its messages share no code with the node's, and have fields that no release knows.
 
 use prost::Message;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -35,7 +34,7 @@ pub(crate) struct Identity {
     pub(crate) news: String,
 }
 
-/// What a Hello says and hears.
+/// The request and response of a Hello.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Hello {
     #[prost(message, optional, tag = "1")]
@@ -190,7 +189,7 @@ pub(crate) struct Answer {
     pub(crate) refused: bool,
 }
 
-/// How much of an answer may be on its way while nobody reads it.
+/// The flow control window: how much of a response may be in transit unread.
 const WINDOW: u32 = 1 << 16;
 
 /// One connection to a node.
@@ -232,19 +231,19 @@ impl Raw {
         grpc.streaming(sent, path, ProstCodec::<Q, A>::default()).await.map(Response::into_inner)
     }
 
-    /// Who is there: what a node says of itself to one who says nothing of itself but its protocol.
+    /// The node's Hello response to a client that sends only its protocol version.
     pub(crate) async fn hello(&self, from: Identity) -> Result<Identity, Status> {
         let said: Hello = self.ask(HELLO, Hello { from: Some(from), news: b"of tomorrow".to_vec() }).await?;
         Ok(said.from.expect("it says who it is"))
     }
 }
 
-/// Nobody in particular.
+/// An anonymous identity.
 pub(crate) fn nobody() -> Identity {
     Identity { protocol: 1, oldest_protocol: 1, ..Identity::default() }
 }
 
-/// Becomes a member of the cluster, as a witness that is reached nowhere: a node of which everything that it says is heard.
+/// Joins the cluster as an unreachable witness, so that all its messages are accepted.
 pub(crate) async fn join(at: &Raw, name: &str, mesh: &str) -> JoinReply {
     let from = Identity { name: name.to_owned(), ..nobody() };
     let request = JoinRequest {

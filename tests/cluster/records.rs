@@ -1,4 +1,4 @@
-//! Records of a node that does not come back: another node has a copy, and whoever removes the node gets them all.
+//! The CDRs of a permanently lost node: another node has a replica, and removing the node exports them all.
 
 use std::collections::HashSet;
 use std::time::Duration;

@@ -27,7 +27,7 @@ const NUMBER: &str = "442071230001";
 const FIRST: &str = "fra-1";
 const OTHERS: [&str; 2] = ["lon-1", "ams-1"];
 
-/// The tables of a node, without the line that says of which revision they are.
+/// A node's tables, without the header line with their revision.
 #[track_caller]
 pub(crate) fn tables(member: &Member) -> String {
     let (status, exported) = member.cli(&["export"]);
@@ -45,7 +45,7 @@ pub(crate) fn answered(cluster: &Cluster<'_>, pbx: &Agent, name: &str) -> Vec<St
     offered.answered
 }
 
-/// What a node has left to write: its rows, those of nodes that were removed, and those of which it asks who closes them.
+/// The metrics for a node's unwritten CDRs: its own, those of removed nodes, and those whose owner is undecided.
 pub(crate) const LEFT: [&str; 3] = ["tandem_cdr_pending", "tandem_cdr_legacies", "tandem_cdr_undecided"];
 
 /// All rows, once each call has its final one and these nodes have nothing left of what is named.
@@ -180,7 +180,7 @@ fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
     }
 }
 
-/// Puts the folder of a node into another place, as an image of its machine would have it.
+/// Copies a node's directory elsewhere, as a VM image would.
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").args([from, to]).status().expect("cp starts");
     assert!(copied.success(), "{} cannot be copied", from.display());
@@ -218,7 +218,7 @@ fn machines_are_put_back_to_images_and_go_on_from_the_newest() {
     }
     cluster.wait_formed();
     assert!(cluster.members().iter().all(|member| tables(member) == before));
-    // What the image has of the others' records waits an hour for them.
+    // The image's replicas of other nodes' CDRs wait an hour for those nodes.
     let rows = written(&cluster.members().iter().collect::<Vec<_>>(), &calls, &LEFT[..1]);
     assert_eq!(finals(&rows).len(), calls.len(), "{rows:#?}");
     // One of the others may have been the only one that knew the phone.

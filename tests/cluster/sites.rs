@@ -26,12 +26,12 @@ const FIRST: &str = NODES[0][0];
 const OTHERS: [&str; 2] = [NODES[1][0], NODES[2][0]];
 /// The machine of the second one once more, under another name.
 const ANEW: [&str; 3] = ["lon-2", NODES[1][1], NODES[1][2]];
-/// What `openssl rand -hex 24` may say.
+/// Tokens such as `openssl rand -hex 24` prints.
 const TOKENS: [&str; 2] =
     ["8f14e45fceea167a5a36dedd4bea2543aab3238922bcc25a", "c9f0f895fb98ab9159f51fd0297e236d04d1c4ca4238a0b9"];
-/// What a node logs that has read its certificates again.
+/// The log line after a certificate reload.
 const RENEWED: &str = "new certificates are in use";
-/// How long a node's certificate is good, in seconds.
+/// The validity of a node's certificate, in seconds.
 const GOOD: i64 = 1825 * 86_400;
 /// A connection without a sign of life is given up by then.
 const BROKEN: Duration = Duration::from_secs(7);
@@ -85,7 +85,7 @@ fn certify(cluster: &mut Cluster<'_>, names: &[&str]) {
 fn install(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: &str) {
     let (etc, url) = (etc(lab, name).to_string_lossy().into_owned(), cluster.member(name).node().url());
     let is_witness = cluster.member(name).node().witness;
-    // What the package brings is put in place by a test of its own.
+    // A separate test installs the package's files.
     for command in page.commands("").iter().filter(|command| !command.contains("deploy/")) {
         if command.contains("readyz") {
             if is_witness {
@@ -104,7 +104,7 @@ fn install(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: &str) {
     }
 }
 
-/// Adds a node as the page says.
+/// Adds a node as the manual describes.
 #[track_caller]
 fn add(lab: &Lab, cluster: &mut Cluster<'_>, [sites, installing]: [&Page; 2], name: &str) {
     // The last step but one is a call through it, the rest is for Prometheus and partners.
@@ -118,7 +118,7 @@ fn add(lab: &Lab, cluster: &mut Cluster<'_>, [sites, installing]: [&Page; 2], na
     cluster.wait_formed();
 }
 
-/// Removes a node as the page says, by the word of one that stays.
+/// Removes a node as the manual describes, through a remaining node.
 #[track_caller]
 fn remove(cluster: &mut Cluster<'_>, sites: &Page, name: &str, stays: &str) {
     let stays = cluster.member(stays).node().url();
@@ -169,8 +169,8 @@ pub(crate) fn is_settled(cluster: &Cluster<'_>, pbx: &Agent, calls: &[String]) {
     }
 }
 
-/// What the package brings is put in place by hand, in a root that nobody else sees. The settings of the kernel are those of this machine, and
-/// nothing runs that `systemctl` could ask.
+/// Installs the package's files by hand, in a private root. The kernel settings are this machine's, and there is no
+/// systemd for `systemctl` to query.
 #[test]
 fn without_the_package_its_files_are_put_in_place_by_hand() {
     const ROOT: &str = "for dir in /etc /usr/lib; do
@@ -258,7 +258,7 @@ fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     cluster.apply(&stays, "[[account]]\nname = \"new\"\ncurrency = \"EUR\"\n");
 }
 
-/// Puts files that lie below the lab's folder into the `/etc/tandem` of a machine, and lets its node read them.
+/// Copies files from the lab's directory into a machine's `/etc/tandem`, and has its node reload them.
 #[track_caller]
 fn renew(lab: &Lab, cluster: &mut Cluster<'_>, name: &str, files: &[(&str, &str)]) {
     let log = lab.path(&format!("{name}.out"));
@@ -378,7 +378,7 @@ fn replace_certificate(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: 
     renew(lab, cluster, name, &[]);
 }
 
-/// Makes a new certificate for a node, of the authority in this folder, and puts it in place.
+/// Issues a new certificate for a node from the CA in this directory, and installs it.
 #[track_caller]
 fn certify_anew(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, (name, folder): (&str, &str)) {
     let etc = etc(lab, name).to_string_lossy().into_owned();
@@ -390,7 +390,7 @@ fn certify_anew(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, (name, folder
     }
 }
 
-/// A node is started again whose certificate has ended: it says so, and would be started once more by its unit.
+/// Restarts a node with an expired certificate. It logs that, and its unit would restart it.
 #[track_caller]
 fn end_certificate(lab: &Lab, cluster: &mut Cluster<'_>, name: &str) {
     cluster.type_at(name, "systemctl stop tandem", &[]);
@@ -409,7 +409,7 @@ fn end_certificate(lab: &Lab, cluster: &mut Cluster<'_>, name: &str) {
     assert!(status.code() == Some(1) && said.contains("is out of date"), "{status}: {said}");
 }
 
-/// A node takes a new token beside the old one, and then the new one alone.
+/// A node accepts a new token next to the old one, and then only the new one.
 #[track_caller]
 fn change_token(cluster: &mut Cluster<'_>, page: &Page) {
     let [old, new] = TOKENS;

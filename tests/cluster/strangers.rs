@@ -1,4 +1,4 @@
-//! Nodes that do not belong: each is refused with the reason and status 2, and harms nobody.
+//! Nodes that do not belong to the cluster are rejected with a reason and exit code 2, without affecting it.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -10,7 +10,7 @@ use topology::{Node, Topology};
 /// The host number of a node that is in no topology.
 const STRANGER: u8 = 240;
 
-/// A node like `like`, on an address and a folder of its own.
+/// A node like `like`, with its own address and directory.
 pub(crate) fn stranger(lab: &Lab, cluster: &Cluster<'_>, like: &str, name: &str) -> Member {
     Member::named(lab, stranger_node(lab, cluster, like, name), "stranger")
 }
@@ -69,7 +69,7 @@ fn the_data_folder_of_another_node_and_a_broken_one() {
     let (status, said) = foreign.wait_end();
     assert_eq!(status.code(), Some(2), "{said}");
     assert!(said.contains("belongs to node ams-1, not to lon-2"), "{said}");
-    // What is not the database that it was is not opened, and nothing is made anew in its place.
+    // A damaged database is not opened, and no new one is created in its place.
     let current = Path::new(&folder).join("tables/db/CURRENT");
     let whole = std::fs::read(&current).expect("a database names its manifest");
     std::fs::write(&current, b"garbage").expect("writable");

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tests::process::{holds_within, report, wait_until};
 use tests::{Cluster, Lab};
 
-/// A change must be in force everywhere within this.
+/// A change must be active on all nodes within this time.
 const VISIBLE: Duration = Duration::from_secs(1);
 
 fn account(name: &str) -> String {
@@ -42,7 +42,7 @@ fn a_change_at_any_node_is_in_force_at_all() {
     let exported: Vec<String> = cluster.members().iter().map(|member| member.cli(&["export"]).1).collect();
     assert!(exported.iter().all(|text| *text == exported[0]), "{exported:#?}");
     assert!(names.iter().all(|name| exported[0].contains(&format!("of-{name}"))), "{}", exported[0]);
-    // Everybody has the same past, with who and when.
+    // All nodes have the same history, including authors and times.
     let histories: Vec<_> = cluster.members().iter().map(|member| member.json(&["history"])).collect();
     assert!(histories.iter().all(|history| *history == histories[0]), "{histories:#?}");
     let revisions = histories[0]["revisions"].as_array().expect("a list");

@@ -10,9 +10,9 @@ use tests::{Cluster, Lab};
 use crate::calls::wide_of;
 
 const WAIT: Duration = Duration::from_secs(4);
-/// How long a move may take, that of a node which has to be given up first included.
+/// The timeout for a takeover, including detecting the node's failure.
 const MOVED: Duration = Duration::from_secs(15);
-/// Spans leave a second after they are there.
+/// Spans are exported a second after they end.
 const SOON: Duration = Duration::from_secs(10);
 /// The collector's host number.
 const COLLECTOR: u8 = 60;

@@ -1,5 +1,5 @@
-//! What an operator sees of the whole cluster, whichever node is asked: calls, trunks, registrations, nodes, numbers; and what is
-//! said of a node that does not answer.
+//! An operator's view of the whole cluster from any node: calls, trunks, registrations, nodes and DIDs, and how an
+//! unresponsive node is reported.
 
 use std::time::{Duration, Instant};
 
@@ -13,7 +13,7 @@ use tests::{Cluster, Lab, Sipp};
 const PHONE: u8 = 30;
 /// The columns of an operator's terminal.
 const TERMINAL: usize = 100;
-/// How long something may take that takes no time.
+/// The timeout for steps that should be immediate.
 const SOON: Duration = Duration::from_secs(10);
 
 /// Three sites with tables, all of which take calls.
@@ -31,7 +31,7 @@ fn three_sites(lab: &Lab) -> Cluster<'_> {
     cluster
 }
 
-/// The rows of a listing that nobody is missing from.
+/// The rows of a listing to which all nodes responded.
 #[track_caller]
 fn whole(member: &Member, listing: &str) -> Vec<Value> {
     let answer = member.json(&[listing]);
@@ -83,7 +83,7 @@ fn a_call_at_one_site_is_seen_from_the_others_and_ended_from_there() {
     assert_eq!((status, output.contains("no live call")), (Some(2), true), "{output}");
 }
 
-/// The channels of a trunk by node; their sum is what the trunk has in use.
+/// A trunk's channels by node. Their sum is the trunk's usage.
 #[track_caller]
 fn whole_trunk(member: &Member, name: &str) -> Vec<(String, u64)> {
     let trunks = Value::Array(whole(member, "trunks"));
@@ -166,7 +166,7 @@ fn a_killed_node_is_named_as_missing_and_what_others_know_is_shown() {
         assert!(reads_well(fra, &[listing]).contains("no answer from lon-1 ("), "people are told as well");
     }
     assert_eq!(missing(&fra.status().expect("it answers")).map(|(node, _)| node), Some("lon-1"));
-    // Whoever it was that served alice: another has her by now.
+    // Whichever node served alice, another one has her registration by now.
     wait_until("alice is known", SOON, || fra.json(&["numbers"])["numbers"][0]["state"] == "registered");
     wait_until("her registration is listed", SOON, || {
         row(&fra.json(&["registrations"])["registrations"], "alice").is_some()

@@ -1,7 +1,7 @@
-//! No two modules need each other: whoever reads one can stop at what it uses, and whoever takes one out takes no other along.
+//! No two modules may depend on each other, so that each can be read or removed without those above it.
 //!
-//! Compared are the modules that stand side by side, each with all that is below it: those of `src`, where a folder counts as one, and
-//! those of each folder. A module and what is below it may need each other.
+//! Sibling modules are compared, each including its submodules: those in `src`, where a directory counts as one, and
+//! those in each directory. A module and its own submodules may depend on each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -60,21 +60,21 @@ const OPEN: &[(&str, &[&str], &str)] = &[
     ),
     ("control/live", &["imports", "restore"], "what is imported may be a backup, which is fed in as all else is"),
 ];
-/// Where a module is: the names that lead to it from the crate.
+/// A module's path from the crate root.
 type Place = Vec<String>;
 
 /// A path that a module names.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Named {
     path: Vec<String>,
-    /// What it is called in the module, if it is imported.
+    /// Its name within the module, if it is imported.
     alias: Option<String>,
     line: usize,
 }
 
 /// A need that ties a circle.
 struct Tie {
-    /// Who needs, and what is needed.
+    /// The dependent module and its dependency.
     ends: [String; 2],
     said: String,
 }
@@ -82,7 +82,7 @@ struct Tie {
 /// The modules of a crate with what they name.
 type Modules = BTreeMap<Place, Vec<Named>>;
 
-/// Which module needs which, and what of it: names with the places where they are said.
+/// The dependencies between modules, with the names used and their locations.
 type Needs = BTreeMap<(String, String), BTreeSet<String>>;
 
 fn modules(folder: &Path) -> Modules {
@@ -100,7 +100,7 @@ fn modules(folder: &Path) -> Modules {
         declared.extend(children.map(|three| [&place[..], &[three[1].text.to_owned()]].concat()));
         modules.entry(place).or_default().extend(named(&tokens));
     }
-    // What only tests declare is none, nor is what is below it.
+    // Test-only modules and their submodules do not count.
     let is_declared = |place: &Place| (0..=place.len()).all(|length| declared.contains(&place[..length]));
     modules.retain(|place, _| is_declared(place));
     modules
@@ -190,7 +190,7 @@ fn definer(modules: &Modules, from: &Place, path: &[String], passed_on: usize) -
         } else if let Some(named) = imported.filter(|_| rest.len() < path.len() && passed_on < 8) {
             return definer(modules, &place, &[&named.path[..], after].concat(), passed_on + 1);
         } else if rest.len() == path.len() {
-            // Neither a module that stands here nor said to be of this crate.
+            // Neither a sibling module nor a path in this crate.
             return None;
         } else {
             break;
@@ -200,7 +200,7 @@ fn definer(modules: &Modules, from: &Place, path: &[String], passed_on: usize) -
     Some(place)
 }
 
-/// What the modules need that stand side by side, by the module that they stand in.
+/// The dependencies between sibling modules, by parent module.
 fn needs(modules: &Modules) -> BTreeMap<Place, Needs> {
     let mut needs: BTreeMap<Place, Needs> = BTreeMap::new();
     for (from, names) in modules {
@@ -228,7 +228,7 @@ fn reached<'n>(needs: &'n Needs, from: &'n str) -> BTreeSet<&'n str> {
     reached
 }
 
-/// What ties circles.
+/// The dependencies that form cycles.
 fn ties(needs: &Needs) -> Vec<Tie> {
     let is_back = |(from, to): &(String, String)| reached(needs, to).contains(from.as_str());
     let ties = needs.iter().filter(|(pair, _)| is_back(pair));
@@ -239,7 +239,7 @@ fn ties(needs: &Needs) -> Vec<Tie> {
     .collect()
 }
 
-/// The circles of all crates, by the folder that they are in: `tables`, `tables/raft`.
+/// The cycles in all crates, by directory: `tables`, `tables/raft`.
 fn found() -> BTreeMap<String, Vec<Tie>> {
     let mut found = BTreeMap::new();
     for name in all_crates() {

@@ -1,4 +1,4 @@
-//! The commands of the project are told where people look for them: targets of the Makefile, and what they install.
+//! The Makefile's targets and the packages that they install must be documented.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,7 +9,7 @@ fn read(name: &str) -> String {
     fs::read_to_string(root().join(name)).expect("it is there")
 }
 
-/// What `make` can be asked for.
+/// The Makefile's targets.
 fn targets(makefile: &str) -> BTreeSet<&str> {
     let names = makefile.lines().filter_map(|line| line.split_once(':')).map(|(name, _)| name);
     names.filter(|name| !name.is_empty() && name.chars().all(|sign| sign.is_ascii_lowercase() || sign == '-')).collect()

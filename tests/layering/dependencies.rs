@@ -28,7 +28,7 @@ pub(crate) const PURE: &[&str] = &[
     "topology",
 ];
 
-/// What no pure crate may reach, however indirectly.
+/// The crates that no pure crate may depend on, even indirectly.
 const IMPURE: [&str; 12] = [
     "tokio",
     "ractor",

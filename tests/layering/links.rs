@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use crate::source::crates;
 
-/// The folder of the project.
+/// The project's root directory.
 pub(crate) fn root() -> PathBuf {
     let root = crates().join("..");
     root.canonicalize().expect("the project has a folder")
 }
 
-/// Every page below a folder; what is built or hidden has none.
+/// Every Markdown page below a directory, skipping build and hidden directories.
 pub(crate) fn pages(folder: &Path) -> Vec<PathBuf> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).expect("readable") {
@@ -38,7 +38,7 @@ pub(crate) fn prose(page: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-/// Where the links of a line lead; what stands in backticks is no link.
+/// The link targets in a line, ignoring code spans.
 fn targets(line: &str) -> Vec<String> {
     let text: String = line.split('`').step_by(2).collect();
     let after = text.split("](").skip(1);
@@ -101,7 +101,7 @@ fn every_link_leads_somewhere() {
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n"));
 }
 
-/// A page that nobody is led to goes stale.
+/// A page without links to it goes stale.
 #[test]
 fn every_page_is_found_from_the_readme() {
     let root = root();

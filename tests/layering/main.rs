@@ -1,4 +1,4 @@
-//! Holds the layers of the workspace: what a crate may depend on, and what its source may not say.
+//! Enforces the workspace's layering: each crate's allowed dependencies, and identifiers that its source must not use.
 //!
 //! A rule that only a page states is broken within a month, so each one here fails with the crate or the line that
 //! breaks it and with the reason.

@@ -5,7 +5,7 @@ use std::fs;
 
 use crate::source::{crates, rust_files};
 
-/// What a metric is counted by.
+/// The macros that record a metric.
 const MACROS: [&str; 4] = ["counter!(\"", "gauge!(\"", "histogram!(\"", "Sample::new(\""];
 
 fn counted(source: &str) -> impl Iterator<Item = &str> {

@@ -1,4 +1,4 @@
-//! Every source file is compiled: one that no module names is checked by nobody, and its tests never run.
+//! Every source file must be compiled. A file that no module declares is never checked, and its tests never run.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ fn is_root(path: &Path) -> bool {
     matches!(&*name, "main.rs" | "lib.rs" | "build.rs") || matches!(&*folder, "tests" | "benches" | "examples" | "bin")
 }
 
-/// The files that may name the module of this one: those of its folder, or the one that its folder belongs to.
+/// The files that may declare this one as a module: those in its directory, or the directory's own module file.
 fn parents(path: &Path) -> Option<Vec<PathBuf>> {
     let folder = path.parent()?;
     Some(vec![folder.join("main.rs"), folder.join("lib.rs"), folder.with_extension("rs")])

@@ -1,11 +1,11 @@
-//! Source files that a page names are there: whoever moves a file takes its name along.
+//! Source files that a page mentions must exist, so that moving a file also updates the docs.
 
 use std::fs;
 use std::path::Path;
 
 use crate::links::{pages, prose, root};
 
-/// What stands in a path that means several.
+/// Characters that mark a path as a pattern.
 const PATTERNS: [char; 9] = ['*', '{', '}', '<', '>', '…', '$', '@', ':'];
 
 /// The paths of source files in a line: the first word of what stands in backticks.
@@ -14,7 +14,7 @@ fn sources(line: &str) -> impl Iterator<Item = &str> {
     words.filter(|word| ["/src/", "/tests/"].iter().any(|part| word.contains(part)) && !word.contains(PATTERNS))
 }
 
-/// Pages leave `crates/` out, and those of a folder may begin there.
+/// Pages omit `crates/`, and a directory's own pages may use paths relative to it.
 fn is_there(root: &Path, page: &Path, source: &str) -> bool {
     let folders = [Some(root), Some(&*root.join("crates")), page.parent()].map(|folder| folder.map(|f| f.join(source)));
     folders.into_iter().flatten().any(|path| path.exists())

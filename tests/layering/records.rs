@@ -8,10 +8,10 @@ use crate::source::{crates, rust_files};
 use crate::syntax::tokens_with_texts;
 
 const PAGE: &str = "docs/reference/records.md";
-/// Where calls are refused and ended, and the words for that are chosen.
+/// The files in which calls are rejected and ended, and their CDR reasons are chosen.
 const ENDINGS: [&str; 5] =
     ["call/src", "routing/src/plan.rs", "sip/src/tls_fault.rs", "switch/src/media.rs", "trunk/src/cause.rs"];
-/// All who write reasons, those of one word too.
+/// All files that write reasons, including one-word reasons.
 const WRITERS: [&str; 9] = [
     "call/src",
     "cli/src",
@@ -23,7 +23,7 @@ const WRITERS: [&str; 9] = [
     "tandem/src",
     "trunk/src",
 ];
-/// In a statement with one of these a text is for whoever reads the code or the log.
+/// In a statement with one of these, a string is a log or diagnostic message rather than a CDR reason.
 const ASIDE: [&str; 6] = ["allow", "assert", "debug_assert", "expect", "tracing", "write_str"];
 
 fn read(name: &str) -> String {
@@ -44,18 +44,18 @@ fn table<'p>(page: &'p str, heading: &str) -> Vec<Vec<&'p str>> {
     rows.skip(1).map(|row| row.trim_end_matches(" |").split(" | ").collect()).collect()
 }
 
-/// What stands in backticks in the first cells of a table.
+/// The code spans in the first column of a table.
 fn names<'p>(page: &'p str, heading: &str) -> Vec<&'p str> {
     table(page, heading).iter().flat_map(|row| row[0].split('`').skip(1).step_by(2)).collect()
 }
 
-/// The reasons in a source, each with the cause that stands before it: texts of several words, and of one where they say why somebody has
-/// ended a call.
+/// The reasons in a source file, each with its preceding cause: strings of several words, and one-word strings that
+/// give the reason for ending a call.
 fn reasons(source: &str) -> Vec<(&str, Option<u8>)> {
     let tokens = tokens_with_texts(source);
     let texts = tokens.iter().enumerate().filter_map(|(at, token)| Some((at, token.text.strip_prefix('"')?)));
     let reasons = texts.filter_map(|(at, text)| {
-        // What is filled in says more, as in `destination not allowed ({0})`.
+        // A placeholder adds detail, as in `destination not allowed ({0})`.
         let reason = text.trim_end_matches('"').split(" (").next()?;
         let begins =
             tokens[..at].iter().rposition(|token| matches!(token.text, ";" | "{" | "}")).map_or(0, |end| end + 1);
@@ -108,7 +108,7 @@ fn the_page_has_the_causes_of_the_code() {
     for row in table(&page, "## Causes") {
         told.extend(row[0].split(", ").map(|code| (code, row[1])));
     }
-    // No refusal, so that nobody asks for its cause.
+    // Not a rejection, so it needs no cause.
     assert_eq!(told.remove("200"), Some("16"));
     let arms_of_codes = arms(&source, "q850_of_sip");
     let causes = arms_of_codes.iter().flat_map(|(codes, cause)| codes.split(" | ").map(move |code| (code, *cause)));

@@ -1,4 +1,4 @@
-//! Pages say the limits of the code. Keys, commands, paths and metrics are looked at by the crates that know them.
+//! The limits in the manual must match the code. Keys, commands, paths and metrics are checked by their own crates.
 
 use std::fs;
 
@@ -74,7 +74,7 @@ fn says(line: &str, value: &str) -> bool {
     })
 }
 
-/// What is wrong with a line that names its sources: `<!-- switch/src/node.rs CALLS -->`.
+/// The mismatch, if any, in a line that names its sources: `<!-- switch/src/node.rs CALLS -->`.
 fn outdated(line: &str) -> Vec<String> {
     let mut parts = line.split("<!-- ");
     let said = parts.next().unwrap_or_default();

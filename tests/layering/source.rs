@@ -1,11 +1,11 @@
-//! Rules on what the source may say. Comments, texts and what only tests have are not read.
+//! Rules on the identifiers that source code may use. Comments, strings and test-only code are ignored.
 
 use std::path::{Path, PathBuf};
 
 use crate::dependencies::PURE;
 use crate::syntax::tokens;
 
-/// What a pure crate may not say: each would bring in time, chance or the outside world unseen.
+/// Identifiers that a pure crate must not use, because each would bring in time, randomness or I/O.
 const IMPURE_WORDS: [(&str, &str); 16] = [
     ("Instant::now", "time comes in as `now`"),
     ("SystemTime::now", "time comes in as `now`"),
@@ -25,7 +25,7 @@ const IMPURE_WORDS: [(&str, &str); 16] = [
     ("RandomState", "iteration order must not differ from run to run"),
 ];
 
-/// What no crate may say.
+/// Identifiers that no crate may use.
 const FORBIDDEN_WORDS: [(&str, &str); 9] = [
     ("unbounded_channel", "every queue has a limit"),
     ("unbounded()", "every queue has a limit"),
@@ -38,7 +38,7 @@ const FORBIDDEN_WORDS: [(&str, &str); 9] = [
     ("std::process::exit", "only main decides when the process ends"),
 ];
 
-/// File names that say nothing about what is in them.
+/// File names that do not describe their content.
 const EMPTY_NAMES: [&str; 6] = ["mod", "utils", "util", "helper", "helpers", "manager"];
 
 pub(crate) fn crates() -> PathBuf {
@@ -85,7 +85,7 @@ fn is_test_file(path: &Path) -> bool {
         || path.components().any(|part| part.as_os_str() == "tests")
 }
 
-/// Every breach of `words` in the `src` folder of `name`, one a line.
+/// Every use of `words` in the `src` directory of crate `name`, one per line.
 fn breaches(name: &str, words: &[(&str, &str)]) -> Vec<String> {
     let folder = crates().join(name).join("src");
     let mut found = Vec::new();

@@ -96,7 +96,7 @@ fn without_tests<'s>(tokens: &[Token<'s>]) -> Vec<Token<'s>> {
     kept
 }
 
-/// How many tokens the item has that these begin with.
+/// The number of tokens in the item that starts here.
 fn item(tokens: &[Token<'_>]) -> usize {
     let mut depth = 0;
     for (at, token) in tokens.iter().enumerate() {

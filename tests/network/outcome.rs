@@ -1,4 +1,4 @@
-//! What became of a peer's calls, and the table of the manual that lists it.
+//! The outcome of a peer's calls, and the manual's table that lists it.
 
 use std::fmt;
 use std::time::Duration;

@@ -43,7 +43,7 @@ pub(crate) fn empty_panels(prometheus: &Prometheus<'_>, span: Duration) -> Vec<S
     empty
 }
 
-/// Lays the dashboards out as pages in `folder`, by the same queries.
+/// Renders the dashboards as pages in `folder`, with the same queries.
 pub(crate) fn draw(prometheus: &Prometheus<'_>, span: Duration, folder: &Path) {
     let program = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../deploy/grafana/picture.py");
     let minutes = (span.as_secs_f64() / 60.0).to_string();

@@ -1,4 +1,4 @@
-//! A disk that fails for some seconds, and says later that all is well.
+//! A disk that fails for some seconds and then recovers.
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
-//! What operations see: Prometheus itself, with the rules, alerts and dashboards of `deploy/`, reads three sites that carry calls
-//! while a partner refuses, audio goes missing and a site dies. Each fault must fire its alert within two minutes, which must name
-//! who it is; every panel of every dashboard must show something. Prometheus' own time goes by quicker than that of the wall.
+//! Runs Prometheus with the rules, alerts and dashboards of `deploy/` against three sites that carry calls, while a
+//! peer rejects calls, audio goes missing and a site fails. Each fault must fire its alert within two minutes with the
+//! right label, and every dashboard panel must show data. Prometheus runs faster than real time.
 
 mod collected;
 mod dashboards;
@@ -27,8 +27,8 @@ const WARM: Duration = Duration::from_secs(80);
 /// Calls without audio that the rules want to see.
 const UNHEARD: f64 = 5.0;
 
-/// Waits until the nodes show a fault, which no clock of Prometheus makes sooner, and then for one of the alerts with this label. Tells how
-/// long it would have taken.
+/// Waits in real time until the nodes show a fault, and then for one of the alerts with this label. Returns how long it
+/// would have taken at normal speed.
 #[track_caller]
 fn fires(
     prometheus: &Prometheus<'_>,
@@ -103,7 +103,7 @@ fn each_fault_fires_its_alert_and_every_panel_shows_something() {
     fires(&prometheus, ("a site dies", since), is_shown, &["SiteDown"], ("site", &site));
     cluster.restart(&name);
     cluster.wait_formed();
-    // What a call comes to is counted at its end, and seen by the second scrape after it.
+    // A call's results are counted at its end, and seen by the second scrape after it.
     well.end();
     sleep_until(Instant::now() + SCRAPE * 2);
     if let Some(missing) = cluster.missing() {

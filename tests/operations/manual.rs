@@ -1,5 +1,5 @@
-//! The first steps of a newcomer, `README.md` and `docs/start.md`, word for word: pasted into a shell at the addresses and folders that the
-//! pages name, in a network and a `/tmp` that nobody else sees.
+//! Runs the getting-started steps of `README.md` and `docs/start.md` verbatim in a shell, with the pages' addresses and
+//! directories, in a private network and `/tmp`.
 
 mod selling;
 
@@ -10,17 +10,18 @@ use std::path::{Path, PathBuf};
 use tests::process::report;
 use tests::{Lab, Page, Tool, node, page};
 
-/// Each command that fails says so. Whoever has followed a page before has left its folders, which this world alone lacks then.
+/// Reports each failing command. Directories that a real reader of the pages has left on this machine are hidden.
 const BEGIN: &str = "trap 'echo \"FAILED with $?: $BASH_COMMAND\"' ERR\nrm -rf /tmp/tandem-local /tmp/tandem-three-sites /tmp/selling\n";
 /// The first terminal, which the page leaves to a node: it is no job of the second one.
 const FIRST_TERMINAL: &str = "(tandem node -c cluster/local.toml 2>/tmp/first.log & echo $! >/tmp/first.pid)\n\
                               until tandem cluster status >/tmp/status 2>&1; do sleep 0.1; done\n";
 const CTRL_C: &str = "kill -INT $(cat /tmp/first.pid); while [ -e /proc/$(cat /tmp/first.pid) ]; do sleep 0.1; done\n";
-/// What is read before one goes on: the report of the calls that were placed last. Audio is lost while a site dies, which it calls a failure.
+/// The report of the last calls, which a reader waits for before continuing. It counts the audio lost during the site
+/// failure as a failure.
 const REPORT: &str = "wait $! || true\n";
-/// What is typed before there is a node, or in its terminal.
+/// The commands that run before there is a node, or in its terminal.
 const BEFORE: [&str; 2] = ["The demo", "One node"];
-/// Where the first node has to be gone.
+/// The steps for which the first node must have stopped.
 const AFRESH: &str = "Three sites";
 
 /// The page as one script: every command that stands on it.
@@ -47,12 +48,12 @@ fn script(page: &Page) -> String {
     script
 }
 
-/// The folder of the project.
+/// The project's root directory.
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Runs a script with `tandem` in its path, in a world of its own; what it said. It must end well.
+/// Runs a script with `tandem` on its path in private namespaces, and returns its output. It must succeed.
 #[track_caller]
 pub(crate) fn typed(lab: &Lab, script: &str) -> String {
     symlink(node::executable(), lab.path("tandem")).expect("the lab's folder is writable");

@@ -8,7 +8,8 @@ use tests::need::{Tool, has, lacks, program};
 use crate::manual::typed;
 use crate::rules::passes;
 
-/// What Kubernetes gives a pod that joins others: its folders, a volume, its environment. `probe PATH` says the status that a probe sees.
+/// The environment that Kubernetes gives a joining pod: its directories, a volume and its variables. `probe PATH`
+/// prints the status that a probe sees.
 const MACHINE: &str = r#"
     export NAME=tandem-lon-0 SITE=lon ADDRESS=127.0.2.1 TANDEM_TOKEN=an-admin-token-for-this-test METRICS_TOKEN=another-one-for-this-test
     mkdir /mnt/etc /mnt/work-etc
@@ -30,7 +31,7 @@ const NO_SECRET: &str = r#"
     (pod) >/tmp/pod.log 2>&1; echo "without a certificate: $?"; cat /tmp/pod.log
 "#;
 
-/// Its volume is full; then there is room, and nobody whom it could join.
+/// The volume is full at first. Then there is room, but no node to join.
 const NO_ROOM: &str = r#"
     tandem cluster certs --out /tmp/certs tandem-lon-0 >/dev/null
     cp /tmp/certs/ca.pem /tmp/certs/tandem-lon-0.* /etc/tandem/tls/

@@ -8,14 +8,14 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tests::process::{Process, holds_within, wait_until};
 use tests::{Cluster, Lab};
 
-/// Its time goes by so much faster than that of the wall: every duration of its files is so much shorter. All stay as long as they are to
-/// each other, and nobody waits for minutes that only Prometheus counts. `deploy/prometheus/tests` has the rules with their own.
+/// The speed-up of Prometheus: every duration in its files is divided by this. Their ratios are unchanged, and the test
+/// does not wait for minutes. `deploy/prometheus/tests` tests the rules with their real durations.
 pub(crate) const SPEED: u32 = 5;
-/// How often it scrapes by the wall. `deploy/prometheus/prometheus.yml` says 10 s.
+/// The scrape interval in real time. `deploy/prometheus/prometheus.yml` specifies 10 s.
 pub(crate) const SCRAPE: Duration = Duration::from_secs(10).checked_div(SPEED).expect("it is not 0");
 /// For how long a value counts as the present one, by default.
 const LOOKBACK: Duration = Duration::from_secs(300);
-/// What stands before a duration in its files.
+/// The text that precedes a duration in its files.
 const BEFORE: [&str; 4] = ["[", "offset ", "for: ", "interval: "];
 /// The host number of it in the lab, and how long it may take to start.
 const HOST: u8 = 90;

@@ -1,5 +1,5 @@
-//! What `deploy/` holds, by the tools of those who run it, and the package installed and removed. What a machine lacks is said and
-//! left out, unless every test has to run.
+//! Checks the files in `deploy/` with their standard tools, and installs and removes the package. Checks with a missing
+//! tool are reported and skipped, unless every test has to run.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,7 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Runs a program in the root of the sources; it must say that all is well. What it says.
+/// Runs a program in the source root, and returns its output. It must succeed.
 #[track_caller]
 pub(crate) fn passes(program: impl AsRef<Path>, words: &[&str]) -> String {
     let output = Command::new(program.as_ref()).current_dir(root()).args(words).output().expect("it runs");

@@ -1,4 +1,4 @@
-//! What programs take from the machine around them, and what they must not.
+//! The settings that programs take from their environment, and those that they must ignore.
 
 use std::net::TcpListener;
 use std::process::Command;
@@ -24,7 +24,7 @@ fn a_proxy_of_the_environment_is_handed_neither_token_nor_tables() {
         command.env(name, &proxy.1);
     }
     let mut running = Process::start(&mut command, lab.dir(), "nodes");
-    // It hears nothing, since the connection is closed at once.
+    // It receives nothing, since the connection is closed at once.
     wait_until("the node itself is asked", WAIT, || asked.0.accept().is_ok());
     assert!(!running.wait(WAIT).success(), "nobody has answered: {}", running.output());
     assert!(proxy.0.accept().is_err(), "the proxy was asked");

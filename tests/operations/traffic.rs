@@ -9,9 +9,9 @@ use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::process::wait_until;
 use tests::{Cluster, Lab};
 
-/// From answer to BYE: longer than it takes to see that a side is not heard.
+/// From answer to BYE: longer than it takes to detect one-way audio.
 const HOLD: Duration = Duration::from_secs(12);
-/// New calls a second to the carrier without a limit, and to the one of ten channels.
+/// The CPS to the carrier without a limit, and to the one with ten channels.
 const RATES: (f64, f64) = (3.0, 0.5);
 /// So many calls are enough that some are at each site.
 const ENOUGH: u64 = 12;
@@ -30,7 +30,7 @@ impl Traffic {
         Self::start(lab, cluster, carrier, Some(SocketAddr::new(lab.host(carrier), CARRIER_PORT)))
     }
 
-    /// Calls to a carrier that somebody else is.
+    /// Calls to a carrier that another program plays.
     pub(crate) fn from_callers_to(lab: &Lab, cluster: &Cluster<'_>, carrier: u8) -> Self {
         Self::start(lab, cluster, carrier, None)
     }

@@ -118,7 +118,7 @@ fn a_carrier_that_has_fallen_silent_costs_its_first_callers_time_and_nobody_afte
     const TIMEOUT: Duration = Duration::from_secs(2);
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    // It takes what it is sent, and says nothing.
+    // It accepts messages and never responds.
     let _silent = Datagrams::bind(&lab, GATEWAY, PORT);
     let (pbx, _second) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, SECOND_GATEWAY, PORT));
     let sip = node.sip();

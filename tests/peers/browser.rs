@@ -13,7 +13,7 @@ const BROWSER: u8 = 40;
 const NUMBER: &str = "+442071230001";
 const TELEPHONE: &str = "+447700900123";
 const PORT: u16 = 8443;
-/// What the browser's microphone hears, and what the telephone says, in hertz.
+/// The pitches of the browser's microphone input and of the phone's audio, in hertz.
 const PITCHES: [f64; 2] = [440.0, 1_000.0];
 
 /// A node that browsers reach, with the lines of the manual: another address, and a certificate for it.
@@ -51,7 +51,7 @@ fn telephone(lab: &Lab, host: u8) -> Baresip {
 #[track_caller]
 fn assert_both_hear(browser: &Browser, telephone: &Baresip) {
     browser.wait_pitch(PITCHES[1]);
-    // A busy machine leaves gaps in what the microphone hears; other sounds have a tenth of this.
+    // A busy machine causes gaps in the microphone's audio; other sounds reach a tenth of this.
     wait_until("the telephone hears the browser", Duration::from_secs(40), || {
         share_of(PITCHES[0], &telephone.last_heard(2)) > 0.5
     });
@@ -106,7 +106,7 @@ fn it_plays_early_media_and_takes_the_answer_of_another_fork() {
     let browser = browser(&lab);
     browser.dial(TELEPHONE);
     let invite = carrier.receive_start("INVITE", Duration::from_secs(40)).expect("the carrier is called");
-    // Formats that browsers reject stand beside PCMU.
+    // Formats that browsers reject are offered next to PCMU.
     let respond = |status: &str, tag: &str, ptime: u8| {
         let copied = invite
             .lines()
@@ -186,7 +186,7 @@ fn it_is_told_why_it_cannot_register_or_call() {
     browser.wait_state("Not registered: ");
     browser.register("carol-secret");
     browser.wait_state("Registered");
-    // Nobody answers at either carrier.
+    // Neither carrier answers.
     browser.dial(TELEPHONE);
     browser.wait_state("408");
     node.wait_idle();

@@ -1,4 +1,4 @@
-//! Certificates of one authority, for a node and those who talk with it over TLS.
+//! Certificates from one CA, for a node and its TLS peers.
 
 use std::path::PathBuf;
 

@@ -8,7 +8,7 @@ use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Cdr, Lab, Node, Sipp};
 
-/// Calls a second, each of which lasts two.
+/// Calls per second; each call lasts two seconds.
 const RATE: usize = 100;
 
 /// The Call-IDs that SIPp logged under `word`.

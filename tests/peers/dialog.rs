@@ -1,4 +1,4 @@
-//! What happens within a call: offers at every place where RFC 3264 allows one, and the extensions around them.
+//! In-dialog signalling: offers wherever RFC 3264 allows one, and the related extensions.
 
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};

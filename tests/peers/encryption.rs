@@ -1,4 +1,4 @@
-//! Encrypted audio with user agents that nobody here wrote, over TLS, and what passes where encryption is required.
+//! Encrypted audio with third-party user agents over TLS, and the effect of mandatory encryption.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -24,10 +24,10 @@ const LIMIT: Duration = Duration::from_secs(10);
 const PLAIN: usize = 12 + 160;
 /// The same with the tag of AES_CM_128_HMAC_SHA1_80.
 const SEALED: usize = PLAIN + 10;
-/// What a caller seals its packets with; the example of RFC 4568 §9.1.
+/// The caller's SRTP key: the example of RFC 4568 §9.1.
 const KEY: &str = "inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj";
 
-/// Two lines, of which the one says `srtp` and the other one `other`.
+/// Two SIP users, configured with the policies `srtp` and `other`.
 fn lines(srtp: &str, other: &str) -> Tables {
     let line = |name: &str, number: &str, srtp: &str| {
         format!(
@@ -42,7 +42,7 @@ fn lines(srtp: &str, other: &str) -> Tables {
         .with(&line("bob", BOB_NUMBER, other))
 }
 
-/// What passes on loopback from or to a test's phones, while this lives.
+/// A capture of the loopback traffic from or to a test's phones, until dropped.
 struct Wire {
     process: Process,
     file: PathBuf,
@@ -126,7 +126,7 @@ fn between_trunks(lab: &Lab) -> Node<'_> {
     start(lab, &tables.with(&trunk("pbx", &customer)).with(&trunk("alpha", &carrier)))
 }
 
-/// A customer calls a carrier, each encrypts in its way, and hears the other one, sample by sample.
+/// A customer calls a carrier. Each uses its own encryption and receives the other's audio, sample by sample.
 #[track_caller]
 fn trunks_talk([customers, carriers]: [&str; 2]) {
     let lab = Lab::shared();
@@ -171,7 +171,7 @@ fn pjsua_gets_its_keys_by_a_handshake_as_caller_and_as_callee() {
     let lab = Lab::shared();
     Certificates::make(&lab);
     let node = between_trunks(&lab);
-    // It talks on only with whoever says `sips:` as well.
+    // It continues only with a peer that also uses `sips:`.
     let target = format!("sips:441234@{}", tls(&lab));
     let called = Telephone::start_over_tls(&lab, GATEWAY, "441234", 21, "callee", None);
     let caller = Telephone::start_over_tls(&lab, CALLER, "442071230000", 11, "caller", Some(&target));
@@ -213,7 +213,7 @@ fn guarded(lab: &Lab) -> Node<'_> {
     Node::start(lab, &tables.with(&caller).egress("alpha", lab.host(GATEWAY), "udp"))
 }
 
-/// A call from there, whose caller has told [`KEY`].
+/// A call from there whose caller has offered [`KEY`].
 fn call(lab: &Lab, node: &Node<'_>) -> (End, End, Running, Running) {
     let callee = Sipp::new(lab, GATEWAY, "callee").set("ring", "0");
     connect(lab, node, Sipp::new(lab, CALLER, "caller_keyed").set("key", KEY), callee)
@@ -277,7 +277,7 @@ fn a_call_of_which_nothing_can_be_decrypted_ends_and_its_record_says_so() {
     });
     let rows = node.wait_cdrs(1);
     assert_eq!((&*rows[0].ended_by, &*rows[0].reason), ("switch", "media cannot be decrypted"), "{}", node.log());
-    // The customer has no TLS, and whoever reads its messages could listen.
+    // The customer has no TLS, so an eavesdropper on its signalling could decrypt the audio.
     node.wait_metric("tandem_keys_readable_total", "", |count| count > 0.0);
     assert!(node.log().contains("SRTP keys are sent without TLS"), "{}", node.log());
     let says_whose = |line: &str| line.contains("call: failed to decrypt a party's audio") && line.contains("pbx");

@@ -1,4 +1,4 @@
-//! The end of a node alone that has calls: nobody else could take them, so it waits for them, but not for ever.
+//! Shutdown of a standalone node with calls. No other node can take them, so it waits for them until a deadline.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use tests::sipp::Running;
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};
 
-/// How long clearing the calls that are left may take.
+/// The timeout for clearing the remaining calls.
 const CLEARING: Duration = Duration::from_secs(8);
 
 /// A call that is up and that its parties end after `talk`, or never.

@@ -1,4 +1,4 @@
-//! What nobody decent sends: the node answers what can be answered, drops the rest, and goes on.
+//! Hostile input: the node responds where it can, drops the rest, and keeps running.
 
 use std::time::{Duration, Instant};
 
@@ -10,7 +10,7 @@ const WAIT: Duration = Duration::from_secs(5);
 
 /// A known partner that floods.
 const FLOODER: u8 = 60;
-/// Somebody unknown who floods.
+/// An unknown source that floods.
 const STRANGER: u8 = 61;
 
 /// The node still answers an OPTIONS from the same socket.
@@ -82,7 +82,7 @@ fn what_is_wrong_in_one_place_gets_its_4xx() {
         let mut answer = None;
         while answer.is_none() && Instant::now() < deadline {
             answer = socket.receive_start("SIP/2.0 ", WAIT).filter(|answer| {
-                // Nobody acknowledges the refusals, so those of before come again.
+                // The rejections are never acknowledged, so earlier ones are retransmitted.
                 let call_id = message.lines().find(|line| line.starts_with("Call-ID")).expect("it has one");
                 !answer.starts_with("SIP/2.0 1") && answer.contains(&format!("{call_id}\r\n"))
             });
@@ -158,7 +158,8 @@ fn a_flood_from_one_source_does_not_harm_another() {
             known.send(&node.sip(), invite(&node, &known, &format!("k{sent}")).as_bytes());
             unknown.send(&node.sip(), invite(&node, &unknown, &format!("u{sent}")).as_bytes());
         }
-        // About 1,000 datagrams a second from each: far more than any partner, not enough to fill the socket's buffer.
+        // About 1,000 datagrams per second from each: far more than any peer sends, but not enough to fill the socket's
+        // buffer.
         std::thread::sleep(Duration::from_millis(5));
     }
     let caller = caller.done();

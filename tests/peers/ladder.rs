@@ -1,4 +1,5 @@
-//! What an operator learns of a call: while it lives and when it has ended, as a drawing, as JSON, as a capture, at a collector.
+//! A call's SIP trace, while the call is live and after it has ended: as a ladder diagram, as JSON, as a pcap file and
+//! at a HEP collector.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -10,7 +11,7 @@ use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, SECOND_GATEWAY, Tables};
 use tests::{Lab, Node, Sipp, Tool};
 
-/// How long something may take that takes no time.
+/// The timeout for steps that should be immediate.
 const SOON: Duration = Duration::from_secs(10);
 /// A call is kept when it is over, and it answers what comes again until nine seconds after its end.
 const KEPT: Duration = Duration::from_secs(25);
@@ -176,7 +177,7 @@ fn sngrep_agrees(lab: &Lab, packets: &[Vec<u8>], heard: &[Hep]) {
     assert_eq!(read, told);
 }
 
-/// The collector has heard every message of the call, retransmissions too.
+/// The collector has received every message of the call, including retransmissions.
 #[track_caller]
 fn collected(collector: &Collector, call: &Value) -> Vec<Hep> {
     let rungs = call["ladder"].as_array().expect("a ladder").iter().filter(|rung| rung["way"] != "note");

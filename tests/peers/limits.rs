@@ -1,4 +1,4 @@
-//! What a trunk may use: channels, calls a second, minutes; and gateways that do not answer.
+//! A trunk's limits on channels, CPS and call duration, and gateways that do not respond.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, SECOND_GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};
 
-/// A second partner that calls.
+/// A second calling peer.
 const OTHER: u8 = 11;
 
 /// Like [`Tables::usual`], with one gateway only and further lines for the trunk that calls.
@@ -99,7 +99,7 @@ fn a_redirection_is_followed() {
     let node = Node::start(&lab, &tables(&lab, ""));
     let elsewhere = format!("+441999@{}:5060", lab.host(SECOND_GATEWAY));
     let gateway = Sipp::new(&lab, GATEWAY, "callee_redirects").set("elsewhere", &elsewhere).serve(1_000);
-    // It sends the call in a circle, and there is nobody else to try: the caller hears where it was sent.
+    // It redirects in a loop and there is no other route, so the caller gets the redirection.
     Sipp::new(&lab, CALLER, "caller_refused").set("code", "302").call(&node.sip(), "441234").done();
     let invites = gateway.kill().received("INVITE");
     assert!(invites.len() == 2 && invites[1].contains("441999"), "the number that it names, once: {invites:#?}");

@@ -1,4 +1,4 @@
-//! Two hundred calls a second, and not one of them lost.
+//! 200 CPS without a lost call.
 
 use std::time::Duration;
 
@@ -6,10 +6,10 @@ use tests::node::finals;
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};
 
-/// Calls a second.
+/// Calls per second.
 const RATE: usize = 200;
 
-/// Carries [`RATE`] calls a second for `seconds`: no failure, no retransmission by SIPp, one final record a call.
+/// Carries [`RATE`] CPS for `seconds`: no failure, no retransmission by SIPp, and one final CDR per call.
 #[track_caller]
 fn carry(seconds: usize) {
     let calls = RATE * seconds;

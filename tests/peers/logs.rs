@@ -1,4 +1,4 @@
-//! What a node writes down for its operator: never whom somebody called, nor a secret.
+//! A node's log never contains called numbers or secrets.
 
 use std::net::UdpSocket;
 
@@ -10,7 +10,7 @@ use tests::{Lab, Node, Sipp};
 const ANSWERED: &str = "447700900981";
 /// Called, busy.
 const BUSY: &str = "447700900982";
-/// Called by somebody whom no table names.
+/// The number that an unknown source calls.
 const REFUSED: &str = "447700900983";
 /// In a message that is none.
 const BROKEN: &str = "447700900984";
@@ -18,7 +18,7 @@ const BROKEN: &str = "447700900984";
 const ORPHANED: &str = "447700900985";
 /// Of a PBX that is not registered.
 const ABSENT: &str = "+442079460987";
-/// What those who know better say.
+/// The secrets that must not be logged.
 const SECRETS: [&str; 2] = ["s3cret-of-branch", "guess-of-nobody"];
 
 /// A host that no table names.
@@ -54,7 +54,7 @@ fn misbehave(lab: &Lab, node: &Node<'_>) {
     node.wait_metric("tandem_sip_rejected_total", "", |count| count >= 1.0);
 }
 
-/// What must not be in what a node says, with what is said around it.
+/// Forbidden text in a node's output, with its context.
 fn found(log: &str) -> Vec<String> {
     let numbers = [ANSWERED, BUSY, REFUSED, BROKEN, ORPHANED, &ABSENT[1..]];
     let lines = log.lines().filter(|line| numbers.iter().chain(&SECRETS).any(|never| line.contains(never)));

@@ -9,7 +9,7 @@ use tests::shuffle::{Shuffle, Weather};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Lab, Node, Sipp};
 
-/// Where the bad network stands.
+/// The address of the lossy network.
 const NETWORK: u8 = 50;
 /// Long enough for several retransmissions in a row (RFC 3261 timers A to G).
 const LIMIT: Duration = Duration::from_secs(90);
@@ -21,7 +21,7 @@ fn patient(tables: Tables) -> Tables {
     Tables::default().with(&tables.text().replace("timeout_seconds = 2", "timeout_seconds = 30"))
 }
 
-/// Every call of the caller went well, and has one final record that says so.
+/// Asserts that every call succeeded and has one final CDR that shows it.
 #[track_caller]
 fn assert_all_went_well(node: &Node<'_>, caller: &tests::sipp::Done) {
     assert_eq!(caller.statistic("SuccessfulCall(C)"), CALLS as u64);

@@ -1,4 +1,4 @@
-//! The node against user agents that nobody here wrote: SIPp and the phones of pjsua2.
+//! The node against third-party user agents: SIPp and pjsua2 phones.
 //!
 //! `direct` runs the same scenarios without the node, so that a failure elsewhere is the node's and not the scenario's.
 

@@ -1,4 +1,4 @@
-//! The relay with audio that the tests themselves send, packet by packet, beside SIPp's signalling.
+//! The relay, with audio that the tests send packet by packet while SIPp does the signalling.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -16,12 +16,12 @@ use tests::{Baresip, Lab, Node, Sipp};
 const MEDIA_PORT: u16 = 6000;
 /// Longer than a packet needs on loopback, even on a busy machine.
 pub(crate) const WAIT: Duration = Duration::from_secs(5);
-/// Within this a user agent has reported what it hears (RFC 3550 §6.2: every five seconds or so).
+/// A user agent sends an RTCP report within this time (RFC 3550 §6.2: about every five seconds).
 const REPORTS: Duration = Duration::from_secs(30);
-/// How long silence has to last to be believed.
+/// How long silence must last to count.
 const SILENCE: Duration = Duration::from_millis(300);
 
-/// One end of the audio: its socket, and where the node told it to send.
+/// One end of the audio: its socket, and the address in the node's SDP.
 pub(crate) struct End {
     pub(crate) socket: Datagrams,
     pub(crate) relay: String,
@@ -40,7 +40,7 @@ impl End {
     }
 }
 
-/// Where the last message that holds SDP and passed `way` (SIPp's own heading) wants audio.
+/// The audio address in the last message with SDP in direction `way` (SIPp's own heading).
 fn told(sipp: &Running, way: &str) -> Option<SocketAddr> {
     let messages = sipp.messages();
     let blocks = messages.split("-----------------------------------------------");
@@ -72,7 +72,7 @@ pub(crate) fn end(node: &Node<'_>, caller: Running, callee: Running) {
     callee.done();
 }
 
-/// What `from` sends has to arrive at `to` as it was, but for the SSRC, which may be the relay's own.
+/// Asserts that packets from `from` arrive at `to` unchanged, except for the SSRC, which may be the relay's own.
 #[track_caller]
 fn assert_hears(from: &End, to: &End, first: u16) {
     to.socket.clear();
@@ -105,7 +105,7 @@ fn audio_passes_both_ways_unchanged() {
     assert_hears(&a, &b, 120);
     end(&node, caller, callee);
     node.wait_idle();
-    // The threads of the relay tell what they have counted once a second.
+    // The relay's threads publish their counters once per second.
     wait_until("the 60 relayed packets are counted", Duration::from_secs(10), || {
         node.metric("tandem_rtp_packets_total", "") >= 60.0
     });
@@ -137,7 +137,7 @@ fn no_audio_reaches_a_leg_that_holds() {
     let (a, b, caller, callee) = connect(&lab, &node, caller, Sipp::new(&lab, GATEWAY, "callee_held"));
     assert_hears(&b, &a, 100);
     wait_until("the call is held", WAIT, || caller.messages().contains("CSeq: 2 ACK"));
-    // The caller said sendonly: what the callee sends regardless must not reach it.
+    // The caller offered sendonly, so nothing that the callee sends may reach it.
     assert_silent(&b, &a, 200);
     wait_until("the call is taken back", WAIT, || caller.messages().contains("CSeq: 3 ACK"));
     assert_hears(&b, &a, 300);
@@ -209,7 +209,7 @@ fn copied(lab: &Lab, percent: u8, check: impl FnOnce(&Node<'_>, &Collector, &str
 fn reports_of_both_parties_go_to_the_collector_with_the_messages_of_their_call() {
     let lab = Lab::shared();
     copied(&lab, 100, |_, collector, _, [caller, callee], end| {
-        // What is no RTCP, what is encrypted and what reports nothing stays here.
+        // Packets that are not RTCP, are encrypted or have no reports are not captured.
         let mut encrypted = sender_report(7);
         encrypted[8..].iter_mut().for_each(|byte| *byte ^= 0x5a);
         encrypted.extend_from_slice(&[0x80, 0, 0, 1, 9, 9, 9, 9, 9, 9, 9, 9, 9, 9]);
@@ -265,7 +265,7 @@ fn what_user_agents_report_of_each_other_goes_to_the_collector() {
     caller.dial("441234", &node.sip());
     wait_until("the call is up", WAIT, || caller.is_talking() && callee.is_talking());
     let id = collector.correlation();
-    // Both send and hear, so each reports in sender reports, every few seconds, on the other.
+    // Both send and receive, so each reports on the other in sender reports every few seconds.
     let reports = || {
         let heard = collector.heard().into_iter().filter(|hep| hep.kind == RTCP && hep.correlation == id);
         let read = heard.map(|hep| (hep.ports[1], serde_json::from_str::<Value>(&hep.payload).expect("JSON")));
@@ -291,7 +291,7 @@ fn of_a_call_that_is_not_chosen_no_report_goes_to_the_collector() {
             assert_eq!(to.socket.receive(WAIT), Some(report));
         }
         end();
-        // Which calls are chosen follows from their names, which are random: this one is with a chance of one in a hundred.
+        // Sampling depends on the random call ID, so this call is chosen with a probability of one percent.
         let number = id.rsplit('.').next().and_then(|part| u64::from_str_radix(part, 16).ok()).expect("three numbers");
         let reports = if number % 100 < 1 { 2 } else { 0 };
         let copied = || collector.heard().iter().filter(|hep| hep.kind == RTCP).count();
@@ -300,7 +300,7 @@ fn of_a_call_that_is_not_chosen_no_report_goes_to_the_collector() {
     });
 }
 
-/// The RTCP of an end, beside its audio.
+/// The RTCP socket of one end, next to its RTP.
 fn beside(lab: &Lab, end: &End, host: u8) -> End {
     End { socket: Datagrams::bind(lab, host, MEDIA_PORT + 1), relay: next_port(&end.relay), ssrc: end.ssrc }
 }

@@ -1,4 +1,4 @@
-//! What Prometheus reads of a node that has had calls.
+//! The Prometheus metrics of a node that has carried calls.
 
 use std::io::Write as _;
 use std::process::{Command, Stdio};

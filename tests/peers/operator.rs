@@ -1,4 +1,4 @@
-//! What an operator does while calls run: looks, changes, takes back, and makes mistakes.
+//! Operator actions during live calls: inspecting, changing, rolling back and making mistakes.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use tests::datagram::{Datagrams, request};
 use tests::tables::{CALLER, GATEWAY, PORT, SECOND_GATEWAY, Tables};
 use tests::{Agent, Lab, Node, Sipp};
 
-/// Somebody with the address of another trunk.
+/// A sender with the address of another trunk.
 const THIEF: u8 = 12;
 
 /// The columns of a record, in order: operators script against them.
@@ -41,7 +41,7 @@ fn records_have_the_columns_that_operators_know() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let socket = Datagrams::bind(&lab, CALLER, PORT);
-    // Nobody listens at the gateways, so the call fails, which leaves a record as well.
+    // No gateway is listening, so the call fails, which also produces a CDR.
     let invite = request("INVITE", &node.sip(), socket.address(), "columns");
     socket.send(&node.sip(), invite.as_bytes());
     node.wait_cdrs(1);

@@ -85,7 +85,7 @@ fn a_phone_that_changes_its_address_in_the_middle_of_a_call_goes_on_talking() {
     let lab = Lab::shared();
     let seen = pjsua::moves(&lab);
     assert_eq!((&seen["ended"], &seen["registration"]), (&json!(false), &json!([200, 200])), "{seen}");
-    // Fifty packets a second, for two seconds.
+    // Fifty packets per second, for two seconds.
     for heard in ["before", "after"] {
         assert!(seen[heard].as_u64() > Some(80), "{seen}");
     }

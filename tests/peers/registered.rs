@@ -13,7 +13,7 @@ fn tables(lab: &Lab) -> Tables {
     Tables::usual(lab).with(trunk).with(&number)
 }
 
-/// The PBX says that it is there, or with `expires` 0 that it goes.
+/// Registers the PBX, or unregisters it with `expires` 0.
 fn register(lab: &Lab, node: &Node<'_>, expires: &str) {
     let pbx = Sipp::new(lab, GATEWAY, "pbx_registers").set("user", "branch").set("password", "s3cret");
     pbx.set("expires", expires).call(&node.sip(), "branch").done();

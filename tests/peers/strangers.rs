@@ -1,4 +1,4 @@
-//! Peers with whom no TLS can be agreed on: each is told why where that is possible, named in the log with its reason, and counted.
+//! Peers with which TLS cannot be negotiated. Each gets the reason where possible, and is logged and counted.
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, TcpStream};
@@ -103,7 +103,7 @@ fn a_customer_whose_certificate_has_ended_is_nobody() {
     );
     let node = certificates::start(&lab, &Tables::usual(&lab).with(&trunk));
     let certificate = authority.sign("ended", CUSTOMER, OVER);
-    // Not from the address of a partner who is known by that.
+    // Do not use the address of a peer that is identified by address.
     let host = THIRD_GATEWAY;
     let mut customer = Baresip::start_encrypted(&lab, host, "442071230000", 11, "srtp-mand", Some(&certificate));
     customer.dial("441234", &format!("{};transport=tls", tls(&lab)));

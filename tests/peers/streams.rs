@@ -1,4 +1,4 @@
-//! What TCP does to messages: pieces, several at once, and connections that make no sense.
+//! SIP over TCP: fragmented and coalesced messages, and invalid connections.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -8,8 +8,8 @@ use tests::datagram::request;
 use tests::tables::Tables;
 use tests::{Lab, Node};
 
-/// A connection from one of the lab's own addresses is not to be had with the standard library alone, so these come
-/// from 127.0.0.1: a stranger, of whom OPTIONS is taken and an INVITE is not.
+/// The standard library cannot connect from one of the lab's addresses, so these connections come from 127.0.0.1. That
+/// is an unknown source, whose OPTIONS is answered but whose INVITE is rejected.
 fn connect(node: &Node<'_>) -> TcpStream {
     let stream = TcpStream::connect(node.sip()).expect("the node listens");
     stream.set_read_timeout(Some(Duration::from_secs(5))).expect("a time-out can be set");
@@ -22,7 +22,7 @@ fn options(node: &Node<'_>, stream: &TcpStream, call_id: &str) -> String {
     request("OPTIONS", &node.sip(), from, call_id).replace("SIP/2.0/UDP", "SIP/2.0/TCP")
 }
 
-/// How many answers come before the stream falls silent for a moment, or is closed.
+/// The number of responses before the stream pauses or is closed.
 fn answers(stream: &mut TcpStream, expected: usize) -> usize {
     let mut text = String::new();
     let mut buffer = [0; 4_096];

@@ -1,4 +1,5 @@
-//! Calls with a stand-in for Microsoft Teams Direct Routing, set up as the manual says. The real one was never asked.
+//! Calls with a stand-in for Microsoft Teams Direct Routing, configured as the manual describes. The real service has
+//! not been tested.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -79,20 +80,20 @@ impl Hub {
         hub
     }
 
-    /// What it has seen of this kind.
+    /// The events of this kind that it has seen.
     fn seen(&self, kind: &str) -> Vec<Value> {
         let output = tail(&self.output, usize::MAX);
         let seen = output.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
         seen.filter(|seen| seen["saw"] == kind).collect()
     }
 
-    /// What it saw of this kind first.
+    /// Waits for its first event of this kind.
     #[track_caller]
     fn wait(&self, kind: &str) -> Value {
         self.wait_after(0, kind)
     }
 
-    /// What it saw of this kind after so many others.
+    /// Waits for its next event of this kind after the given number.
     #[track_caller]
     fn wait_after(&self, others: usize, kind: &str) -> Value {
         let mut found = None;
@@ -104,7 +105,8 @@ impl Hub {
     }
 }
 
-/// A node with the lines of the manual, which say addresses and files of this test. Nothing may lead to Microsoft.
+/// Starts a node with the manual's configuration, using this test's addresses and files. Nothing may point to
+/// Microsoft.
 fn start(lab: &Lab) -> Node<'_> {
     let page = Page::read("partners/teams.md");
     let node = page.blocks("Configure the node").concat().replace("192.0.2.11", &lab.host(HOST).to_string());
@@ -127,12 +129,12 @@ fn each_calls_the_other_with_names_and_keys_as_it_wants_them() {
     let node = start(&lab);
     assert_eq!(hub.wait("options")["certificate"], json!([NAME]));
     assert_eq!(hub.wait("asked")["code"], 200);
-    // Somebody in Teams calls a telephone.
+    // A Teams user calls a phone.
     let answer = hub.wait("answer");
     assert_eq!((&answer["code"], &answer["keys"]), (&json!(200), &json!(["1", "AES_CM_128_HMAC_SHA1_80"])), "{answer}");
     assert!(answer["contact"].as_str().is_some_and(|contact| contact.contains(NAME)), "{answer}");
     assert_eq!(hub.wait("bye")["code"], 200);
-    // A telephone calls somebody in Teams.
+    // A phone calls a Teams user.
     telephone.dial(NUMBER, &node.sip());
     let invite = hub.wait("invite");
     assert_eq!(

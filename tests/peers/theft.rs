@@ -1,4 +1,5 @@
-//! The night of a stolen account: somebody calls premium numbers at the cost of a customer, 24 at a time, and again whenever one has ended.
+//! Toll fraud with a stolen account: an attacker calls premium numbers at a customer's cost, 24 at a time, and redials
+//! whenever a call ends.
 
 use std::time::Duration;
 
@@ -11,13 +12,13 @@ const WAIT: Duration = Duration::from_secs(10);
 const AT_ONCE: usize = 24;
 const PREMIUM: &str = "8821300000";
 
-/// A customer whose calls cost one unit a second there; `held` says what he is held to.
+/// A customer whose calls to those numbers cost one unit per second; `held` is its limit.
 fn tables(lab: &Lab, held: &str) -> Tables {
     let customer = format!(
         "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nsell_deck = \"retail\"\n{held}\n\
          [[deck]]\nname = \"retail\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"882\"\nrate = \"60.00\""
     );
-    // Nobody pays for calls to himself.
+    // Calls within the account are free.
     let carrier = format!(
         "[[account]]\nname = \"carrier\"\ncurrency = \"EUR\"\n\
          [[trunk]]\nname = \"alpha\"\naccount = \"carrier\"\n[trunk.egress]\ngateways = [{{ address = \"{}:{PORT}\" }}]",
@@ -26,7 +27,7 @@ fn tables(lab: &Lab, held: &str) -> Tables {
     Tables::default().with(&customer).with(&carrier).ingress("pbx", lab.host(CALLER), "").plan("retail", &["alpha"])
 }
 
-/// What all its calls have cost by their records, in millionths, once they are all written.
+/// The total cost in its CDRs, in millionths, once they are all written.
 fn cost(node: &Node<'_>, calls: usize) -> i64 {
     let rows = node.wait_cdrs(calls);
     rows.iter().filter(|row| !row.sell_amount.is_empty()).map(|row| millionths(&row.sell_amount)).sum()
@@ -51,7 +52,7 @@ fn a_stolen_account_costs_what_its_limit_of_the_day_says_and_no_more() {
     assert!((LIMIT / 2..=LIMIT).contains(&cost), "{cost} millionths of {LIMIT} by {calls} calls");
 }
 
-/// What the alert on unusual spending looks at, and what its runbook has people type.
+/// Checks the metrics behind the unusual-spending alert, and the commands in its runbook.
 #[test]
 fn without_a_limit_the_theft_is_seen_while_its_first_calls_are_up_and_ends_as_the_runbook_says() {
     let lab = Lab::shared();

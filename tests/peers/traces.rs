@@ -1,4 +1,4 @@
-//! What a collector of OpenTelemetry learns of calls.
+//! The call traces that an OpenTelemetry collector receives.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -9,9 +9,10 @@ use tests::tables::{CALLER, GATEWAY, SECOND_GATEWAY, Tables};
 use tests::traces::{Span, Tracer, section};
 use tests::{Lab, Node, Sipp};
 
-/// Spans leave a second after they are there, and this much later at the latest.
+/// Spans are exported a second after they end, and at most this much later.
 const SOON: Duration = Duration::from_secs(20);
-/// How long a node may try: a collector that is away is asked four times, one that is silent is waited for before it is asked again.
+/// How long a node may keep retrying. An unreachable collector is tried four times, and a silent one times out before
+/// each retry.
 const GIVEN_UP: Duration = Duration::from_secs(40);
 /// The collector's host number.
 const COLLECTOR: u8 = 60;

@@ -26,7 +26,7 @@ const RINGS: &str = r#"
   <Reference variables="rings"/>
 "#;
 
-/// The node ends the leg of whoever was told of the success.
+/// The node ends the transferor's leg after notifying it of the success.
 const LEFT: &str = r#"
   <recv request="BYE"/>
   <send>
@@ -86,7 +86,7 @@ fn pbx<'lab>(lab: &'lab Lab, target: &str, rings: &str, code: &str, after: &str)
         .set("after", after)
 }
 
-/// Plays the phones' part beside the PBX's, which begins once both are registered.
+/// Plays the phones' part alongside the PBX's, which begins once both are registered.
 fn play(lab: &Lab, node: &Node<'_>, scenario: &str, pbx: Sipp<'_>) {
     std::thread::scope(|scope| {
         let phones = scope.spawn(|| pjsua::play(lab, Some(node), scenario, &[]));

@@ -1,4 +1,4 @@
-//! A node whose disk is full: it takes no call that it could not store, and nobody is charged for time that was not talked.
+//! A node with a full disk accepts no call whose CDR it could not store, and never charges for more than the talk time.
 
 use std::time::{Duration, Instant};
 
@@ -7,11 +7,11 @@ use tests::process::{sleep_until, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Lab, Node, Tool, Volume};
 
-/// What a node and its tables need, three times.
+/// Three times the space that a node and its tables need.
 const SIZE_MB: u32 = 256;
 const CALLS: usize = 8;
 const WAIT: Duration = Duration::from_secs(10);
-/// The calls that nobody ends go on for so long when the node is told to end.
+/// How long unended calls continue after the node is asked to stop.
 const DRAIN_S: u32 = 1;
 /// The disk stays full for so long after the node was started again.
 const FULL: Duration = Duration::from_secs(3);

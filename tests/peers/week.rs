@@ -1,4 +1,4 @@
-//! Calls that are forgotten on hold, by phones that nobody here wrote: `make week`.
+//! Calls left on hold by third-party phones: `make week`.
 
 use std::time::{Duration, Instant};
 
@@ -9,7 +9,7 @@ use tests::{Baresip, Lab, Node, Tool};
 
 /// Longer than any mapping of a NAT, media timeout or registration of these phones.
 const HELD: Duration = Duration::from_secs(600);
-/// What baresip has to say, longer than that.
+/// The length of baresip's audio, which exceeds the hold time.
 const SPEECH_S: usize = 700;
 const WAIT: Duration = Duration::from_secs(20);
 
@@ -59,7 +59,7 @@ fn baresip_takes_a_call_back_after_ten_minutes() {
     wait_until("the callee was told", WAIT, || callee.offers() > 1);
     sleep_until(Instant::now() + HELD);
     assert!(caller.is_talking() && callee.is_talking(), "{}\n{}\n{}", caller.account(), callee.account(), node.log());
-    // What it hears then its version 1.0 does not write down, nor does it without a node between.
+    // baresip 1.0 does not record the audio that it receives then, even without a node in between.
     let offers = callee.offers();
     caller.resume();
     wait_until("the callee is told that it is taken back", WAIT, || callee.offers() > offers);

@@ -29,7 +29,7 @@ impl Seed {
     }
 }
 
-/// What is drawn for one purpose.
+/// The random generator for one purpose.
 pub(crate) struct Chance {
     seed: Seed,
     purpose: u64,

@@ -1,20 +1,21 @@
-//! Invariant 4: channels in use never exceed the limit in the whole cluster, and what a node holds is what it uses and what
-//! is free.
+//! Invariant 4: the channels in use never exceed the cluster-wide limit, and each node's quota equals its used plus
+//! free channels.
 //!
-//! A node that was fenced while its process lived on carries the calls of its former life on: what it held was lent anew, and
-//! no limit ends a call. What such calls use is no breach as long as they last, so it is counted apart; so is what a node takes that
-//! is left alone, also when such a node dies and others take its calls over.
+//! A node that was fenced while its process kept running continues its earlier incarnation's calls. Its quota has been
+//! reallocated, but no limit ends a call, so those calls are counted separately while they last. So are the channels
+//! that an isolated node takes, even after it fails and others take its calls over.
 
 use crate::fleet::Fleet;
 use crate::partners::CHANNELS;
 use placement::{Liveness, NodeId};
 use std::collections::BTreeMap;
 
-/// What was seen so far.
+/// The observations so far.
 #[derive(Default)]
 pub(crate) struct Channels {
     lives: BTreeMap<NodeId, Life>,
-    /// Calls that were counted apart on nodes that have died or were fenced since: whoever has them now may hold so much more.
+    /// Separately counted calls of nodes that have since failed or been fenced. Their new owners may exceed the limit
+    /// by that much.
     adrift: u32,
     /// The most that was in use at one time.
     pub(crate) most: u32,
@@ -26,9 +27,10 @@ struct Life {
     incarnation: u64,
     /// It is over, as the cluster has it.
     ended: bool,
-    /// What calls of earlier lives used when this one began. Their channels go back one by one as they end.
+    /// The channels that earlier incarnations' calls used when this one began. They are released one by one as those
+    /// calls end.
     adopted: u32,
-    /// What calls that began in an earlier life, or before this one was over, may still use.
+    /// The channels that calls from an earlier or ended incarnation may still use.
     apart: u32,
     /// How many of these others may have taken over, while this node still has them too.
     taken: u32,
@@ -65,7 +67,7 @@ impl Channels {
             let ended = newest.member(me).is_none_or(|it| it.liveness == Liveness::Fenced || it.incarnation > life);
             let before = self.lives.get(&me).copied();
             let (adopted, apart) = match before {
-                // What a node uses that has lost the others is settled when they are back.
+                // An isolated node's usage is reconciled when it reconnects.
                 _ if standing.alone.is_some() => (standing.used, standing.used),
                 None => (0, 0),
                 // It was alone until a moment ago, and has taken these since the last look.
@@ -89,7 +91,7 @@ impl Channels {
                 me,
                 Life { incarnation: life, ended, adopted, apart, taken, leased: running.leased(), used: standing.used },
             );
-            // A call that ended when its node did gives its channel back when its parties have said so.
+            // A call that ended when its node failed releases its channel once its parties have confirmed that.
             let unsure = running.unsure(trunk).min(standing.used - apart);
             used += standing.used - apart - unsure;
             held += if ended { 0 } else { standing.held.saturating_sub(adopted.max(unsure)) };

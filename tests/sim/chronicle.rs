@@ -1,5 +1,5 @@
-//! What happened when, in simulated time: lines for whoever reads, and one number over all of it. The number also covers
-//! what the nodes log and each message on the network, so that two runs with the same number went alike.
+//! The run's event log in simulated time, as readable lines and as one hash. The hash also covers the nodes' logs and
+//! every network message, so two runs with the same hash were identical.
 
 use std::cell::Cell;
 use std::fmt;
@@ -45,7 +45,7 @@ impl Chronicle {
         let hashed = tracing_subscriber::fmt::layer()
             .with_ansi(false)
             .with_timer(Simulated)
-            // Fields of spans are written down once a kind of formatter: this one is nobody else's.
+            // Span fields are recorded once per formatter type, so use a type of our own.
             .fmt_fields(debug_fn(|writer, field, value| write!(writer, "{field}={value:?} ")))
             .with_writer(move || sink.clone())
             .with_filter(wanted);
@@ -66,7 +66,7 @@ impl Chronicle {
         let mut pages = self.lock();
         pages.sum.write(line.as_bytes());
         if pages.aloud {
-            // Nobody may be listening any more.
+            // The reader may be gone.
             let _ = writeln!(io::stderr(), "{line}");
         }
         pages.lines.push(line);
@@ -104,7 +104,7 @@ thread_local! {
     static BETWEEN: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// Says how late it is when no host runs.
+/// Sets the current time for use while no host is running.
 pub(crate) fn set_now(now: Duration) {
     BETWEEN.set(now);
 }

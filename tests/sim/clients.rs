@@ -1,4 +1,5 @@
-//! Operators of a simulated cluster: on each node one who changes rows and one who reads them back, in a row of its own life.
+//! Operators of a simulated cluster: each node has one that changes a row and one that reads it back, with a separate
+//! row per incarnation.
 
 use crate::fleet::Running;
 use crate::ledger::Ledger;

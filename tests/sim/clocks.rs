@@ -1,5 +1,4 @@
-//! The clocks of the simulated machines: each shows a time of day of its own, which somebody may set while it runs, and counts
-//! seconds that are a little too short.
+//! The simulated machines' clocks. Each has its own wall time, which may be set while it runs, and runs slightly fast.
 
 use clock::{Instant, Now, Wall};
 use rand::Rng;
@@ -10,17 +9,17 @@ use tokio::runtime::{Handle, Id};
 
 /// When a run begins, by a clock that is right: one that is set back still shows a year after 1970.
 const BEGINS_MS: i64 = 1_790_000_000_000;
-/// By how much clocks are ahead, in ms: most a little, some by minutes, as where nobody keeps them.
+/// The clock offsets in ms: mostly small, but some of minutes, as without NTP.
 const AHEAD_MS: [i64; 7] = [0, 0, 40, -700, 3000, 420_000, -420_000];
 /// The shortest seconds, in millionths less than they should be. Leases allow for more.
 const FAST: u64 = 20_000;
 
-/// How the clocks of one machine go.
+/// The clocks of one machine.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
     /// By how many ms its time of day is ahead.
     ahead_ms: i64,
-    /// How many microseconds it counts too many in a second.
+    /// The drift, in microseconds gained per second.
     fast: u64,
 }
 
@@ -34,7 +33,7 @@ impl Clock {
         Self { ahead_ms: ahead(chance), fast: chance.random_range(0..=FAST) }
     }
 
-    /// Somebody sets its time of day.
+    /// Sets the machine's wall clock.
     pub(crate) const fn set(self, ahead_ms: i64) -> Self {
         Self { ahead_ms, ..self }
     }
@@ -60,7 +59,7 @@ pub(crate) fn begin() {
     supervise::see_clocks_through(|now| of_this_machine().view(now));
 }
 
-/// What runs there sees this clock from now on.
+/// Makes code on that host see this clock from now on.
 pub(crate) fn give(runtime: &Handle, clock: Clock) {
     let mut clocks = CLOCKS.lock().unwrap_or_else(PoisonError::into_inner);
     let id = runtime.id();

@@ -6,10 +6,10 @@ use rand::{Rng, SeedableRng};
 use std::cell::{Cell, RefCell};
 use switch::Shelves;
 
-/// What `--plan` calls [`script`].
+/// The name of [`script`] for `--plan`.
 pub(crate) const PLAN: &str = "disks";
 
-/// What stays of a node while it is down.
+/// A node's state while it is down.
 #[derive(Default)]
 pub(crate) struct Disk {
     shelves: RefCell<Shelves>,
@@ -18,12 +18,12 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
-    /// Where a node keeps what it has to know in its next life.
+    /// The node's persistent storage.
     pub(crate) fn shelves(&self) -> Shelves {
         self.shelves.borrow().clone()
     }
 
-    /// Whether it took the place of one that was lost: who starts on it has to be told of the others.
+    /// Whether it replaces a lost disk, so that the node needs a `join` list.
     pub(crate) fn is_new(&self) -> bool {
         self.is_new.get()
     }
@@ -54,8 +54,9 @@ fn image(of: &Shelves) -> Shelves {
     Shelves { tables: of.tables.image(), records: of.records.image() }
 }
 
-/// One node loses its disk; another is put back to an image from before that. The first takes part again when the second one fails,
-/// which stays down for longer than an election takes: if it led, its forgotten vote may not decide who follows.
+/// One node loses its disk, and another is restored to an image from before that. The first rejoins when the second
+/// fails and stays down for longer than an election. If it was the leader, its forgotten vote must not decide the next
+/// one.
 pub(crate) fn script(seed: u64, nodes: usize) -> Script {
     let mut chance = StdRng::seed_from_u64(seed ^ 0x000d_15c5);
     let one = chance.random_range(0..nodes);
@@ -72,8 +73,8 @@ pub(crate) fn script(seed: u64, nodes: usize) -> Script {
     Script { deeds, ends_ms: 26_000, calm_ms: Some(chance.random_range(300..1500)) }
 }
 
-/// What no rule guards against: most nodes are put back to older images while those that know more are cut off. What was confirmed since is
-/// lost, and must be missed.
+/// An unrecoverable case: most nodes are restored to older images while the up-to-date ones are partitioned. Changes
+/// confirmed since then are lost, and the checks must detect that.
 pub(crate) fn most_put_back(nodes: usize) -> Script {
     let (most, rest) = (0..nodes / 2 + 1, nodes / 2 + 1..nodes);
     let images = most.clone().map(|node| (2000, Deed::KeepImage(node)));

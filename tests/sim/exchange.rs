@@ -14,7 +14,7 @@ use testkit::Agent;
 
 /// How long an agent is kept after its last message, unless its call is up.
 const KEPT: Duration = Duration::from_secs(60);
-/// How often agents are looked at when nothing arrives.
+/// The polling interval for agents when nothing arrives.
 const IDLE: Duration = Duration::from_millis(200);
 
 /// One party of one call.
@@ -67,8 +67,8 @@ impl Exchange {
         line.flush(&call_id, now, &self.socket, &self.talking);
     }
 
-    /// Handles what has arrived and what is due. `callee` makes the agent for a new INVITE; `hangs_up` says which
-    /// kinds of party end their calls now.
+    /// Handles received messages and due timers. `callee` creates the agent for a new INVITE; `hangs_up` selects the
+    /// kinds of party that end their calls now.
     pub(crate) fn work(
         &mut self,
         mut callee: impl FnMut(SocketAddr) -> Option<Agent>,
@@ -120,7 +120,7 @@ impl Exchange {
     }
 }
 
-/// The lines of a message that tell it from others, for the log.
+/// The lines that identify a message, for the log.
 fn summary(message: &[u8]) -> String {
     let text = String::from_utf8_lossy(message);
     let telling =

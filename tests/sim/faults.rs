@@ -1,4 +1,4 @@
-//! What breaks when: the plans of `cluster/faults`, and plans drawn from a seed that know more ways for a network to fail.
+//! Fault schedules: the plans of `cluster/faults`, and seeded random plans with more kinds of network failure.
 
 use crate::clocks;
 use crate::parties::Kind;
@@ -13,7 +13,7 @@ use topology::{Action, Plan};
 /// seconds of trouble those find more that come in many runs than those that come in a few.
 const LONG_OF: u64 = 16;
 
-/// How the faults of a drawn plan follow each other, in ms.
+/// The intervals between the faults of a random plan, in ms.
 struct Rhythm {
     /// They go on for so long.
     all: u64,
@@ -31,12 +31,12 @@ const LONG: Rhythm = Rhythm { all: 16_000, one: 200..5000, pause: 300..4000, res
 /// One thing that happens to the nodes at these places.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum Deed {
-    /// A step of a plan in `cluster/faults`: dying is dying with the machine there, and a process that stands still is one
-    /// whose messages wait, both ways.
+    /// A step of a plan in `cluster/faults`. There, a kill takes the machine down too, and a paused process has its
+    /// messages held in both directions.
     Planned(Action),
-    /// The process dies, and its machine tells those that are connected.
+    /// The process dies, and its machine closes its connections.
     Crash(usize),
-    /// Whoever is down starts again.
+    /// All failed nodes restart.
     Restart,
     /// An image is taken of the disk of a node.
     KeepImage(usize),
@@ -58,7 +58,7 @@ pub(crate) enum Deed {
     Delay(u64),
     /// Of ten thousand messages so many are lost.
     Lose(u32),
-    /// Somebody sets the clock of a machine: its time of day is ahead by so many ms then.
+    /// A machine's wall clock is set this many ms ahead.
     SetClock(usize, i64),
     /// Nothing passes between a node and the partners; its links to other nodes stay.
     LoseUplink(usize),

@@ -23,9 +23,9 @@ use switch::transport;
 use switch::trunks::Standing;
 use topology::{Node, Topology};
 
-/// Ports of media that nobody sends to.
+/// Media ports that receive no packets.
 const MEDIA: RangeInclusive<u16> = 20000..=20999;
-/// How often records become a file.
+/// The CDR export interval.
 const FILE_EVERY: Duration = Duration::from_secs(2);
 
 /// The nodes, in the order of the topology.
@@ -37,7 +37,7 @@ pub(crate) struct Fleet {
 /// One node, up or down.
 pub(crate) struct Seat {
     pub(crate) node: Node,
-    /// Where turmoil has it.
+    /// Its turmoil host address.
     pub(crate) host: IpAddr,
     pub(crate) running: RefCell<Option<Running>>,
     pub(crate) disk: Disk,
@@ -49,14 +49,14 @@ pub(crate) struct Seat {
     setup: Setup,
 }
 
-/// What all nodes have in common.
+/// The settings common to all nodes.
 #[derive(Clone)]
 pub(crate) struct Setup {
     pub(crate) seed: Seed,
     pub(crate) waits: Waits,
-    /// Readers ask nobody how far the tables are.
+    /// Readers do not confirm with the leader that their tables are current.
     pub(crate) stale_reads: bool,
-    /// Where nodes may keep files.
+    /// The directory for the nodes' files.
     pub(crate) folder: PathBuf,
     pub(crate) ledger: Rc<Ledger>,
     pub(crate) chronicle: Chronicle,
@@ -150,7 +150,7 @@ impl Seat {
             media,
             clear_keys: true,
             destinations: Default::default(),
-            // Nobody has a name there, and nobody is asked for one.
+            // The simulation has no host names, so DNS is never queried.
             name_servers: vec![([127, 0, 0, 53], 53).into()],
             mesh: Some(mesh),
             ladder: switch::trace::Options::default(),
@@ -165,7 +165,7 @@ impl Seat {
         }
     }
 
-    /// Somebody sets the clock of the machine, whether the node runs or not.
+    /// Sets the machine's clock, whether or not the node is running.
     pub(crate) fn set_clock(&self, ahead_ms: i64) {
         self.clock.set(self.clock.get().set(ahead_ms));
         if let Some(running) = &*self.running.borrow() {
@@ -191,7 +191,7 @@ impl Running {
         self.mesh.acting(supervise::now().mono).into_iter()
     }
 
-    /// How a trunk stands on it.
+    /// A trunk's status on this node.
     pub(crate) fn standing(&self, trunk: &str) -> Option<Standing> {
         self.parts.trunks.standings(&self.tables.view()).into_iter().find(|standing| &*standing.name == trunk)
     }
@@ -201,7 +201,7 @@ impl Running {
         u32::try_from(self.parts.calls.unsure(trunk)).unwrap_or(u32::MAX)
     }
 
-    /// Where it has a phone: none or one Contact unless something is wrong.
+    /// A phone's contacts on this node: none or one, unless something is wrong.
     pub(crate) fn contacts_of(&self, phone: &str) -> Vec<String> {
         let _entered = self.runtime.enter();
         let user = |aor: &str| sip::uri::Uri::parse(aor).and_then(|uri| uri.user.map(str::to_owned));
@@ -237,7 +237,7 @@ impl Running {
         });
     }
 
-    /// What the ledger has charged an account, in millionths.
+    /// An account's total charges in the ledger, in millionths.
     pub(crate) fn charged(&self, account: &str) -> i64 {
         self.tables.books().book(account).map_or(0, |book| book.charged().0)
     }

@@ -9,7 +9,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::time::Duration;
 
-/// What a run has said, and whether it has failed.
+/// A run's output, and whether it failed.
 pub(crate) type Said = (String, bool);
 
 /// The last line of a run.
@@ -57,7 +57,7 @@ pub(crate) fn play(
             let lived = catch_unwind(AssertUnwindSafe(|| live(seed)));
             let (said, failed) = lived.unwrap_or_else(|_| (format!("FAULT {}", panics::take().join("\n")), true));
             let _ = writeln!(io::stdout(), "{said}");
-            // SAFETY: it returns to nobody. What would be cleared up is the copy's own memory.
+            // SAFETY: it does not return. The skipped cleanup would only free the forked process's own memory.
             unsafe { libc::_exit(i32::from(failed)) }
         }
         let (passed, took) = wait(copied)?;
@@ -99,7 +99,7 @@ fn time(usage: &libc::rusage) -> Duration {
     one(usage.ru_utime) + one(usage.ru_stime)
 }
 
-/// Copies a folder with all that is in it, if it is there.
+/// Copies a directory recursively, if it exists.
 fn copy(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::create_dir_all(to)?;
     if !from.exists() {

@@ -25,7 +25,7 @@ struct Pages {
     moment: u64,
     value: u64,
     rows: Vec<Vec<Event>>,
-    /// Who was told which revision, for which value.
+    /// The revision reported to each client, with its value.
     told: BTreeMap<Revision, (usize, u64)>,
     /// The moments' number of acknowledged writes and of reads on each node.
     made: BTreeMap<NodeId, u64>,
@@ -84,24 +84,24 @@ impl Ledger {
         }
     }
 
-    /// Whether somebody has been told to make the trunks; from now on somebody has.
+    /// Whether the trunks have already been requested. Marks them as requested.
     pub(crate) fn has_asked_for_trunks(&self) -> bool {
         std::mem::replace(&mut self.pages.borrow_mut().trunks, true)
     }
 
-    /// How many changes and reads have come to their end through this node.
+    /// The number of changes and reads completed through this node.
     pub(crate) fn done(&self, node: NodeId) -> (u64, u64) {
         let pages = self.pages.borrow();
         let of = |map: &BTreeMap<NodeId, u64>| map.get(&node).copied().unwrap_or(0);
         (of(&pages.made), of(&pages.seen))
     }
 
-    /// What was wrong at once.
+    /// The violations that were detected immediately.
     pub(crate) fn faults(&self) -> Vec<String> {
         std::mem::take(&mut self.pages.borrow_mut().faults)
     }
 
-    /// What is wrong with all of it, given the revisions that are in the history of a node.
+    /// Checks the whole history against the revisions that a node has, and returns the violations.
     pub(crate) fn judge(&self, kept: &[Revision]) -> Vec<String> {
         let pages = self.pages.borrow();
         let oldest = kept.iter().copied().min().filter(|_| kept.len() >= HISTORY).unwrap_or_default();

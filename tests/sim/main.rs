@@ -107,7 +107,7 @@ fn replay(seed: &str, words: &[String]) -> ExitCode {
 
 /// The last words of a run.
 fn say(what: &str, code: u8) -> ExitCode {
-    // Nobody may be listening any more.
+    // The reader may be gone.
     let _ = writeln!(std::io::stdout(), "{what}");
     ExitCode::from(code)
 }

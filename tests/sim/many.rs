@@ -1,4 +1,4 @@
-//! Seeds by the thousand, on all cores: whoever waits sees what fails and how far it is, and the log has a line a seed.
+//! Runs thousands of seeds on all cores. Prints failures and progress, and logs one line per seed.
 
 use crate::chance::BEGINNINGS;
 use crate::forks::Result as Ran;
@@ -10,10 +10,10 @@ use std::process::ExitCode;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-/// How often it says how far it is, in seeds.
+/// The progress interval, in seeds.
 const OFTEN: u64 = 500;
 
-/// What came of them so far.
+/// The results so far.
 struct Sum {
     /// The first seeds of the beginnings that nobody has played yet.
     left: Range<u64>,

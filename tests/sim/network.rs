@@ -1,4 +1,4 @@
-//! The state of each link, as the deeds of a script make it, and how turmoil is told.
+//! The state of each link, as set by a script's actions and applied to turmoil.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -112,7 +112,7 @@ impl Network {
         }
     }
 
-    /// Tells turmoil what is not yet so.
+    /// Applies pending changes to turmoil.
     pub(crate) fn tell(&mut self, sim: &Sim<'_>) {
         for node in self.offline.symmetric_difference(&self.told_offline) {
             let (host, has_uplink) = (self.hosts[*node], self.has_uplink(*node));

@@ -4,10 +4,10 @@ use crate::fleet::Fleet;
 use placement::{NodeId, SHARDS};
 use std::collections::BTreeMap;
 
-/// What was seen so far.
+/// The observations so far.
 #[derive(Default)]
 pub(crate) struct Owners {
-    /// Who owned a shard in an epoch.
+    /// The owner of each shard in each epoch.
     known: BTreeMap<(u16, u32), NodeId>,
     /// The version of each node's view that was looked at last.
     versions: BTreeMap<NodeId, u64>,

@@ -1,7 +1,7 @@
 //! Checks calls from the parties' side: a party that believes its call to be up has audio, or soon gets a BYE.
 //!
 //! No RTP is sent in the simulation. A party has audio if it and another party both send to one relay session, that
-//! session sends to both, and the node can be reached. A session that nobody sends to gets its media timeout here.
+//! session sends to both, and the node can be reached. A session that receives nothing gets its media timeout here.
 
 use crate::fleet::Fleet;
 use crate::network::Network;
@@ -30,11 +30,11 @@ pub(crate) struct Party {
     pub(crate) kind: Kind,
     /// Where it sends its audio.
     pub(crate) target: SocketAddr,
-    /// When it was last told a new target.
+    /// When it last received a new media address.
     pub(crate) told: Duration,
     /// When it last had audio, or was connected.
     pub(crate) heard: Duration,
-    /// Tells its user agent to hang up.
+    /// Makes its user agent hang up.
     pub(crate) gives_up: bool,
 }
 

@@ -14,7 +14,7 @@ use std::time::Duration;
 use testkit::agent::Answer;
 use testkit::{Agent, Script};
 
-/// Where they are.
+/// The peers' addresses.
 pub(crate) const PBX: &str = "127.0.9.1:5060";
 pub(crate) const CARRIER: &str = "127.0.9.20:5080";
 /// The public address of the office's router, and the private one that its phones write into SIP and SDP.
@@ -22,14 +22,14 @@ pub(crate) const OFFICE: &str = "127.0.9.40:40000";
 const OFFICE_LAN: &str = "192.168.7.20:5060";
 /// The office's users, one for each node.
 const DESKS: [&str; 5] = ["desk0", "desk1", "desk2", "desk3", "desk4"];
-/// Who pays for all calls.
+/// The account that pays for all calls.
 pub(crate) const ACCOUNT: &str = "acme";
 /// Long calls go here, by a trunk without a limit.
 const ABROAD: &str = "+33123456789";
 /// Channels of the carrier's trunk in the whole cluster.
 pub(crate) const CHANNELS: u32 = 12;
 
-/// What is applied to a cluster that has formed.
+/// The tables that are applied once the cluster has formed.
 pub(crate) fn tables() -> String {
     let user = |name| format!("[[user]]\nname = \"{name}\"\naccount = \"acme\"\npassword = \"{name}\"\n");
     TABLES.to_owned() + &DESKS.map(user).concat()
@@ -82,14 +82,14 @@ prefix = ""
 trunks = ["carrier"]
 "#;
 
-/// Between two calls, in ms, unless it is told otherwise.
+/// The default interval between calls, in ms.
 const PAUSE_MS: Range<u64> = 60..500;
 
-/// What the PBX is to do, and what came of its calls.
+/// The PBX's traffic settings, and the results of its calls.
 pub(crate) struct Load {
     /// Between two calls, in ms.
     pub(crate) pause_ms: RefCell<Range<u64>>,
-    /// How long calls last that are answered, in ms.
+    /// The duration of answered calls, in ms.
     pub(crate) lasts_ms: RefCell<Range<u64>>,
     /// Every other callee rings for seconds.
     pub(crate) rings_long: Cell<bool>,
@@ -103,7 +103,7 @@ pub(crate) struct Load {
     pub(crate) connected: RefCell<BTreeSet<String>>,
     /// Calls by their final code.
     pub(crate) refused: RefCell<BTreeMap<u16, u64>>,
-    /// What no partner may see.
+    /// The violations that peers observed.
     pub(crate) faults: RefCell<Vec<String>>,
 }
 

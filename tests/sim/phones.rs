@@ -13,7 +13,7 @@ use std::rc::Rc;
 use std::time::Duration;
 use switch::transport::net::Datagrams;
 
-/// Where they are.
+/// The phones' address.
 pub(crate) const PHONES: &str = "127.0.9.30:5060";
 /// How many there are.
 pub(crate) const COUNT: usize = 8;
@@ -24,13 +24,13 @@ const SOON: Duration = Duration::from_millis(4);
 const AGAIN: Duration = Duration::from_millis(500);
 const TRIES: usize = 6;
 
-/// What they are told, and what came of it.
+/// The phones' instructions, and their results.
 #[derive(Default)]
 pub(crate) struct Phones {
     pub(crate) register: Cell<bool>,
     /// Each registers once more and then rests; until then they go on and on.
     pub(crate) settle: Cell<bool>,
-    /// The Contact that was taken last since they were told to settle.
+    /// The last Contact accepted since they were asked to settle.
     pub(crate) registered: RefCell<BTreeMap<String, String>>,
 }
 

@@ -1,4 +1,4 @@
-//! What the nodes have written down of their calls.
+//! The CDRs that the nodes have written.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -16,7 +16,7 @@ pub(crate) fn backwards(rows: &[Cdr]) -> Vec<String> {
     rows.iter().filter(is_wrong).take(3).map(|row| format!("a call ended before it was answered: {row:?}")).collect()
 }
 
-/// Calls that were answered, and that nobody would ever be charged for.
+/// Answered calls that would never be charged.
 pub(crate) fn missing(rows: &[Cdr], answered: &BTreeSet<String>) -> Vec<String> {
     let known: BTreeSet<&str> = rows.iter().filter(|row| row.last).map(|row| &*row.ingress_call_id).collect();
     let missing = answered.iter().filter(|call| !known.contains(call.as_str()));
@@ -44,7 +44,7 @@ fn brief(row: &Cdr) -> String {
     format!("{id} (final: {last}) at {node}, {sip_code:?} {reason:?}, charged {sell_amount:?}")
 }
 
-/// What all rows charge, in millionths.
+/// The total charge of all rows, in millionths.
 pub(crate) fn charged(rows: &[Cdr]) -> i64 {
     rows.iter().filter(|row| !row.sell_amount.is_empty()).map(|row| cdr::millionths(&row.sell_amount)).sum()
 }

@@ -28,27 +28,27 @@ use std::time::Duration;
 use topology::{Topology, bundled};
 use turmoil::Sim;
 
-/// What one step of the simulation is.
+/// The duration of one simulation step.
 const TICK: Duration = Duration::from_millis(4);
-/// Messages within a site take up to so long, and between sites unless a fault says otherwise.
+/// The maximum latency within a site, and between sites unless a fault changes it.
 const NEAR_MS: u64 = 1;
 const FAR_MS: u64 = 30;
 /// See [`NEAR_MS`], of those to and from partners and phones.
 const OUTSIDE_MS: u64 = 40;
-/// How long the cluster may take to form, and to be well after the last fault.
+/// The timeout for the cluster to form, and to recover after the last fault.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// A request that nobody answers is given up within this time (RFC 3261 §17.1.2.2).
+/// An unanswered request times out within this time (RFC 3261 §17.1.2.2).
 const SILENCE: Duration = Duration::from_secs(40);
-/// How long records may take to be in a file: those that wait for a dead node are not waited for.
+/// The timeout for CDRs to reach a file. Those that wait for a failed node are excluded.
 const WRITTEN: Duration = Duration::from_secs(15);
-/// How often the owners are looked at: two that act for one shard do so for longer.
+/// The interval for checking shard owners. Two nodes that serve one shard would do so for longer.
 const GLANCE: Duration = Duration::from_millis(10);
-/// How often everything is looked at that costs more than a look.
+/// The interval for the more expensive checks.
 const OFTEN: Duration = Duration::from_millis(200);
-/// How often it is looked whether something that is waited for is so.
+/// The polling interval for awaited conditions.
 const SOON: Duration = Duration::from_millis(40);
 
-/// What is run.
+/// The parameters of a run.
 #[derive(Clone, Debug)]
 pub(crate) struct Order {
     pub(crate) seed: u64,
@@ -68,7 +68,7 @@ impl Order {
     }
 }
 
-/// What came of it.
+/// The result of a run.
 pub(crate) struct Verdict {
     pub(crate) faults: Vec<String>,
     pub(crate) figures: String,
@@ -85,7 +85,7 @@ pub(crate) struct Run<'s> {
     load: Rc<Load>,
     phones: Rc<Phones>,
     setup: Setup,
-    /// Whom the plan has brought down or made stand still.
+    /// The nodes that the plan has killed or paused.
     affected: Vec<String>,
     looked: Duration,
     glanced: Duration,
@@ -114,7 +114,7 @@ fn three_nodes() -> Topology {
     bundled::three_sites().expect("valid")
 }
 
-/// Where turmoil has a partner.
+/// A peer's turmoil host address.
 fn partner(at: &str) -> std::net::IpAddr {
     outside(at.parse::<std::net::SocketAddr>().expect("an address").ip())
 }
@@ -211,12 +211,12 @@ impl Run<'_> {
         if self.faults.is_empty() {
             self.all(&script);
         }
-        // A disk that was lost may have had the only record of a call. Else whoever has died comes back with those that it has.
+        // A lost disk may have held a call's only CDR. Otherwise a failed node returns with its CDRs.
         let keeps_all = !about_disks && !order.most_put_back;
         // Of the drawn runs each eighth looks for them, also of those with five nodes and of those that go on for longer.
         let is_drawn_for_it = order.plan.is_none() && order.seed.is_multiple_of(8);
         let finds_all = keeps_all && (order.records || scenario.is_some() || is_drawn_for_it);
-        // Nobody calls any more, but what was sent to that node in vain comes to it now.
+        // No new calls are placed, but messages that had not reached that node arrive now.
         let answered = self.load.connected.borrow().clone();
         if finds_all {
             self.restart();
@@ -386,7 +386,7 @@ impl Run<'_> {
         }
     }
 
-    /// What can be said only at the end.
+    /// The checks that are possible only at the end.
     fn judge(&mut self) {
         let histories: Vec<Vec<_>> = self
             .fleet

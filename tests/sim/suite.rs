@@ -7,17 +7,17 @@ use std::io;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitCode, Stdio};
 
-/// The seeds that are run unless SEEDS says otherwise: a count from the first on, or a range.
+/// The default seeds, unless SEEDS gives a count from the first one, or a range.
 pub(crate) const SEEDS: std::ops::Range<u64> = 6..11;
-/// Those of runs about disks: the second has five nodes; in the third a node that takes its log anew comes past an entry by which it alone
-/// votes, and in the last one the leader dies between the two steps of a change of the voters.
+/// The seeds for disk scenarios. The second has five nodes. In the third, a node that refetches its log passes an entry
+/// in which it is the sole voter. In the last, the leader fails between the two steps of a voter change.
 const DISKS: [u64; 4] = [2, 10, 8601, 6129];
 /// The seed of each scenario in the suite.
 const SCENARIO: u64 = 3;
 /// Seeds that have found faults: a double charge in a one-way partition, and a callee left alone after a restart.
 const REGRESSIONS: [u64; 2] = [131, 175];
-/// How malloc works in a run: its one busy thread takes memory as a program's first thread does, in large pages, and keeps it. That is a
-/// third of its time.
+/// The malloc settings for a run: its one busy thread uses the main arena with huge pages, and never returns memory.
+/// That affects a third of its time.
 const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\
                       glibc.malloc.mmap_threshold=1073741824:glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=60000";
 /// Rules that are left out on purpose, and what some seed must show then: a new owner waits for the former one, a node is
@@ -32,12 +32,12 @@ const FLAWS: [(&str, &str, u64); 4] = [
 /// Seeds among which that is looked for, should that one no longer do: of five nodes, of which some share a site.
 const TRIED: [u64; 6] = [10, 40, 50, 80, 90, 120];
 
-/// Where the nodes of a run may keep files, by the id of its process.
+/// The directory for a run's node files, by process ID.
 pub(crate) fn folder(process: u32) -> PathBuf {
     std::env::temp_dir().join(format!("tandem-sim-{process}"))
 }
 
-/// What came of a run.
+/// The result of a run.
 pub(crate) struct Ran {
     pub(crate) said: String,
     pub(crate) failed: bool,

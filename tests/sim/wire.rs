@@ -12,12 +12,12 @@ use switch::transport::net::Datagrams;
 use tokio::task::JoinHandle;
 use turmoil::net::{TcpListener, TcpStream, UdpSocket};
 
-/// Where turmoil has the host that calls itself `ip`.
+/// The turmoil address of the host with the simulated address `ip`.
 pub(crate) fn outside(ip: IpAddr) -> IpAddr {
     with_first(ip, 10)
 }
 
-/// What the host at `ip` calls itself.
+/// The simulated address of the turmoil host `ip`.
 pub(crate) fn inside(ip: IpAddr) -> IpAddr {
     with_first(ip, 127)
 }
@@ -73,8 +73,8 @@ impl Listener for Listening {
     }
 }
 
-/// A UDP socket of a host. It calls itself what the node would. It is closed with its host, as a process's sockets are,
-/// whoever still holds it then.
+/// A host's UDP socket, with the address that the node would use. Like a process's sockets, it is closed with its host
+/// even if it is still referenced.
 pub(crate) struct Datagram {
     socket: Slot,
     local: SocketAddr,
@@ -124,7 +124,7 @@ impl Datagrams for Datagram {
     }
 
     fn poll_readable(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // What it waits for stays registered when this future is dropped.
+        // The wakeup stays registered when this future is dropped.
         let polled = self.with(|socket| Ok(pin!(socket.readable()).poll(cx)));
         polled.unwrap_or_else(|error| Poll::Ready(Err(error)))
     }

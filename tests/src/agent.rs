@@ -29,7 +29,7 @@ const PATIENCE: Duration = Duration::from_secs(4);
 const AGAIN: Duration = Duration::from_millis(500);
 /// The last line of the SDP of a call that is on hold (RFC 3264 §8.4).
 const HELD: &str = "a=inactive\r\n";
-/// How soon the thread sees that it should end.
+/// The interval at which the thread checks whether it should stop.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// A user agent. It falls silent when it is dropped.
@@ -38,12 +38,12 @@ pub struct Agent {
     thread: Option<JoinHandle<()>>,
 }
 
-/// What became of calls that were offered together.
+/// The results of calls that were offered together.
 #[derive(Clone, Debug, Default)]
 pub struct Offered {
     /// Call-IDs of those that were answered.
     pub answered: Vec<String>,
-    /// How many got which refusal.
+    /// The number of calls per rejection status.
     pub refused: BTreeMap<u16, usize>,
     /// How many got no final answer.
     pub open: usize,
@@ -184,7 +184,7 @@ impl Agent {
         };
         line.legs.put(&id, leg);
         let mut code = 0;
-        // A challenge, and a second one for a nonce that ran out.
+        // One challenge, and a second one for an expired nonce.
         for _ in 0..3 {
             let cseq = line.within(&id, "REGISTER", node);
             let Some((answered, _, text)) = line.legs.reply(&id, cseq, PATIENCE) else { return 0 };
@@ -352,7 +352,7 @@ impl Line {
     }
 }
 
-/// Names a port for audio that nobody listens on.
+/// SDP with an audio port that is not open.
 fn sdp(ip: IpAddr) -> String {
     format!(
         "v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=audio 40000 RTP/AVP 8\r\n\

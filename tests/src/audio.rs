@@ -1,11 +1,11 @@
-//! Audio that can be told apart sample by sample: making it, and comparing what was heard with what was spoken.
+//! Generates test audio that is identifiable sample by sample, and compares received audio with sent audio.
 //!
-//! What a phone hears over G.711 is not what was spoken but what one encoding and one decoding leave of it, exactly. So
-//! the reference is companded here, and then every sample has to be equal: nearness proves nothing.
+//! Audio received over G.711 is exactly the sent audio after one encode and one decode. The reference is therefore
+//! companded here, and every sample must be equal: an approximate match proves nothing.
 
 use std::path::Path;
 
-/// Samples a second.
+/// Samples per second.
 pub const RATE: usize = 8_000;
 /// Samples in the usual packet of 20 ms.
 const FRAME: usize = 160;
@@ -62,7 +62,7 @@ pub fn read_wav(path: &Path) -> Vec<i16> {
     file[data..].chunks_exact(2).map(|pair| i16::from_le_bytes([pair[0], pair[1]])).collect()
 }
 
-/// What μ-law leaves of a sample (ITU-T G.711), on the 14-bit scale on which coders work.
+/// A sample after μ-law encoding and decoding (ITU-T G.711), on the 14-bit scale that codecs use.
 pub fn through_pcmu(sample: i16) -> i16 {
     const BIAS: i32 = 33;
     let value = i32::from(sample) >> 2;
@@ -75,7 +75,7 @@ pub fn through_pcmu(sample: i16) -> i16 {
     i16::try_from(if value < 0 { -decoded } else { decoded }).expect("14 bits and two more")
 }
 
-/// How well what was heard is what was spoken.
+/// How closely the received audio matches the sent audio.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Match {
     /// The share of samples, after the first sound, that are exactly as spoken.
@@ -113,7 +113,7 @@ pub fn compare(spoken: &[i16], heard: &[i16]) -> Match {
     result
 }
 
-/// Where `frame` stands in `spoken`: near the expected place, or anywhere before there is one.
+/// The position of `frame` in `spoken`. Searches near the expected position, or everywhere if there is none yet.
 fn find(spoken: &[i16], frame: &[i16], near: Option<usize>) -> Option<usize> {
     let (from, to) = near.map_or((0, spoken.len()), |at| (at.saturating_sub(SHIFT), at + SHIFT));
     let to = to.min(spoken.len().saturating_sub(FRAME));

@@ -1,7 +1,7 @@
 //! baresip, a user agent with audio that sends from whatever address the kernel chooses, as phones behind a NAT do.
 //!
-//! It says a WAV file, writes what it hears into another one, packet by packet, and is told what to do over TCP (its module
-//! `ctrl_tcp`: JSON in netstrings).
+//! It plays a WAV file, records received audio to another one packet by packet, and is controlled over TCP (its
+//! `ctrl_tcp` module: JSON in netstrings).
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -15,13 +15,13 @@ use crate::process::{Process, wait_until};
 use crate::tables::PORT;
 use crate::{Lab, audio};
 
-/// Where it takes commands.
+/// The port of its control interface.
 const CONTROL: u16 = 4444;
 /// How long it may take to start.
 const START_LIMIT: Duration = Duration::from_secs(10);
-/// How much it has to say, longer than almost any test.
+/// Seconds of audio it has to play, longer than almost any test.
 const SPEECH_S: usize = 120;
-/// What Debian's package calls the folder of its modules.
+/// The module directory of the Debian package.
 const MODULES: [&str; 3] = ["/usr/lib/baresip/modules", "/usr/lib64/baresip/modules", "/usr/local/lib/baresip/modules"];
 
 /// One that runs. It answers every call.
@@ -35,20 +35,21 @@ pub struct Baresip {
 }
 
 impl Baresip {
-    /// Starts one at host number `host` that has this number and says what `seed` makes; returns when it takes commands.
+    /// Starts a phone with this number at host number `host`, playing audio generated from `seed`. Returns once it
+    /// accepts commands.
     #[track_caller]
     pub fn start(lab: &Lab, host: u8, number: &str, seed: u32) -> Self {
         Self::start_with(lab, host, number, seed, SPEECH_S)
     }
 
-    /// The same with so many seconds to say.
+    /// Like `start`, with the given number of seconds of audio.
     #[track_caller]
     pub fn start_with(lab: &Lab, host: u8, number: &str, seed: u32, seconds: usize) -> Self {
         Self::launch(lab, host, number, seed, seconds, ["", ""])
     }
 
-    /// One that takes encrypted audio alone, as `mediaenc` says: `srtp-mand` or `dtls_srtp`. With a certificate, its key in the same file,
-    /// it speaks TLS too, one port above the usual.
+    /// Starts a phone that accepts only encrypted audio, as set by `mediaenc`: `srtp-mand` or `dtls_srtp`. Given a
+    /// certificate (with its key in the same file), it also listens for TLS, one port above the usual one.
     #[track_caller]
     pub fn start_encrypted(
         lab: &Lab,
@@ -90,7 +91,7 @@ impl Baresip {
         Self { process, control, pending: Vec::new(), events: Vec::new(), dir }
     }
 
-    /// From its next call on it says this.
+    /// Sets the audio it plays from its next call on.
     pub fn says(&self, samples: &[i16]) {
         audio::write_wav(&self.dir.join("spoken.wav"), samples);
     }
@@ -119,7 +120,7 @@ impl Baresip {
         self.command("hangup", "");
     }
 
-    /// How many events of a type it told, such as `CALL_ESTABLISHED`, whose parameter holds `param`.
+    /// The number of reported events of a type, such as `CALL_ESTABLISHED`, whose parameter contains `param`.
     pub fn told(&mut self, kind: &str, param: &str) -> usize {
         self.read();
         let is_meant = |event: &&Value| event["type"] == kind && event["param"].as_str().unwrap_or("").contains(param);
@@ -136,38 +137,38 @@ impl Baresip {
         self.told("CALL_ESTABLISHED", "") > self.told("CALL_CLOSED", "")
     }
 
-    /// How many bytes of audio it has heard: they grow with each packet that it plays.
+    /// Bytes of audio received so far. Grows with each packet played.
     pub fn heard(&self) -> u64 {
         let sizes = self.recordings().into_iter().filter_map(|path| Some(path.metadata().ok()?.len()));
         sizes.sum()
     }
 
-    /// The samples that it heard last, at most so many seconds of them.
+    /// The most recently received samples, up to the given number of seconds.
     pub fn last_heard(&self, seconds: usize) -> Vec<i16> {
         let samples = self.recordings().last().map(|path| audio::read_wav(path)).unwrap_or_default();
         samples[samples.len().saturating_sub(seconds * audio::RATE)..].to_vec()
     }
 
-    /// How well the last seconds that it heard are what another one says that was started with `seed`.
+    /// Compares the last seconds of received audio with the audio of a phone started with `seed`.
     pub fn compare(&self, seed: u32, seconds: usize) -> audio::Match {
         let spoken: Vec<i16> = audio::long_speech(seed, SPEECH_S).into_iter().map(Self::as_heard).collect();
         audio::compare(&spoken, &self.last_heard(seconds))
     }
 
-    /// What baresip's coder and a decoder leave of a sample. It codes the magnitude, where others shift the signed number to 14 bits first: a
-    /// negative sample at the border of two steps comes out one step lower.
+    /// A sample after baresip's encoder and a decoder. baresip encodes the magnitude, while others first shift the
+    /// signed value to 14 bits, so a negative sample on the boundary of two steps comes out one step lower.
     pub fn as_heard(sample: i16) -> i16 {
         let magnitude = audio::through_pcmu(sample.saturating_abs());
         if sample < 0 { -magnitude } else { magnitude }
     }
 
-    /// What it told, for the one who reads a failed test.
+    /// Its output, for diagnosing a failed test.
     pub fn account(&self) -> String {
         let events = self.events.iter().map(|event| format!("{} {}\n", event["type"], event["param"]));
         format!("{}{}", events.collect::<String>(), self.process.output())
     }
 
-    /// What it heard, oldest first: a file for each start of its audio.
+    /// Its recordings, oldest first: one file for each start of its audio.
     fn recordings(&self) -> Vec<PathBuf> {
         let entries = std::fs::read_dir(&self.dir).expect("its folder is there");
         let mut paths: Vec<_> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
@@ -183,7 +184,7 @@ impl Baresip {
         sent.unwrap_or_else(|error| panic!("{command}: {error}\n{}", self.process.output()));
     }
 
-    /// Reads what it has told since.
+    /// Reads the events reported since the last call.
     fn read(&mut self) {
         let mut buffer = [0; 8_192];
         loop {

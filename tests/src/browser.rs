@@ -1,7 +1,7 @@
 //! Chromium with the telephone of `examples/browser`, whose buttons the test presses.
 //!
-//! Nothing steers the browser from outside: `peers/browser/desk.html` has the telephone in a frame, tells what is to be seen and heard, and
-//! does what it is answered.
+//! The browser is not driven from outside. `peers/browser/desk.html` embeds the phone in a frame, reports what it shows
+//! and hears, and runs the commands it gets in response.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -22,11 +22,11 @@ use crate::process::{Process, holds_within};
 
 /// Where the pages are served.
 const PORT: u16 = 8000;
-/// How long the browser may take for anything that it is asked.
+/// Timeout for any command sent to the browser.
 const LIMIT: Duration = Duration::from_secs(60);
 /// Louder than this is no noise, in decibels.
 const AUDIBLE: f64 = -70.0;
-/// Nothing is asked of the world, and nobody has to say yes.
+/// Browser options that disable external requests and permission prompts.
 const OPTIONS: [&str; 14] = [
     "--headless",
     "--no-first-run",
@@ -46,7 +46,7 @@ const OPTIONS: [&str; 14] = [
     "--disable-dev-shm-usage",
 ];
 
-/// What the page has told last, and what it is to do next.
+/// The page's latest report, and its next command.
 #[derive(Default)]
 struct Desk {
     is_over: AtomicBool,
@@ -120,7 +120,7 @@ impl Browser {
         self.command(json!({ "spoil": [whose, found, into] }));
     }
 
-    /// Waits until the page says this, and perhaps more.
+    /// Waits until the page's status starts with this text.
     #[track_caller]
     pub fn wait_state(&self, state: &str) {
         self.wait(state, |told| told["state"].as_str().is_some_and(|said| said.starts_with(state)));
@@ -140,12 +140,12 @@ impl Browser {
         self.command(json!({ "listen": null }));
     }
 
-    /// The longest silence between two sounds since, in milliseconds; a tenth of a second more or less.
+    /// The longest silence between two sounds since `listen`, in milliseconds, accurate to a tenth of a second.
     pub fn silence_ms(&self) -> f64 {
         self.told()["silence"].as_f64().unwrap_or(f64::MAX)
     }
 
-    /// What the page says now.
+    /// The page's current status.
     pub fn state(&self) -> String {
         self.told()["state"].as_str().unwrap_or_default().to_owned()
     }
@@ -185,7 +185,7 @@ fn beeps(pitch: f64) -> Vec<i16> {
     tone(pitch, 2).into_iter().enumerate().map(|(at, sample)| if is_heard(at) { sample } else { 0 }).collect()
 }
 
-/// How much of what was heard is of this pitch: 1 for a pure tone, next to nothing for speech (the algorithm of Goertzel).
+/// The share of the received audio at this pitch: 1 for a pure tone, close to 0 for speech (Goertzel algorithm).
 #[allow(clippy::cast_precision_loss, reason = "a few seconds of audio")]
 pub fn share_of(pitch: f64, samples: &[i16]) -> f64 {
     // A packet at a time: baresip writes some twice where the machine is busy.

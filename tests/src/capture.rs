@@ -13,7 +13,7 @@ use crate::process::{Process, wait_until};
 
 /// The port of a collector.
 pub const HEP_PORT: u16 = 9060;
-/// How often a collector looks whether it should end.
+/// How often a collector checks whether it should stop.
 const LOOK: Duration = Duration::from_millis(20);
 
 /// For sngrep to start, to read and to end.
@@ -41,7 +41,7 @@ pub fn tshark(file: &Path, filter: &str, fields: &[&str]) -> Vec<Vec<String>> {
     text.lines().map(|line| line.split('\t').map(str::to_owned).collect()).collect()
 }
 
-/// The file that sngrep writes of packets of HEP that it hears at host number `host`.
+/// The capture file that sngrep writes from HEP packets received at host number `host`.
 #[track_caller]
 pub fn sngrep(lab: &Lab, host: u8, packets: &[Vec<u8>]) -> PathBuf {
     let (at, file) = (SocketAddr::from((lab.host(host), HEP_PORT)), lab.path("sngrep.pcap"));
@@ -59,7 +59,7 @@ pub fn sngrep(lab: &Lab, host: u8, packets: &[Vec<u8>]) -> PathBuf {
     for packet in packets {
         socket.send_to(packet, at).expect("loopback takes it");
     }
-    // What it holds back is written when it ends, but what still waits in its socket is not.
+    // On exit it writes its buffered packets, but not those still queued in its socket.
     wait_until("sngrep has read all", PATIENCE, || {
         let sockets = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
         let queues = sockets.lines().find(|line| line.contains(&local)).and_then(|line| line.split_whitespace().nth(4));
@@ -82,7 +82,7 @@ pub const SIP: u8 = 1;
 /// It is JSON with the reports of RTCP.
 pub const RTCP: u8 = 5;
 
-/// What one packet says.
+/// The decoded content of one HEP packet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Hep {
     /// Where its message came from.
@@ -97,7 +97,7 @@ pub struct Hep {
     pub kind: u8,
     /// Of the capture agent.
     pub agent: u32,
-    /// What it showed.
+    /// The password in the packet.
     pub password: String,
     /// The correlation id.
     pub correlation: String,
@@ -135,7 +135,7 @@ impl Collector {
         self.packets().iter().map(|packet| read(packet)).collect()
     }
 
-    /// What everything of the only call is found by: the Call-ID of the INVITE that its caller sent.
+    /// The correlation ID of the only call: the Call-ID of the caller's INVITE.
     #[track_caller]
     pub fn correlation(&self) -> String {
         let mut call = None;

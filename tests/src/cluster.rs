@@ -75,7 +75,7 @@ impl<'lab> Cluster<'lab> {
         cluster
     }
 
-    /// The same, with its tables in force everywhere.
+    /// The bundled three-site cluster, with its tables active on every node.
     #[track_caller]
     pub fn serving(lab: &'lab Lab) -> Self {
         Self::serving_on(lab, topology::bundled::three_sites().expect("valid"))
@@ -105,7 +105,7 @@ impl<'lab> Cluster<'lab> {
         cluster
     }
 
-    /// The nodes of a topology as one cluster, with its tables in force everywhere.
+    /// Starts the nodes of a topology as one cluster, with its tables active on every node.
     #[track_caller]
     fn serving_on(lab: &'lab Lab, topology: Topology) -> Self {
         let mut cluster = Self::new(lab, topology);
@@ -113,7 +113,7 @@ impl<'lab> Cluster<'lab> {
         cluster
     }
 
-    /// Starts its nodes and gives them its tables; returns when these are in force everywhere.
+    /// Starts the nodes and applies the tables. Returns once they are active on every node.
     #[track_caller]
     pub fn serve(&mut self) {
         self.start_all();
@@ -177,7 +177,7 @@ impl<'lab> Cluster<'lab> {
         assert!(formed, "the nodes did not form a cluster: {}\n{}", missing.unwrap_or_default(), self.logs());
     }
 
-    /// What is missing until the cluster stands; nothing if it does.
+    /// What is still missing for the cluster to be formed; nothing once it is.
     pub fn missing(&self) -> Option<String> {
         let mut ids = BTreeSet::new();
         for member in &self.members {
@@ -218,13 +218,13 @@ impl<'lab> Cluster<'lab> {
     pub fn apply(&self, at: &str, text: &str) -> u64 {
         let (status, output) = self.try_apply(at, text);
         assert_eq!(status, Some(0), "tandem apply at {at}: {output}");
-        // What it warns of stands behind it.
+        // Any warnings follow.
         let revision =
             output.rsplit("at revision ").next().and_then(|rest| rest.split_whitespace().next()?.parse().ok());
         revision.unwrap_or_else(|| panic!("no revision in: {output}"))
     }
 
-    /// Waits until every running node has this revision in force, and says how long that took.
+    /// Waits until this revision is active on every running node, and returns how long that took.
     #[track_caller]
     pub fn wait_revision(&self, revision: u64, limit: Duration) -> Duration {
         let began = Instant::now();
@@ -235,7 +235,7 @@ impl<'lab> Cluster<'lab> {
         began.elapsed()
     }
 
-    /// Who leads, as any node that answers has it.
+    /// The leader, according to any node that responds.
     pub fn leader(&self) -> Option<String> {
         let statuses = self.members.iter().filter(|member| member.is_started()).filter_map(Member::status);
         statuses.filter_map(|cluster| Some(cluster["leader"].as_str()?.to_owned())).next()
@@ -288,13 +288,13 @@ impl<'lab> Cluster<'lab> {
         member.wait_ready();
     }
 
-    /// Waits for the end of a node that cannot stay; its status, and what it said.
+    /// Waits for a node that is expected to exit. Returns its status and output.
     #[track_caller]
     pub fn wait_end(&mut self, name: &str) -> (std::process::ExitStatus, String) {
         self.member_mut(name).wait_end()
     }
 
-    /// Lets a node stand still, as a stalled hypervisor would.
+    /// Freezes a node, as a stalled hypervisor would.
     #[track_caller]
     pub fn pause(&self, name: &str) {
         self.member(name).signal("STOP");
@@ -367,7 +367,7 @@ impl<'lab> Cluster<'lab> {
         self.members.iter().filter(|member| member.is_started() && !member.node().witness)
     }
 
-    /// Where each of them takes SIP.
+    /// The SIP address of each node.
     pub fn sip(&self) -> Vec<String> {
         self.carriers().map(Member::sip).collect()
     }
@@ -380,7 +380,7 @@ impl<'lab> Cluster<'lab> {
     }
 }
 
-/// A topology on the addresses and in the folder of a lab.
+/// A topology rewritten to use a lab's addresses and directory.
 #[track_caller]
 pub fn moved(lab: &Lab, mut topology: Topology) -> Topology {
     // Each API on its node's own address, or several would meet on 127.0.0.1.

@@ -1,5 +1,6 @@
-//! A disk of a test's own that fails as disks do: it refuses for a while, and what it has refused is forgotten by Linux, which says so once
-//! and calls the next sync of the same file a success. So it is with thin volumes that are out of space, and with disks behind a network.
+//! A private test disk that fails like a real one. It rejects writes for a while; Linux then discards the rejected
+//! data, reports the error once, and reports success for the next sync of the same file. Thin volumes that run out of
+//! space and network disks behave this way.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -18,8 +19,8 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Mounts one at `path`, which is made; nothing where the machine has no block devices to lend, as in most containers. `image` is where
-    /// its content lies.
+    /// Creates `path` and mounts a disk there, backed by the file `image`. Returns nothing if the machine has no block
+    /// devices available, as in most containers.
     #[track_caller]
     pub fn mount(path: &Path, image: &Path) -> Option<Self> {
         std::fs::create_dir_all(path).expect("the lab's folder is writable");
@@ -38,7 +39,7 @@ impl Disk {
         // Without a journal: one that is refused has the whole file system refuse writes from then on.
         let plain = ["-q", "-O", "^has_journal", "-N", "2048", "-E", "lazy_itable_init=0,nodiscard"];
         let made = Command::new("mkfs.ext4").args(plain).arg(disk.partition()).output().ok()?;
-        // A container may lend the device and not its partition.
+        // A container may provide the device but not its partition.
         if !made.status.success() && !Path::new(&disk.partition()).exists() {
             return None;
         }
@@ -59,7 +60,7 @@ impl Disk {
         self.resize(SIZE);
     }
 
-    /// What is in memory alone is gone, as after a restart of the machine. Nobody may use it.
+    /// Drops data that is only in memory, as a reboot would. The disk must not be in use.
     #[track_caller]
     pub fn forget(&self) {
         run("umount", &[&self.path.to_string_lossy()]);

@@ -1,4 +1,4 @@
-//! A test's own piece of loopback, its folder, and its share of the machine.
+//! A test's private loopback addresses, directory and share of the machine.
 
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
@@ -9,10 +9,10 @@ use tempfile::TempDir;
 /// The port on which a test marks its block of addresses as taken.
 const CLAIM_PORT: u16 = 1999;
 
-/// Where nextest has tests that `.config/nextest.toml` puts into no group.
+/// The nextest group of tests that `.config/nextest.toml` assigns to no group.
 const ANYWHERE: &str = "@global";
 
-/// How the name of a folder begins that a failed test has left.
+/// The name prefix of a directory left by a failed test.
 const FAILED: &str = "failed-";
 
 /// A block of addresses `127.a.b.0/24`, a temporary folder, and a share of the machine.
@@ -20,7 +20,7 @@ const FAILED: &str = "failed-";
 /// Under nextest the shares are those of `.config/nextest.toml`. Plain `cargo test` knows of none; a lock keeps load tests apart
 /// from the others there.
 ///
-/// A test that fails leaves its folder for whoever looks for the reason.
+/// A failed test leaves its directory for diagnosis.
 pub struct Lab {
     block: [u8; 2],
     dir: Option<TempDir>,
@@ -38,7 +38,8 @@ impl Lab {
         Self::with_turn(turn)
     }
 
-    /// For a test of minutes that loads little and measures nothing closely: nobody waits for it, not even who wants to be alone.
+    /// For a long test that causes little load and measures nothing precisely. No other test waits for it, not even one
+    /// that needs the machine to itself.
     pub fn beside() -> Self {
         Self::with_turn(None)
     }
@@ -96,7 +97,7 @@ impl Drop for Lab {
         if std::thread::panicking()
             && let Some(dir) = self.dir.take()
         {
-            // By this name `scripts/test-leftovers` tells it from what nobody has removed.
+            // This name lets `scripts/test-leftovers` distinguish it from a leaked directory.
             let kept = dir.keep();
             let name = kept.file_name().unwrap_or_default().to_string_lossy();
             let failed = kept.with_file_name(format!("{FAILED}{name}"));

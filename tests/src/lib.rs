@@ -1,7 +1,8 @@
 //! Starts nodes and foreign user agents for the integration tests, and reads what they leave behind.
 //!
-//! It starts, steers and reads processes, and speaks SIP as a partner at most, never for the node: what a test sees is what
-//! a partner would see. Everything lives on 127.x.y.z and in a temporary folder of its own, so tests run side by side.
+//! It starts, controls and observes processes, and speaks SIP only as a peer, never on behalf of the node, so a test
+//! sees what a peer would see. Each test uses its own 127.x.y.z addresses and temporary directory, so tests run in
+//! parallel.
 
 pub mod agent;
 pub mod audio;

@@ -1,5 +1,5 @@
-//! Tools that some tests need. One that cannot run must not look like one that has passed: where every test has to run it
-//! fails, and elsewhere it says that it did not run.
+//! Tools that some tests need. A test that cannot run must not appear to pass: it fails where all tests are required to
+//! run, and elsewhere reports that it was skipped.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -39,7 +39,7 @@ pub enum Tool {
     Pjsua,
     /// Makes a disk that can be full; only root can.
     Mount,
-    /// Runs what a page says at the addresses and paths that it says, away from those of this machine.
+    /// Runs documented commands with their documented addresses and paths, isolated from those of this machine.
     World,
     /// Builds hosts and routers from network namespaces; only root can.
     Namespaces,
@@ -106,14 +106,14 @@ pub fn has(tool: Tool) -> bool {
     tool.is_here() || left_out(tool.name(), tool.parts())
 }
 
-/// Says that a test does not run because this machine does not let anybody do what it needs, whatever is installed: no tool is missing, so that
-/// is no failure anywhere.
+/// Reports that a test is skipped because this machine does not permit what it needs. No tool is missing, so this never
+/// counts as a failure.
 #[track_caller]
 pub fn cannot(what: &str) {
     tell(&format!("NOT RUN: {} needs {what}, which this machine does not have", named()));
 }
 
-/// Says that a part of a test is left out; `false`, for [`has`].
+/// Reports that part of a test is skipped. Returns `false`, for [`has`].
 ///
 /// # Panics
 /// Every test has to run.

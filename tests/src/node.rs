@@ -16,11 +16,11 @@ use crate::{Cdr, Lab, cdr};
 const START_LIMIT: Duration = Duration::from_secs(30);
 /// How long a record may take to reach a closed file.
 const CDR_LIMIT: Duration = Duration::from_secs(60);
-/// How long a look at a node may take: one that stands still does not answer.
+/// Timeout for a query to a node. A stalled node does not respond.
 const LOOK: Duration = Duration::from_secs(5);
-/// How long a file may take that is sent to a node.
+/// Timeout for uploading a file to a node.
 const UPLOAD: Duration = Duration::from_secs(120);
-/// Nobody waits for the clock to see a call record.
+/// Record settings that make a call record visible without a long wait.
 pub(crate) const RECORDS: &str = "[records]\nfile_seconds = 0.2\n";
 /// The node's host number in every lab.
 pub const HOST: u8 = 1;
@@ -38,7 +38,7 @@ impl<'lab> Node<'lab> {
         Self::start_as(lab, tables, 60, "")
     }
 
-    /// [`Node::start`], for a node that waits so long for its calls when it is told to end.
+    /// [`Node::start`], for a node that waits the given time for its calls to end on shutdown.
     #[track_caller]
     pub fn start_draining(lab: &'lab Lab, tables: &Tables, drain_seconds: u32) -> Self {
         Self::start_as(lab, tables, drain_seconds, "")
@@ -111,18 +111,18 @@ impl<'lab> Node<'lab> {
         assert!(status.success(), "the node ended with {status}:\n{}", self.process.output());
     }
 
-    /// Tells it to end, as an operator would.
+    /// Asks it to shut down, as an operator would.
     pub fn terminate(&self) {
         self.process.signal("TERM");
     }
 
-    /// Waits for the end that it was told; how it ended.
+    /// Waits for the requested shutdown and returns how it exited.
     #[track_caller]
     pub fn wait_end(&mut self) -> ExitStatus {
         self.process.wait(START_LIMIT)
     }
 
-    /// Where it takes SIP, as `address:port`.
+    /// Its SIP address, as `address:port`.
     pub fn sip(&self) -> String {
         format!("{}:{PORT}", self.lab.host(HOST))
     }
@@ -145,7 +145,7 @@ impl<'lab> Node<'lab> {
         assert_eq!(status, Some(0), "tandem apply: {output}\n{}", tables.text());
     }
 
-    /// Whether it says that calls may be sent to it.
+    /// Whether it reports itself ready for calls.
     pub fn is_ready(&self) -> bool {
         get(&format!("{}/readyz", self.url())).is_some()
     }
@@ -218,7 +218,7 @@ impl<'lab> Node<'lab> {
         cdr::read(&self.lab.path("data/cdr"))
     }
 
-    /// What it logged last.
+    /// The end of its log.
     pub fn log(&self) -> String {
         self.process.output()
     }
@@ -272,7 +272,7 @@ pub(crate) fn get(url: &str) -> Option<String> {
     agent.get(url).call().ok()?.body_mut().read_to_string().ok()
 }
 
-/// Sends a body; the status of the answer, 0 if there is none, and what it said.
+/// Sends a request body. Returns the response status (0 if there is no response) and body.
 pub(crate) fn send(method: &str, url: &str, kind: &str, body: &str) -> (u16, String) {
     static AGENT: OnceLock<ureq::Agent> = OnceLock::new();
     let agent = AGENT.get_or_init(|| {

@@ -1,17 +1,17 @@
-//! Pages of `docs/`, typed as they are printed: what a test runs is what the page says today.
+//! Runs the commands in `docs/` exactly as printed, so tests always check the current text.
 
 use std::path::Path;
 use std::process::Command;
 
 /// Programs with which the commands of a runbook begin.
 const PROGRAMS: [&str; 8] = ["tandem ", "systemctl ", "journalctl ", "install ", "cat ", "curl ", "openssl ", "date "];
-/// How far the lines of a block of commands stand to the right; the text of a step stands less far.
+/// The indentation of a command block. The text of a step is indented less.
 const INDENT: &str = "    ";
-/// What stands between two of these is shown, not typed.
+/// Text between two of these fences is only displayed, not run.
 const FENCE: &str = "```";
-/// What stands behind this in a step is for the day when it goes wrong.
+/// In a step, the text after this marker applies only if the step fails.
 const UNLESS: &str = "**Stop if**";
-/// Loopback, and a `/tmp` in which everything can be read that is there, and what is written nobody else sees.
+/// A sandbox with loopback and a `/tmp` whose existing files are readable and whose writes are private.
 const WORLD: &str = "set -e; ip link set lo up; mount -t tmpfs none /mnt; mkdir /mnt/new /mnt/work; \
                      mount -t overlay -o lowerdir=/tmp,upperdir=/mnt/new,workdir=/mnt/work none /tmp; set +e; ";
 
@@ -30,7 +30,7 @@ impl Page {
         Self { name: name.to_owned(), text }
     }
 
-    /// What stands below a heading; without one, what stands before the first.
+    /// The text below a heading or, with no heading given, the text before the first one.
     #[track_caller]
     fn section(&self, heading: &str) -> String {
         let below = match heading {
@@ -96,7 +96,7 @@ impl Page {
         text.split('`').skip(1).step_by(2).filter(|code| begins(code)).map(str::to_owned).collect()
     }
 
-    /// The blocks of commands below a heading, each as somebody would paste it into a shell.
+    /// The command blocks below a heading, each as it would be pasted into a shell.
     #[track_caller]
     pub fn blocks(&self, heading: &str) -> Vec<String> {
         let mut blocks = vec![String::new()];
@@ -156,7 +156,7 @@ mod tests {
         files.map(named).collect()
     }
 
-    /// One that nobody types is wrong one day.
+    /// An untested runbook eventually becomes wrong.
     #[test]
     fn every_runbook_is_typed_by_a_test() {
         let tests: String = ["cluster", "chaos", "network"].into_iter().flat_map(files).map(|(_, text)| text).collect();

@@ -19,9 +19,9 @@ pub const BOB: u8 = 31;
 pub const ALICE_NUMBER: &str = "+442071230001";
 /// Bob's number in the tables.
 pub const BOB_NUMBER: &str = "+442071230002";
-/// The seed of what the calling phone says.
+/// The seed of the calling phone's audio.
 pub const CALLER_SEED: u32 = 1;
-/// The seed of what the called phone says.
+/// The seed of the called phone's audio.
 pub const CALLEE_SEED: u32 = 77;
 
 /// The longest scenario takes a quarter of this.
@@ -56,7 +56,7 @@ impl Phones {
         Self { process: Process::start(&mut command, lab.dir(), &format!("phones-{scenario}")) }
     }
 
-    /// Waits until they say that they are so far; panics if they end before.
+    /// Waits until they report this stage. Panics if they exit first.
     #[track_caller]
     pub fn wait_for(&mut self, word: &str) {
         wait_until(&format!("the phones say {word}"), LIMIT, || {
@@ -115,7 +115,7 @@ fn in_two_networks(lab: &Lab, held: &str) -> Value {
     seen(&said)
 }
 
-/// What the phones say.
+/// Writes the audio that the phones play.
 fn write_speech(lab: &Lab) {
     audio::write_wav(&lab.path("spoken-by-caller.wav"), &audio::speech(CALLER_SEED));
     audio::write_wav(&lab.path("spoken-by-callee.wav"), &audio::speech(CALLEE_SEED));

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-/// How soon a condition is looked at again: after a thirtieth of the time that it has taken, within these. Whoever looks asks processes,
-/// and many who look a hundred times a second leave these no time to come to what is waited for.
+/// Bounds of the polling interval, which is a thirtieth of the time waited so far. Polling queries processes, and many
+/// tests polling a hundred times per second would starve them.
 const POLL: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
 
 /// Waits until `condition` holds; panics with `what` when it has not by then.
@@ -36,7 +36,7 @@ pub fn sleep_until(at: Instant) {
     std::thread::sleep(at.saturating_duration_since(Instant::now()));
 }
 
-/// A figure for whoever runs a test with `--no-capture`.
+/// Prints a measurement, visible when the test runs with `--no-capture`.
 #[allow(clippy::print_stderr, reason = "nobody else speaks here")]
 pub fn report(line: &str) {
     eprintln!("{line}");
@@ -104,7 +104,7 @@ impl Process {
         let _ = Command::new("kill").args([&format!("-{name}"), &self.id().to_string()]).status();
     }
 
-    /// What became of it: how it ended, or what its threads do. To be read where it should have answered and has not.
+    /// How the process exited, or what its threads are doing. For diagnosing a missing response.
     pub fn state(&self) -> String {
         let proc = PathBuf::from(format!("/proc/{}", self.id()));
         let read = |path: PathBuf| std::fs::read_to_string(path).unwrap_or_default();

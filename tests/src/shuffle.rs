@@ -11,7 +11,7 @@ use crate::Lab;
 /// The longest that a datagram is held back; well above the time between two messages of a call on loopback.
 const LONGEST: Duration = Duration::from_millis(120);
 
-/// How bad the network is, in parts of a hundred.
+/// Network impairment rates, in percent.
 #[derive(Debug, Clone, Copy)]
 pub struct Weather {
     /// Datagrams that vanish.
@@ -27,8 +27,8 @@ pub struct Weather {
 
 /// A relay of datagrams: what one side sends to `front` reaches the other as from `back`, and the other way round.
 ///
-/// It is transparent to SIP because each side is told its address as that of the peer, and `Via` with `rport` brings
-/// the answers back.
+/// It is transparent to SIP because each side is configured with its address as the peer's, and `Via` with `rport`
+/// routes the responses back.
 pub struct Shuffle {
     stop: Arc<AtomicBool>,
     moved: Arc<AtomicU64>,
@@ -53,7 +53,7 @@ struct Network {
 }
 
 impl Shuffle {
-    /// Puts a network between whoever sends to host `host`, port `port`, and `target`.
+    /// Inserts an impaired network between senders to host `host`, port `port`, and `target`.
     pub fn start(lab: &Lab, host: u8, port: u16, target: SocketAddr, weather: Weather, seed: u64) -> Self {
         let front = UdpSocket::bind((lab.host(host), port)).expect("the lab's addresses are free");
         let back = UdpSocket::bind((lab.host(host), port + 1)).expect("the lab's addresses are free");

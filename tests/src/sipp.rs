@@ -58,7 +58,7 @@ impl<'lab> Sipp<'lab> {
         self
     }
 
-    /// How many calls it makes or takes, how many a second, and no trace of each message.
+    /// Sets the number of calls to make or accept and the calls per second, and turns off message tracing.
     #[must_use]
     pub fn load(mut self, calls: usize, rate: usize) -> Self {
         self.traced = false;
@@ -124,8 +124,8 @@ impl<'lab> Sipp<'lab> {
     }
 }
 
-/// Whether somebody has this port, and over TCP takes connections there. The kernel is asked: whoever tried to bind the port could have it when
-/// SIPp wants it, which then gives up.
+/// Whether this port is bound and, for TCP, listening. It asks the kernel, because a trial bind could hold the port
+/// just when SIPp needs it, and SIPp would then exit.
 fn listens((host, port): (IpAddr, u16), tcp: bool) -> bool {
     let IpAddr::V4(host) = host else { panic!("the lab's addresses are of IPv4") };
     let local = format!("{:08X}:{port:04X}", u32::from(host).swap_bytes());
@@ -185,7 +185,7 @@ impl Running {
         Done { files: self.files }
     }
 
-    /// What the scenario has logged so far, a line an action.
+    /// What the scenario has logged so far, one line per action.
     pub fn logged(&self) -> Vec<String> {
         lines(&self.files.path("log"))
     }
@@ -202,7 +202,7 @@ pub struct Done {
 }
 
 impl Done {
-    /// What the scenario logged, a line an action.
+    /// What the scenario logged, one line per action.
     pub fn logged(&self) -> Vec<String> {
         lines(&self.files.path("log"))
     }

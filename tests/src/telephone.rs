@@ -1,6 +1,6 @@
 //! pjsua, the telephone of the PJSIP project, as `scripts/install-pjsua` builds it: it takes audio encrypted by DTLS-SRTP alone.
 //!
-//! It says a WAV file, writes down what it hears, and answers every call.
+//! It plays a WAV file, records received audio, and answers every call.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -12,9 +12,9 @@ use crate::{Lab, audio, pjsua};
 
 /// It makes a key of RSA first, which takes long on a busy machine.
 const START_LIMIT: Duration = Duration::from_secs(60);
-/// How much it has to say.
+/// Seconds of audio it has to play.
 const SPEECH_S: usize = 120;
-/// What stands before the samples in its recording. Its head is written when it ends.
+/// The header before the samples in its recording. The header is written on exit.
 const HEAD: usize = 44;
 
 /// One that runs.
@@ -24,14 +24,15 @@ pub struct Telephone {
 }
 
 impl Telephone {
-    /// Starts one at host number `host` that has this number, says what `seed` makes, and calls `target` if there is one.
+    /// Starts a phone with this number at host number `host`. It plays audio generated from `seed` and calls `target`,
+    /// if given.
     #[track_caller]
     pub fn start(lab: &Lab, host: u8, number: &str, seed: u32, target: Option<&str>) -> Self {
         Self::launch(lab, host, number, seed, &[], target)
     }
 
-    /// One that speaks TLS too, one port above the usual, with `certificate`.pem and .key of the test's folder. It trusts whom ca.pem has
-    /// signed.
+    /// Starts a phone that also listens for TLS, one port above the usual one, with `certificate`.pem and .key from the
+    /// test's directory. It trusts certificates signed by ca.pem.
     #[track_caller]
     pub fn start_over_tls(
         lab: &Lab,
@@ -58,7 +59,7 @@ impl Telephone {
         let (dir, address) = (lab.path(&name), lab.host(host).to_string());
         std::fs::create_dir_all(&dir).expect("the test's folder is writable");
         audio::write_wav(&dir.join("spoken.wav"), &audio::long_speech(seed, SPEECH_S));
-        // What it says is to be read while it runs.
+        // Its output must be readable while it runs.
         let mut command = Command::new("stdbuf");
         command.arg("-oL").arg(pjsua::folder().join("bin/pjsua-dtls"));
         command.current_dir(&dir).args([
@@ -94,7 +95,7 @@ impl Telephone {
         Self { process, dir }
     }
 
-    /// The samples that it has heard since it was started; silence among them.
+    /// The samples received since it started, including silence.
     pub fn heard(&self) -> Vec<i16> {
         let file = std::fs::read(self.dir.join("heard.wav")).unwrap_or_default();
         file.get(HEAD..)
@@ -104,7 +105,7 @@ impl Telephone {
             .collect()
     }
 
-    /// What it told, for the one who reads a failed test.
+    /// Its output, for diagnosing a failed test.
     pub fn account(&self) -> String {
         let log = std::fs::read(self.dir.join("log")).unwrap_or_default();
         format!("{}{}", self.process.output(), String::from_utf8_lossy(&log))

@@ -64,7 +64,7 @@ impl Span {
     }
 }
 
-/// What it has taken, and whether it answers.
+/// What it has received, and whether it responds.
 #[derive(Clone, Default)]
 struct Service {
     requests: Arc<Mutex<Vec<ExportTraceServiceRequest>>>,

@@ -1,11 +1,11 @@
-//! A disk of a test's own that can be full: a file system in memory, mounted below the lab's folder.
+//! A private test disk that can fill up: an in-memory file system mounted below the lab's directory.
 
 use std::fs::File;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// What takes the room of a volume that is full.
+/// The file that fills a volume.
 const BALLAST: &str = "ballast";
 
 /// It is unmounted when it is dropped, so it must be made after the lab and before the node that writes to it.
@@ -56,7 +56,7 @@ impl Volume {
 
 impl Drop for Volume {
     fn drop(&mut self) {
-        // Whoever still has a file open there keeps it, and nobody else sees it any more.
+        // A process with a file still open there keeps it, but the volume is no longer visible to others.
         let _ = Command::new("umount").arg("--lazy").arg(&self.path).status();
     }
 }

@@ -55,7 +55,7 @@ fn another_certificate_than_that_of_the_description_is_refused() {
         network.run(&mut [&mut a, &mut b], LONG);
         assert_eq!((a.failure, a.keys.len()), (Some(Failure::WrongCertificate), 0));
 
-        // The strongest hash alone counts: whoever can forge a weak one gains nothing.
+        // Only the strongest hash counts, so forging a weak one gains nothing.
         let weak = Fingerprint::of(Hash::Sha1, b"whatever");
         assert!(terms(vec![weak, theirs.fingerprint().clone()]).allow(&theirs.certificate_for_tests()));
         let strong_is_wrong = vec![Fingerprint::of(Hash::Sha1, &theirs.certificate_for_tests()), wrong];
@@ -83,7 +83,7 @@ fn silence_counts_only_from_when_the_party_knows_where_we_are() {
 #[test]
 fn each_way_to_get_no_keys_has_a_reason_of_its_own() {
     let network = || Network::new(0, 0.0);
-    // A browser that was told another password.
+    // A browser with the wrong password.
     let mut wrong = network();
     let (mut ours, mut browser) = Party::with_browser(&wrong, &credentials(1), &credentials(2));
     wrong.run(&mut [&mut ours, &mut browser], LONG);
@@ -96,7 +96,7 @@ fn each_way_to_get_no_keys_has_a_reason_of_its_own() {
     mute.run(&mut [&mut ours, &mut browser], LONG);
     assert_eq!(ours.failure, Some(Failure::NoHandshake));
 
-    // One that begins and never hears our answers.
+    // A peer that starts a handshake and never receives our responses.
     let mut deaf = network();
     let (mut ours, mut browser) = Party::with_browser(&deaf, &credentials(1), &credentials(1));
     deaf.passes = |datagram| datagram[0] < 20 || datagram.get(13) == Some(&1);
@@ -116,7 +116,7 @@ fn ice_restarts_without_a_new_handshake() {
     network.run(&mut [&mut ours, &mut browser], LONG);
     assert_eq!((&ours.failure, ours.keys.len()), (&None, 1));
 
-    // It begins anew from elsewhere; from then on the old password is of no use.
+    // It restarts from another address; from then on the old password is invalid.
     browser.moves("203.0.113.77:700", Some(credentials(2)));
     network.run(&mut [&mut ours, &mut browser], Duration::from_secs(5));
     assert_eq!(
@@ -171,7 +171,7 @@ fn a_party_is_sought_where_its_last_description_says() {
 #[test]
 fn a_party_that_begins_once_more_gets_other_keys_and_a_stranger_does_not() {
     let stranger = "198.51.100.66:6666";
-    // He is none once a description has said that the party is there.
+    // The sender is no longer a stranger once SDP gives its address.
     let places = [("203.0.113.9:9000", false), ("203.0.113.9:9100", false), (stranger, false), (stranger, true)];
     for (place, is_said) in places {
         let mut network = Network::new(0, 0.0);

@@ -11,7 +11,7 @@ use stun_types::attribute::Username;
 use stun_types::message::{BINDING, IntegrityAlgorithm, Message, MessageWriteVec, ShortTermCredentials};
 use stun_types::prelude::*;
 
-/// What `openssl` is to print, and for which suite.
+/// The keying material that `openssl` should print, and its suite.
 const EXPORT: [&str; 6] =
     ["-use_srtp", "SRTP_AES128_CM_SHA1_80", "-keymatexport", "EXTRACTOR-dtls_srtp", "-keymatexportlen", "60"];
 
@@ -72,7 +72,7 @@ impl Drop for OpenSsl {
     }
 }
 
-/// An endpoint on a true socket and the true clock, until it says what is waited for.
+/// An endpoint on a real socket and the real clock, run until it produces the expected output.
 struct Port {
     socket: UdpSocket,
     endpoint: Endpoint,

@@ -179,7 +179,7 @@ fn a_call_that_is_over_is_not_known_any_more() {
 #[test]
 fn calls_go_to_each_entrance_in_turn() {
     let mut options = options(10);
-    // Two entrances where one callee listens cannot be told apart by it: the second is a port that never answers.
+    // The callee cannot distinguish two ingress addresses, so the second is a port that never responds.
     let silent = UdpSocket::bind("127.88.0.10:5090").expect("a port that never answers");
     options.more_targets = vec![silent.local_addr().expect("an address")];
     options.calls = Some(11);

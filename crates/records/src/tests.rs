@@ -104,7 +104,7 @@ fn a_final_row_closes_the_open_one() {
     );
 }
 
-/// A node that is cut off closes calls for a second more, and others close them too once they have taken them over.
+/// A partitioned node keeps closing calls for another second, and other nodes close them too after taking them over.
 #[test]
 fn what_others_may_close_as_well_is_open_again() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -178,7 +178,7 @@ fn a_call_that_was_taken_over_before_it_ended_is_open_again_as_any_other() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let taken = Row { takeovers: 1, ..row(1, 1) };
-    // What an earlier life has left of it waits as well.
+    // The call's rows from an earlier incarnation wait as well.
     outbox.put_open(&row(1, 1)).expect("kept");
     outbox.abandon(taken.call);
     outbox.put_open(&taken).expect("kept");
@@ -321,7 +321,7 @@ fn nobody_pays_for_the_time_that_the_process_lay_dead() {
     assert!(all(dir.path()).iter().all(|row| row["billed_seconds"] == "0" && row["answered"] == row["ended"]));
 }
 
-/// What an open row comes to whose process was last alive so many milliseconds after it was written.
+/// The final row for an open row whose process was last alive this many milliseconds after it was written.
 fn orphaned(row: Row, alive: u64) -> (u64, u64, Box<str>) {
     let mut row = row;
     outbox::close_orphan(&mut row, Wall(T0 + alive));
@@ -344,7 +344,7 @@ fn a_call_whose_end_nobody_saw_is_charged_by_one_clock_alone() {
         (0, 0, "process_died".into()),
         "written after the last sign of life"
     );
-    // It had ended, and only who says so was not known.
+    // The call had ended; only the node that writes its CDR was undecided.
     let ended = Row { reason: "bye".into(), ..open(0, 6_000, 6_000) };
     assert_eq!(orphaned(ended, 600_000), (6_000, 6_000, "bye".into()));
 }
@@ -559,7 +559,7 @@ fn listings_are_filtered_bounded_and_in_order() {
     assert_eq!(list(read::Filter { limit: 0, ..all }), "");
 }
 
-/// Files come while somebody reads, with rows that ended long before: no row is missed, and none is read twice.
+/// Files are added during reading, with rows that ended long before. No row is missed or read twice.
 #[test]
 fn whoever_keeps_its_place_reads_each_row_once_in_the_order_of_writing() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -591,7 +591,7 @@ fn whoever_keeps_its_place_reads_each_row_once_in_the_order_of_writing() {
     assert!(["", "x", "a.1", "20260101T000000Z-1.x"].iter().all(|text| text.parse::<read::Place>().is_err()));
 }
 
-/// A clock that is set back, and a folder from which somebody takes files: the next file still comes behind the last one.
+/// Even if the clock is set back and a collector removes files, the next file sorts after the last one.
 #[test]
 fn files_sort_as_they_were_written_whatever_the_clock_says() {
     let dir = tempfile::tempdir().expect("a folder");

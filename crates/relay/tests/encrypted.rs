@@ -1,4 +1,4 @@
-//! Sides that are encrypted between us and their party: what they hear and say, what is held back, and how another node goes on.
+//! SRTP termination: what each side sends and receives, what is dropped, and how another node continues the streams.
 
 use clock::{Instant, Wall};
 use relay::session::{Session, Verdict};
@@ -100,7 +100,7 @@ fn session(a: Protection, b: Protection) -> Session {
     session
 }
 
-/// What a packet from a side is when it leaves for the other one.
+/// A packet from one side, as it is forwarded to the other.
 fn pass(session: &mut Session, ms: u64, side: Side, source: &str, packet: &[u8]) -> Result<Vec<u8>, Reason> {
     let mut buffer = [packet, &[0; TRAILER]].concat();
     let length = session.open(at(ms), side, 0, Component::Rtp, &mut buffer[..packet.len()])?;
@@ -197,7 +197,7 @@ fn a_side_that_is_to_be_encrypted_takes_and_gets_nothing_plain() {
     assert_eq!(pass(&mut session, 4, Side::A, A, &sealed), Err(Reason::Repeated));
     let a = session.stats().side(Side::A).expect("one stream").clone();
     assert_eq!((a.packets, a.dropped.of(Reason::Forged), a.dropped.of(Reason::Repeated)), (1, 1, 1));
-    // Its end that only the parties can read has no place beside keys of ours.
+    // An end-to-end encrypted packet cannot be forwarded to a side that uses our keys.
     session.handle_update(at(5), update(Side::B, Protection::Passed));
     assert_eq!(pass(&mut session, 6, Side::B, B, &rtp(8, 2)), Err(Reason::Keyless));
 }
@@ -220,7 +220,7 @@ fn what_keeps_a_nat_open_needs_no_keys() {
         Verdict::Drop(_) => None,
     };
     assert_eq!(to(&mut session), Some(address(ELSEWHERE)), "and tells where the party is");
-    // One packet that only it can have sealed proves more than two of anybody.
+    // One authenticated packet outweighs two unauthenticated ones.
     let elsewhere = "203.0.113.99:1234";
     assert_eq!(pass(&mut session, 3, Side::A, elsewhere, &phone.seal(&rtp(8, 1))), Ok(rtp(8, 1)));
     assert_eq!(to(&mut session), Some(address(elsewhere)));
@@ -376,7 +376,7 @@ fn who_begins_late_is_told_soon_too() {
     let (mut phone, mut session) = (Phone::new(&protection), session(protection, Protection::Clear));
     assert!(pass(&mut session, 1, Side::A, A, &phone.seal(&rtp(8, 1))).is_ok());
     assert!(session.poll_progress(at(4_000)).is_some());
-    // The callee has said nothing until now, or an announcement gives way to a person.
+    // The callee has sent nothing so far, or an announcement is replaced by a person.
     assert!(pass(&mut session, 10_000, Side::B, B, &rtp(8, 65_000)).is_ok());
     assert_eq!(session.poll_progress(at(10_001)), None, "its numbers are not known yet");
     assert!(session.poll_progress(at(13_001)).is_some());
@@ -395,7 +395,7 @@ fn hear(party: &UdpSocket) -> Vec<u8> {
     buffer[..length].to_vec()
 }
 
-/// Side A has RTCP on the port of its RTP, side B on its own; who listens to a call's reports reads them.
+/// Side A multiplexes RTCP with RTP and side B does not. The tap receives the reports decrypted.
 #[test]
 fn on_sockets_too_and_reports_are_told_decrypted() {
     let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, 30).into()], 30000..=30099);

@@ -31,12 +31,12 @@ struct Call {
     ours: Arc<Identity>,
     phone: Endpoint,
     now: Instant,
-    /// What the phone has come to.
+    /// The keys that the phone has derived.
     keys: Option<dtls::Keys>,
 }
 
 impl Call {
-    /// `said` is whose certificate the phone's description names.
+    /// `said` selects the certificate whose fingerprint is in the phone's SDP.
     fn new(phone: &Arc<Identity>, said: &Identity) -> Self {
         let (ours, now) = (identity(), Instant::from_micros(1_000_000));
         let mut session = Session::new(now, 1, Duration::from_secs(60));
@@ -53,7 +53,7 @@ impl Call {
         Self { session, ours, phone, now, keys: None }
     }
 
-    /// Carries datagrams until the relay has something to tell.
+    /// Relays datagrams until the relay emits an event.
     fn shake(&mut self) -> Event {
         for _ in 0..400 {
             while let Some(output) = self.phone.poll_output() {
@@ -136,7 +136,7 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     let length = sealer.seal_rtp(&mut buffer, rtp().len()).expect("sealed");
     assert_eq!(call.pass(&buffer[..length]), Ok(rtp()));
     assert_eq!(call.pass(&plain(2)), Err(Reason::Forged), "and nothing plain after");
-    // A refresh that comes before the call has heard of the keys takes nothing away.
+    // A refresh that arrives before the call knows the keys does not remove them.
     let refresh = Update {
         protection: Protection::Awaited,
         handshake: Some(Arc::new(terms(false, &phone))),
@@ -232,7 +232,7 @@ fn after_a_takeover_a_party_without_keys_is_late_as_well() {
     let (ours, phone, now) = (identity(), identity(), Instant::from_micros(1_000_000));
     let mut session = Session::new(now, 1, Duration::from_secs(60));
     session.introduce(now, Wall::default(), Some(ours));
-    // Its call was answered on another node, and nobody answers it here.
+    // The call was answered on another node, so there is no answer here.
     let goes_on = Update {
         protection: Protection::Awaited,
         handshake: Some(Arc::new(terms(false, &phone))),
@@ -266,7 +266,8 @@ fn a_party_that_names_its_host_is_asked_there_once_that_is_found() {
     assert_eq!(session.poll_transmit(now).map(|asked| asked.to), Some(address(PHONE)));
 }
 
-/// On sockets: whoever does not answer is asked again after a third of a second, not when all sessions are next looked at.
+/// On real sockets, an unanswered flight is retransmitted after a third of a second, not at the next sweep of all
+/// sessions.
 #[test]
 fn a_handshake_that_nobody_answers_is_repeated_in_time() {
     let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, 31).into()], 30000..=30099);
@@ -289,7 +290,7 @@ fn a_handshake_that_nobody_answers_is_repeated_in_time() {
         phone.recv(&mut [0; 2048]).expect("asked again");
         let pause = asked.elapsed();
         relay.handle().release(call.id);
-        // What was on its way belongs to this call.
+        // Packets in transit belong to this call.
         phone.set_read_timeout(Some(Duration::from_millis(50))).expect("a timeout");
         while phone.recv(&mut [0; 2048]).is_ok() {}
         phone.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");

@@ -1,4 +1,4 @@
-//! The relay on real sockets: audio passes, ports come back, silence is noticed, a stranger is not heard.
+//! The relay on real sockets: audio passes, ports are freed, silence is detected, and a stranger's packets are dropped.
 
 use relay::{Error, Event, Options, Port, Ports, Reason, Relay, Remote, Rtcp, Side, Tap, Update};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -54,7 +54,7 @@ fn tapped(relay: &Relay, tap: Option<Tap>) -> Call {
 }
 
 impl Call {
-    /// Sends from one party and returns what the other hears, and from where.
+    /// Sends from one party, and returns the packet that the other receives and its source.
     fn say(&self, from: Side, packet: &[u8]) -> (Vec<u8>, SocketAddr) {
         self.parties[from.index()].send_to(packet, self.local[from.index()]).expect("sent");
         let mut buffer = [0; 2048];
@@ -297,7 +297,7 @@ fn on_all_addresses_a_party_is_answered_from_the_one_that_it_asked() {
     }
 }
 
-/// What a session asks for that holds `ports` and whose parties are at these addresses.
+/// The port request of a session that holds `ports` and whose parties are at these addresses.
 fn held(ports: &Ports, peers: [IpAddr; 2]) -> Vec<[Port; 2]> {
     let port = |local: SocketAddr, peer| Port { peer, held: Some(local) };
     ports.iter().map(|[a, b]| [port(*a, peers[0]), port(*b, peers[1])]).collect()

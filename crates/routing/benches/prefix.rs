@@ -1,7 +1,7 @@
 //! A plan of a million prefixes: how long it loads, how much it weighs, and how fast a number finds its route.
 //!
-//! Criterion gives the mean; the percentiles are our own, one reading of the clock around each look-up, so that they hold
-//! the clock's own cost (printed beside them).
+//! Criterion gives the mean. We measure the percentiles by reading the clock around each lookup, so they include the
+//! clock's own cost, which is printed too.
 #![allow(clippy::print_stdout, missing_docs, reason = "a benchmark reports on its standard output")]
 
 use clock::Wall;

@@ -23,7 +23,7 @@ fn asked(name: &str, usual: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
 }
 
-/// What calls to these numbers took, in nanoseconds.
+/// The routing time of calls to these numbers, in nanoseconds.
 fn times(numbers: &[String], ask: impl Fn(&str)) -> Vec<u128> {
     let time = |called: &String| {
         let began = Instant::now();
@@ -40,7 +40,7 @@ fn spin(rounds: u64) {
     black_box(word);
 }
 
-/// What 99 of 100 pieces of work of that length take which nothing but the machine can make longer, in microseconds.
+/// The p99 duration of a fixed amount of work of that length, in microseconds. Only the machine can make it longer.
 fn interrupted(micros: f64, numbers: &[String]) -> f64 {
     let [known, _] = shares(times(&numbers[..1000], |_| spin(1000)));
     let rounds = (1000.0 * micros / known) as u64;

@@ -1,5 +1,5 @@
-//! What keeps a node from starting is said in one line: with exit code 2 where the input is wrong, with 1 where another process is
-//! in the way, which may be gone at the next try.
+//! A startup error is reported in one line: with exit code 2 for invalid input, and with 1 for a conflict with another
+//! process, which may be gone at the next try.
 
 use std::fs;
 use std::io::Write as _;
@@ -40,12 +40,12 @@ fn tandem(folder: &Path, text: &str) -> Command {
     command
 }
 
-/// Runs a node whose input is wrong, and answers what it says.
+/// Runs a node with invalid input, and returns its error output.
 fn refused(folder: &Path, text: &str) -> String {
     said_with(2, folder, text)
 }
 
-/// Runs a node in whose way another process is, and answers what it says.
+/// Runs a node that conflicts with another process, and returns its error output.
 fn in_the_way(folder: &Path, text: &str) -> String {
     said_with(1, folder, text)
 }
@@ -231,7 +231,7 @@ fn a_reader_of_the_log_that_stands_still_holds_up_nothing() {
     let folder = tempfile::tempdir().expect("a folder");
     let plan = plan(42_140);
     let mut command = tandem(folder.path(), &node_toml(&plan, &folder.path().join("data")));
-    // Nobody reads the pipe, which is full after 64 KB.
+    // The pipe is never read, and is full after 64 KB.
     let child = command.env("TANDEM_LOG", "trace").stdout(Stdio::null()).stderr(Stdio::piped()).spawn();
     let mut running = Running(child.expect("starts"));
     wait_for("it takes calls", &mut running, || get(plan.http, "/readyz").is_some_and(|(status, _)| status == 200));
@@ -277,11 +277,12 @@ fn what_its_file_has_new_is_taken_when_it_is_told_to_and_the_rest_is_named() {
     ends_when_told(&mut running);
 }
 
-/// Runs a program with mounts that nobody else sees; nothing where the machine lets nobody have them, and not every test has to run.
+/// Runs a program in a private mount namespace. Returns nothing if the machine does not allow that and tests may be
+/// skipped.
 fn with_own_mounts() -> Option<Command> {
     let unshare = || {
         let mut command = Command::new("unshare");
-        // Who is root needs no namespace of users for it, and many machines refuse that.
+        // Root needs no user namespace for this, and many machines forbid those.
         command.args((!rustix::process::geteuid().is_root()).then_some("--map-root-user")).arg("--mount");
         command
     };
@@ -289,7 +290,7 @@ fn with_own_mounts() -> Option<Command> {
     if tried.is_ok_and(|tried| tried.status.success()) {
         return Some(unshare());
     }
-    // As the tests with user agents say it (`need.rs`).
+    // Report it as the tests with user agents do (`need.rs`).
     let line = "NOT RUN: a_full_disk_is_no_wrong_file needs mounts of its own (unshare), which this machine refuses";
     assert!(std::env::var_os("TANDEM_TEST_ALL").is_none(), "{line}; and TANDEM_TEST_ALL is set");
     if let Some(list) = std::env::var_os("TANDEM_NOT_RUN") {

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 const PATIENCE: Duration = Duration::from_secs(10);
 
 struct Memory {
-    /// Of whoever is connected to over TLS.
+    /// The expected certificate names of outgoing TLS connections.
     names: Vec<Box<str>>,
     received: mpsc::UnboundedSender<(Bytes, Flow)>,
     unreachable: mpsc::UnboundedSender<Sender>,
@@ -36,7 +36,7 @@ impl Inbox for Memory {
     }
 }
 
-/// Running transports and what their inbox was told.
+/// Running transports and the messages that their inbox received.
 struct Bench {
     transports: Arc<Transports>,
     received: mpsc::UnboundedReceiver<(Bytes, Flow)>,
@@ -148,7 +148,7 @@ async fn we_connect_from_the_address_that_we_listen_on_and_once_only() {
     let mut got = [0; 13];
     timeout(PATIENCE, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"one,two,three", "in their order");
-    // What the peer sends over it is ours to read.
+    // Messages that the peer sends over it are delivered to us.
     peer.write_all(&message("")).await.expect("writes");
     assert_eq!(bench.next().await.1.remote, flow.remote);
     assert_eq!(bench.transports.connections.count(flow.remote.ip()).0, 1);
@@ -188,7 +188,7 @@ async fn a_connection_over_which_nothing_is_answered_is_given_up_for_a_new_one()
         }
     };
     assert!(closes(&mut forgotten).await);
-    // Whoever says something keeps its connection, whatever that is.
+    // Any traffic keeps the connection open.
     for _ in 0..10 {
         let mut got = vec![0; message("").len()];
         timeout(PATIENCE, next.read_exact(&mut got)).await.expect("over the same one").expect("reads");

@@ -8,10 +8,10 @@ use tests::{Baresip, Lab, audio};
 /// Audio that is compared, after the call has moved, in seconds: one packet that baresip's own clock finds too late costs 335 samples,
 /// of two seconds more than is allowed.
 const COMPARED_S: usize = 4;
-/// The seeds of what each says: the callers, then the callees.
+/// The seeds of each party's audio: the callers, then the callees.
 const SEEDS: [u32; 4] = [11, 12, 21, 22];
 
-/// One of them, and when it last heard something.
+/// One party, and when it last received audio.
 pub(super) struct Party {
     pub(super) agent: Baresip,
     offers: usize,
@@ -26,7 +26,7 @@ impl Party {
         Self { agent, offers, heard, last: Instant::now(), pause: Duration::ZERO }
     }
 
-    /// Looks whether it has heard something since.
+    /// Checks whether it has received audio since the last check.
     pub(super) fn listen(&mut self) {
         let (heard, now) = (self.agent.heard(), Instant::now());
         if heard != self.heard {
@@ -41,7 +41,7 @@ impl Party {
     }
 }
 
-/// Asserts that the last that it heard is what was spoken, sample by sample, but for two in a hundred.
+/// Asserts that the last audio received matches what was sent, sample by sample, with a tolerance of two percent.
 #[track_caller]
 fn assert_hears(agent: &Baresip, seed: u32) {
     let found = agent.compare(seed, COMPARED_S);

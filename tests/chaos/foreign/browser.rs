@@ -11,11 +11,11 @@ use tests::{Baresip, Browser, Cdr, Lab, Tool};
 const BROWSER: u8 = 40;
 /// The line of the browser, as the tables of the three sites have it.
 const LINE: [&str; 3] = ["alice", "alice-secret", "+442071230001"];
-/// What the browser's microphone hears, and what the telephone says, in hertz.
+/// The pitches of the browser's microphone input and of the phone's audio, in hertz.
 const PITCHES: [f64; 2] = [440.0, 1_000.0];
 /// Audio is back within so many milliseconds where the connection breaks: the page has to connect and to register first.
 const PAUSE_MS: f64 = 5_000.0;
-/// The same where the site says nothing any more: the page asks every three seconds, and waits for two.
+/// The same if the site goes silent: the page probes every three seconds and waits for two.
 const SILENT_MS: f64 = 10_000.0;
 
 /// Three sites that browsers reach. A line calls the first telephone as a number of its own account.
@@ -126,7 +126,7 @@ fn a_browser_that_is_called_goes_on_when_its_site_falls_silent() {
     telephone.dial(LINE[2], &sites.sip());
     browser.click("answer");
     browser.wait_state("Connected");
-    // As without power: nobody hears that its connections are gone.
+    // As in a power failure, the connections are not closed.
     let pause = |sites: &mut Sites<'_>| {
         sites.wait_protected(1);
         sites.cluster.pause(&sites.carrier);

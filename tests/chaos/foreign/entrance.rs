@@ -9,7 +9,7 @@ pub(super) fn open(at: SocketAddr, sites: Vec<SocketAddr>) {
     std::thread::spawn(move || {
         for near in listener.incoming().flatten() {
             if let Some(far) = sites.iter().find_map(|site| TcpStream::connect(site).ok()) {
-                // Who has gone by now has nothing to be told.
+                // A party that has already gone needs no notification.
                 let _ = join(near, far);
             }
         }

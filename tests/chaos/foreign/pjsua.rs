@@ -27,7 +27,7 @@ fn encrypted_calls_go_on_with_another_node() {
     outlive(&lab, sites, &["--encrypted", "alice,bob"], PAUSE_MS);
 }
 
-/// Nobody can connect to them, and none of their connections outlives the node.
+/// They accept no connections, and none of theirs outlives the node.
 #[test]
 fn calls_of_phones_over_tls_go_on_where_these_register_again() {
     let lab = Lab::alone();

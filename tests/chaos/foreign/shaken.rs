@@ -7,7 +7,7 @@ use tests::{Baresip, Lab, Telephone, Tool, audio};
 
 /// Audio that is compared, after the call has moved, in seconds.
 const COMPARED_S: usize = 3;
-/// The seeds of what baresip says to the telephone that calls, and to the one that is called.
+/// The seeds of baresip's audio towards the calling phone and the called one.
 const SEEDS: [u32; 2] = [21, 12];
 
 /// The longest silence among what was heard, in milliseconds.
@@ -44,7 +44,7 @@ fn keys_out_of_a_handshake_outlive_the_node_that_made_it() {
     let offers = [callee.offers(), caller.offers()];
     sites.kill(2);
     wait_until("another node goes on", 2 * LIMIT, || callee.offers() > offers[0] && caller.offers() > offers[1]);
-    // Every party has heard of it by then, and is heard for a while.
+    // By then every party has been re-invited, and has sent audio for a while.
     let before = [callee.heard(), caller.heard()];
     sleep_until(Instant::now() + Duration::from_secs(COMPARED_S as u64 + 2));
     for (agent, before) in [&callee, &caller].into_iter().zip(before) {

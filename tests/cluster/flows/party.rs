@@ -202,7 +202,7 @@ impl State {
         self.send(&response, to);
     }
 
-    /// What cannot be sent is lost, as on a network.
+    /// A message that cannot be sent is lost, as on a network.
     fn send(&mut self, bytes: &[u8], to: SocketAddr) {
         if let Some((stream, _)) = &mut self.stream {
             let _ = stream.write_all(bytes);

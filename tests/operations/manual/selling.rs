@@ -6,12 +6,12 @@ use std::path::Path;
 use super::{BEGIN, CTRL_C, FIRST_TERMINAL, typed};
 use tests::{Lab, Tool};
 
-/// What a page has beside its text.
+/// A block of a page other than prose.
 enum Part {
     /// A file with its name.
     File(String, String),
     Commands(String),
-    /// What is shown then.
+    /// The expected output.
     Seen(String),
 }
 

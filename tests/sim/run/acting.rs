@@ -1,4 +1,4 @@
-//! What a deed does to the simulated nodes and their network.
+//! Applies a script's actions to the simulated nodes and their network.
 
 use super::{FAR_MS, NEAR_MS, Run};
 use crate::faults::Deed;
@@ -92,7 +92,7 @@ impl Run<'_> {
         }
     }
 
-    /// The process ends; with its machine nobody hears of it.
+    /// Ends the process. If its machine fails too, no peer is notified.
     pub(super) fn kill(&mut self, node: usize, with_machine: bool) {
         let seat: Rc<Seat> = Rc::clone(&self.fleet.seats[node]);
         if with_machine {

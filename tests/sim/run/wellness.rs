@@ -1,4 +1,4 @@
-//! What is looked for before a run goes on: that all is well, and what each look at the nodes means.
+//! The health conditions that a run waits for before it continues.
 
 use super::Run;
 use crate::partners::{self, CHANNELS};
@@ -7,8 +7,8 @@ use placement::{SHARDS, shard_of};
 use std::time::Duration;
 
 impl Run<'_> {
-    /// All nodes are up, hear each other and hold their leases, each acts for its share of the shards, and every
-    /// shard has a backup.
+    /// All nodes are up, reach each other and hold their leases, each serves its share of the shards, and every shard
+    /// has a standby.
     pub(super) fn is_well(&mut self) -> bool {
         let nodes = self.fleet.seats.len();
         let share = usize::from(SHARDS) / nodes;
@@ -20,7 +20,7 @@ impl Run<'_> {
                 && acting * 10 <= share * 11 + 10
         };
         let up: Vec<_> = self.fleet.up().map(|(_, running)| running).collect();
-        // What is registered is kept twice: until each shard has its backup again a death may cost something.
+        // Registrations are stored twice, so until each shard has a standby again, a failure may lose some.
         let kept_twice = up.iter().all(|running| {
             let cluster = running.tables.cluster();
             cluster.shards().iter().all(|shard| shard.backup.is_some() && shard.backup != shard.owner)
@@ -42,7 +42,7 @@ impl Run<'_> {
     pub(super) fn is_calm(&mut self) -> bool {
         let (nodes, up) = (self.fleet.seats.len(), self.fleet.up().count());
         let down = self.fleet.seats.iter().filter(|seat| !self.sim.is_host_running(seat.host)).count();
-        // Whoever starts is neither.
+        // A starting node is neither.
         self.is_whole() || down > 0 && up + down == nodes && self.acts_for_all()
     }
 
@@ -51,7 +51,7 @@ impl Run<'_> {
         self.sim.elapsed() >= latest || self.fleet.up().all(|(_, running)| running.has_written())
     }
 
-    /// Every node shows the trunks; who shows none yet is told of them.
+    /// Whether every node has the trunks. Applies them if a node has none yet.
     pub(super) fn has_trunks(&mut self) -> bool {
         let first = self.fleet.up().next();
         if let Some((_, running)) = first.filter(|_| !self.setup.ledger.has_asked_for_trunks()) {
@@ -64,7 +64,7 @@ impl Run<'_> {
         self.fleet.up().map(|(_, running)| running.acting().count()).sum::<usize>() == usize::from(SHARDS)
     }
 
-    /// Whoever acts for a phone's shard knows where it is now, and nowhere else.
+    /// The node that serves a phone's shard has its current contact, and no other.
     pub(super) fn knows_phones(&mut self) -> bool {
         let known = |(phone, contact): (&String, &String)| {
             let shard = shard_of(&format!("sip:{phone}@user.invalid"));

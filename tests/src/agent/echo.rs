@@ -1,6 +1,6 @@
-//! What the machine makes anybody wait: a datagram to a thread that does nothing but send it back.
+//! Measures the machine's own latency with a datagram to an echo thread.
 //!
-//! Beside the waits of calls it tells a node that stands still from a machine that has too much to do.
+//! Compared with the latency of calls, it distinguishes a stalled node from an overloaded machine.
 
 use super::pacer::Waits;
 use crate::Lab;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How soon a thread sees that it should end.
+/// The interval at which a thread checks whether it should stop.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// Sends and waits, until it is dropped.

@@ -1,11 +1,11 @@
-//! What a user agent knows of its calls, and waiting for what becomes of them.
+//! A user agent's call state, and helpers that wait for it to change.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// How far a call is.
+/// The progress of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum State {
     /// Its INVITE has no final answer, or it is no call.
@@ -28,7 +28,7 @@ pub(super) struct Leg {
     pub remote: String,
     /// The request URI.
     pub target: String,
-    /// Which node it came by.
+    /// The node the call arrived through.
     pub through: SocketAddr,
     /// Of the last request.
     pub branch: String,
@@ -36,7 +36,7 @@ pub(super) struct Leg {
     pub cseq: u32,
     /// Further header lines of its requests.
     pub more: String,
-    /// How far it is.
+    /// The progress of the call.
     pub state: State,
     /// Final responses by CSeq: the code, when it came, the text.
     pub replies: HashMap<u32, (u16, Instant, String)>,

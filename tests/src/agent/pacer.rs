@@ -1,6 +1,6 @@
 //! Calls at a steady pace, each hung up as soon as it is answered: how long does an INVITE wait for its first answer?
 //!
-//! The schedule does not wait for anybody, so that a node that stands still is seen by every call of that time.
+//! The schedule never waits for a response, so a stalled node affects every call placed during the stall.
 
 use super::legs::Leg;
 use super::message::{Message, request};
@@ -15,11 +15,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How many calls are named that waited longest.
+/// How many of the slowest calls are listed.
 const SLOWEST: usize = 24;
-/// Calls for which there is room from the start: to make more takes milliseconds, in which no answer is heard.
+/// Capacity preallocated for calls. Growing it takes milliseconds, during which no response would be read.
 const CALLS: usize = 20_000;
-/// How soon a thread sees that it should end.
+/// How often a thread checks whether it should stop.
 const LOOK: Duration = Duration::from_millis(50);
 
 /// Places calls until it is dropped.
@@ -28,23 +28,24 @@ pub struct Pacer {
     threads: Vec<JoinHandle<()>>,
 }
 
-/// How long INVITEs waited for their first answer, whatever it was.
+/// How long INVITEs waited for their first response of any kind.
 #[derive(Clone, Debug, Default)]
 pub struct Waits {
     /// In ascending order; one that had none yet counts with its age.
     pub waits: Vec<Duration>,
-    /// How many had no answer yet.
+    /// INVITEs that have no response yet.
     pub open: usize,
-    /// How many got which final answer.
+    /// The number of INVITEs for each final status code.
     pub codes: BTreeMap<u16, usize>,
-    /// How late one was placed at most, by a thread that goes before all others: how long the machine gave it no processor.
+    /// The longest delay in placing a call. The placing thread has top priority, so this measures how long the machine
+    /// gave it no CPU.
     pub late: Duration,
     /// When each was placed, where, and how long it waited; the longest first.
     pub slowest: Vec<(Instant, SocketAddr, Duration)>,
 }
 
 impl Waits {
-    /// What this share of them (0 to 1) did not exceed.
+    /// The wait time at this quantile (0 to 1).
     pub fn quantile(&self, share: f64) -> Duration {
         let last = self.waits.len().saturating_sub(1);
         self.waits.get((last as f64 * share).ceil() as usize).copied().unwrap_or_default()
@@ -110,8 +111,8 @@ impl Drop for Pacer {
     }
 }
 
-/// Puts this thread before all that are not of the system itself: callers have machines of their own, and what their threads wait
-/// for on this one says nothing of the nodes.
+/// Raises this thread's priority above all non-system threads. Real callers have their own machines, so scheduling
+/// delays of the test's threads must not count against the nodes.
 fn go_first() {
     let thread = std::fs::read_link("/proc/thread-self").expect("proc is there");
     let id = thread.file_name().expect("it ends with the thread's id");

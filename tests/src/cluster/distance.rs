@@ -1,8 +1,8 @@
 //! A long way between two nodes: what one sends to the other's gRPC arrives later, whole and in order.
 //!
-//! The kernel sends the connection to a proxy of the test's, which holds every byte back for the time of the way. Nothing
-//! is lost and there is no limit of bandwidth; a connection takes its round trip to be set up. What a node hears or says
-//! while it is being killed still travels, as it would on a real line.
+//! The kernel redirects the connection to a test proxy, which delays every byte by the link's latency. There is no loss
+//! and no bandwidth limit, and connection setup takes one round trip. Data in flight when a node is killed is still
+//! delivered, as on a real link.
 
 use std::io::{Read as _, Write as _};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use crate::process::sleep_until;
 
-/// What is read at once.
+/// The size of one read.
 const PIECE: usize = 64 << 10;
 /// Pieces on their way in one direction: beyond it the sender waits, as a test that is broken would.
 const UNDERWAY: usize = 1 << 14;
@@ -92,7 +92,7 @@ fn take(mut from: TcpStream, pieces: &SyncSender<Piece>, set_up: Instant, one_wa
             break;
         }
     }
-    // The end travels as everything else does; who has gone takes nothing any more.
+    // The close is delayed like any data. A side that has closed accepts nothing more.
     let _ = pieces.send((Instant::now() + one_way, Vec::new()));
 }
 

@@ -1,7 +1,7 @@
 //! Cuts and lengthens links between the addresses of a lab with nftables, in a table that holds nothing else.
 //!
-//! What is meant is told by the two addresses of a packet, so a node must send from its own: SIP and RTP do by their
-//! sockets, gRPC by binding its connections to the address of `[cluster] listen`.
+//! Packets are matched by source and destination address, so a node must send from its own address. SIP and RTP do so
+//! through their sockets, and gRPC by binding its connections to the `[cluster] listen` address.
 
 use super::distance::Distance;
 use crate::Lab;

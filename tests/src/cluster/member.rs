@@ -20,7 +20,7 @@ pub struct Member {
     dir: PathBuf,
     /// Of another release than the one that is tried.
     executable: Option<PathBuf>,
-    /// What is in its environment besides that of the test.
+    /// Environment variables added to those of the test.
     environment: Vec<(String, String)>,
     process: Option<Process>,
 }
@@ -41,7 +41,7 @@ impl Member {
         member
     }
 
-    /// Writes its file anew, from this node.
+    /// Rewrites its configuration file from this node definition.
     pub fn reinstall(&mut self, node: Node) {
         let text = format!("{}\n{}", node.to_toml(), node::RECORDS);
         std::fs::write(self.file(), text).expect("the lab's folder is writable");
@@ -127,7 +127,7 @@ impl Member {
         });
     }
 
-    /// Waits for the end of one that cannot stay; its status, and what it said.
+    /// Waits for a node that is expected to exit. Returns its status and output.
     #[track_caller]
     pub fn wait_end(&mut self) -> (ExitStatus, String) {
         let mut process = self.process.take().expect("it was started");
@@ -160,7 +160,7 @@ impl Member {
         self.process.as_ref().expect("it runs").signal(name);
     }
 
-    /// Where it takes SIP.
+    /// Its SIP address.
     #[track_caller]
     pub fn sip(&self) -> String {
         self.node.udp.first().expect("it takes SIP over UDP").to_string()
@@ -207,7 +207,7 @@ impl Member {
         ask(&self.node.url(), "cluster")
     }
 
-    /// What another node, or it itself, is in its eyes.
+    /// The state of a node (or of itself) as this node sees it.
     pub fn sees(&self, name: &str) -> Option<Value> {
         self.status().and_then(|cluster| super::row(&cluster["nodes"], name).cloned())
     }
@@ -238,17 +238,17 @@ impl Member {
         self.dir.join(format!("{}.out", self.file))
     }
 
-    /// What it logged last.
+    /// The end of its log.
     pub fn log(&self) -> String {
         crate::process::tail(&self.journal(), 3_000)
     }
 
-    /// Whether it says that calls may be sent to it.
+    /// Whether it reports itself ready for calls.
     pub fn is_ready(&self) -> bool {
         node::get(&format!("{}/readyz", self.node.url())).is_some()
     }
 
-    /// What its process does, or how it has ended.
+    /// The state of its process, or how it exited.
     pub fn state(&self) -> String {
         self.process.as_ref().map_or_else(|| "was ended by the test".to_owned(), Process::state)
     }

@@ -1,19 +1,20 @@
-//! An operator who types the commands of a runbook at the machine of a node.
+//! Runs the commands of a runbook as an operator would on a node's machine.
 
 use super::{Cluster, Member};
 use crate::node;
 use std::process::Command;
 
-/// What stands before each command: the program is the one that is tried, the journal is what it has logged, and a part that fails is a failure.
+/// The shell prelude of each command: it selects the binary under test, maps the journal to the node's log, and fails
+/// if any part of the command fails.
 const SHELL: &str = "set -euo pipefail; tandem() { \"$TANDEM\" \"$@\"; }; journalctl() { cat \"$JOURNAL\"; }; ";
 /// Asks an address; not every machine has the program.
 const FETCH: &str = "curl -s ";
-/// Where the machine of each node has its file, on the pages.
+/// The path of a node's configuration file in the documentation.
 const FILE: &str = "/etc/tandem/node.toml";
 
 impl Cluster<'_> {
-    /// Types a command at the machine of a node; what it said. Where the page has names, addresses or folders that are not those of this
-    /// cluster, `instead` says which are.
+    /// Runs a command on a node's machine and returns its output. `instead` maps the names, addresses and directories
+    /// in the documentation to those of this cluster.
     ///
     /// The service is the node's process: `systemctl` starts, stops and restarts that, and lets it read its files again.
     #[track_caller]

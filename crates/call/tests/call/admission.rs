@@ -1,4 +1,4 @@
-//! Who may call, and what the callee is shown of it.
+//! Admission of callers, and the identity presented to the callee.
 
 use call::{Settings, UnknownSource};
 use sip::Name;

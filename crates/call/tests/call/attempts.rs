@@ -1,4 +1,4 @@
-//! Sequential attempts: what leads to the next one, what to the caller, and what the records say.
+//! Sequential attempts: which failures cause failover, which reach the caller, and the resulting CDRs.
 
 use call::effect::Outcome;
 use call::input::Refused;

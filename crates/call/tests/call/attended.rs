@@ -41,7 +41,7 @@ fn refer(world: &mut World, who: usize, other_line: usize) {
     world.act(who, |agent, now| agent.refer(now, &target));
 }
 
-/// Until Bob has his 202, and nobody anything else.
+/// Runs until Bob has received his 202 and nothing else has been delivered.
 fn until_accepted(world: &mut World) {
     while world.agents[BOB].seen.replies.last() != Some(&(Method::Refer, 202)) {
         world.run_for(Duration::from_millis(1));
@@ -76,7 +76,7 @@ fn who_talks_to_two_joins_them_and_is_free() {
     assert_eq!(world.agents[BOB].seen.notified, [(100, false), (200, true)], "{}", world.trace());
     assert_joined(&world);
     assert_eq!((world.node.books.admitted, world.node.books.seized), (1, 1), "Bob's channels are given back");
-    // What the two say to each other passes both calls.
+    // Messages between the two parties pass through both calls.
     for (from, to) in [(ALICE, CAROL), (CAROL, ALICE)] {
         world.act(from, |agent, now| agent.request(now, "INFO", "application/dtmf-relay", b"Signal=1"));
         world.run_for(SECOND);

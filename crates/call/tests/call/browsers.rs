@@ -1,4 +1,4 @@
-//! Calls of browsers: their keys come out of a handshake (DTLS-SRTP, RFC 5763), and what they say of it stays on their leg.
+//! WebRTC calls: keys come from a DTLS-SRTP handshake (RFC 5763), and the DTLS attributes stay on the browser's leg.
 
 use call::Input;
 use call::effect::{MediaSide, Protection, Steer};
@@ -71,7 +71,7 @@ pub(crate) fn end(mut world: World) {
     world.assert_settled();
 }
 
-/// What a handshake gives.
+/// The keys from a handshake.
 pub(crate) fn keys() -> [Keys; 2] {
     [1, 2].map(|byte| Keys::from_bytes(Suite::AeadAes128Gcm, &[byte; 28]).expect("as long as it must be"))
 }
@@ -276,7 +276,7 @@ fn a_phone_with_a_handshake_and_no_ice_is_answered_in_kind() {
     end(world);
 }
 
-/// What a phone says that takes keys out of a handshake alone.
+/// The SDP attributes of a phone that supports only DTLS-SRTP.
 const SHAKES: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\n\
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
 
@@ -297,7 +297,8 @@ fn proto(world: &World, who: usize) -> Option<String> {
 
 #[test]
 fn a_phone_that_refuses_keys_in_its_description_is_offered_a_handshake() {
-    // What it says to keys in the description, to a handshake if it takes none, and what the caller hears then. An absent phone stays that.
+    // Each case has the phone's response to SDES, its response to DTLS-SRTP if it rejects that too, and the status that
+    // the caller gets. An absent phone stays absent.
     for (code, then, told_caller) in [(488, None, 200), (488, Some(488), 488), (480, None, 200), (480, Some(488), 480)]
     {
         let takes_it = then.is_none();

@@ -31,7 +31,7 @@ fn cancel_at_every_moment_leaves_nothing_behind() {
 
 #[test]
 fn cancel_waits_for_the_first_provisional_response() {
-    // The callee says nothing for a while, not even 100.
+    // The callee sends nothing for a while, not even 100.
     let callee = Script { slow: Some(Duration::from_millis(700)), ..Script::default() };
     let world = cancelling_after(100, callee);
     assert_eq!(world.agents[0].seen.finals, [487], "{}", world.trace());

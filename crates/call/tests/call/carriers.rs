@@ -1,4 +1,4 @@
-//! Which carrier gets a call next: by what has happened, not by a list of codes alone.
+//! Carrier failover, which depends on the call's history as well as on the status code.
 
 use call::effect::{Direction, Event};
 use call::input::Refused;
@@ -64,7 +64,7 @@ fn an_announcement_is_not_played_twice() {
     let first = Script { rings: vec![announcement], ..refuses(480, None, false) };
     let world = called(Script::default(), vec![first, Script::default()], |_| {});
     assert!(!is_called(&world, SECOND_ONE), "{}", world.trace());
-    // 183 alone says that something goes on, and nothing was heard.
+    // A bare 183 signals progress, but the caller has heard nothing.
     let first = Script { rings: vec![Ring::plain(100, 183)], ..refuses(480, None, false) };
     let world = called(Script::hanging_up(500), vec![first, Script::default()], |_| {});
     assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
@@ -144,7 +144,7 @@ fn a_carrier_that_is_known_to_be_down_comes_last() {
     let world = called(Script::default(), refusing(), |world| world.node.policy.down = vec!["egress"]);
     let order: Vec<_> = world.node.rows.iter().map(|row| (row.attempt, &*row.egress_trunk)).collect();
     assert_eq!(order, [(1, "second"), (2, "egress")], "{}", world.trace());
-    // Where all are, a wrong verdict must not refuse the call.
+    // If all carriers count as down, the call is still attempted.
     let world = called(Script::hanging_up(500), vec![Script::refuses(503), Script::default()], |world| {
         world.node.policy.down = vec!["egress", "second"];
     });
@@ -301,7 +301,7 @@ fn a_phone_that_has_left_without_a_word_is_as_one_that_is_not_registered() {
 
 const TOKEN: &str = "eyJhbGciOiJFUzI1NiJ9.e30.c2ln;info=<https://cert.example.com/a.pem>;alg=ES256;ppt=shaken";
 
-/// A service that signs, and sends whoever asks on to this number.
+/// A signing service that redirects every call to this number.
 fn signing(contact: &str, identity: Option<&str>) -> Script {
     let headers = [("Contact", contact.to_owned())].into_iter();
     let identity = identity.map(|identity| ("Identity", identity.to_owned()));
@@ -321,7 +321,7 @@ fn a_signature_that_comes_with_a_redirection_goes_on_with_the_call() {
             let invite = carrier.seen.invite.as_ref().expect("called");
             assert_eq!(invite.get(Name::Identity), Some(TOKEN), "{}", world.trace());
         }
-        // The service hears once that its signature is there, and is not asked for ever.
+        // The service is called again once with its own signature, but not in a loop.
         assert_eq!(world.agents[FIRST].seen.requests, [Method::Invite; 2], "{}", world.trace());
     }
 }

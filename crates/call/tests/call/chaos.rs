@@ -31,10 +31,10 @@ fn every_call_has_one_end_and_gives_everything_back() {
     assert!(all < 100 || transferred > all / 40, "some calls were transferred: {transferred}");
 }
 
-/// Who sent the first BYE of an answered call, and had it answered, has ended the call, at that time; whatever else got
-/// lost or is still waited for.
+/// Asserts that the party whose BYE was answered first is recorded as having ended the call at that time, whatever else
+/// was lost or is pending.
 fn assert_bye_counts(world: &World, seed: u64) {
-    // Who transfers a call may leave it without ending it.
+    // A transferor may leave the call without ending it.
     if world.agents.iter().any(|agent| agent.seen.replies.contains(&(Method::Refer, 202))) {
         return;
     }
@@ -60,7 +60,7 @@ fn a_restored_call_behaves_as_the_call() {
         assert_eq!(plain.node.rows, restored.node.rows, "seed {seed}");
         assert_eq!(plain.node.steers, restored.node.steers, "seed {seed}");
         restored.assert_settled_for(seed);
-        // Where nothing gets lost, nobody is left behind.
+        // Without packet loss, no party is left in a dead call.
         for agent in &restored.agents {
             let is_joined = agent.seen.acks > 0 || agent.seen.finals.contains(&200);
             assert!(

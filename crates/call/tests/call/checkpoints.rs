@@ -1,4 +1,4 @@
-//! What of a call is protected, and that it is before the message that it protects goes on.
+//! Which call states are checkpointed, and that each checkpoint precedes the message that depends on it.
 
 use call::effect::Point;
 use std::time::Duration;

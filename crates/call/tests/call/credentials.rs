@@ -117,7 +117,7 @@ fn a_prack_names_the_invite_that_was_let_in() {
 #[test]
 fn a_wrong_password_is_tried_once() {
     let mut world = calling(Script::default(), vec![Script::default(), Script::refuses(486)], "");
-    // The same nonce again says that the answer to it was wrong.
+    // A repeated nonce means that the digest response was wrong.
     let question = "Digest realm=\"carrier\", nonce=\"same\", algorithm=MD5, qop=\"auth\"";
     world.agents[CARRIER].script =
         Script { headers: vec![("Proxy-Authenticate", question.into())], ..Script::refuses(407) };

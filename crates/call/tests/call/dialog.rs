@@ -1,4 +1,4 @@
-//! What passes through an answered call, and what ends it.
+//! In-dialog requests of an answered call, and how the call ends.
 
 use call::Input;
 use call::effect::{MediaSide, Steer};

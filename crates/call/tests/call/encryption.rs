@@ -1,4 +1,4 @@
-//! Which leg is encrypted, and with what keys, as the rows of both parties say (RFC 4568, RFC 8643).
+//! Which leg is encrypted, and with which keys, according to both parties' configuration (RFC 4568, RFC 8643).
 
 use call::effect::{MediaSide, Protection};
 use routing::View;
@@ -53,7 +53,7 @@ fn told(world: &World, who: usize) -> Session {
     Session::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
 }
 
-/// The protocol that a party was told, and the keys beside it.
+/// The transport protocol and keys in the SDP sent to a party.
 fn keys(world: &World, who: usize) -> (String, Vec<Keys>) {
     let session = told(world, who);
     let media = session.media(0).expect("audio");
@@ -67,13 +67,13 @@ fn protection(world: &World, side: MediaSide) -> Protection {
     steer.protection.clone()
 }
 
-/// What the relay is told of a leg whose party has this key.
+/// The relay configuration for a leg whose party has this key.
 fn sealed(ours: &Keys, theirs: &str) -> Protection {
     let theirs = Keys::from_sdes(ours.suite(), theirs).expect("valid");
     Protection::Keys { ours: ours.clone(), theirs }
 }
 
-/// A party describes its media anew.
+/// A party sends a re-INVITE with new SDP.
 fn reinvite(world: &mut World, who: usize, media: &'static str) {
     world.agents[who].script.media = Some(media);
     world.act(who, |agent, now| {
@@ -334,7 +334,7 @@ fn lines_of_real_peers_are_understood() {
     assert_eq!(line, Some((5, "AES_CM_128_HMAC_SHA1_80".to_owned())));
     assert_eq!(protection(&world, MediaSide::A), sealed(&keys(&world, ALICE).1[0], &format!("{ALICES}|2^31|1:1")));
     end(world);
-    // An answer that numbers its line anew.
+    // An answer that renumbers its crypto line.
     const RENUMBERED: &str =
         "m=audio 4000 RTP/SAVP 8\r\na=crypto:9 AEAD_AES_128_GCM inline:AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA==\r\n";
     let world = call(partners("off", "required"), PLAIN, &[RENUMBERED]);
@@ -553,7 +553,7 @@ fn a_key_that_can_be_left_out_is_where_others_could_read_it() {
     world.run_for(SECOND * 2);
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
     assert_eq!(keys(&world, BOB), ("RTP/AVP".to_owned(), Vec::new()), "{}", world.trace());
-    // A refresh is answered with what was said before.
+    // A refresh is answered with the previous SDP.
     reinvite(&mut world, BOB, PLAIN);
     assert_eq!(keys(&world, BOB), ("RTP/AVP".to_owned(), Vec::new()), "{}", world.trace());
     end(world);

@@ -58,7 +58,8 @@ fn spare(range: std::ops::Range<u64>) {
     assert!(all < MANY || followed > all / 8, "some calls followed: {followed}");
 }
 
-/// Where the next switch is there at once, and nothing gets lost, no answered call is, and nobody is left behind.
+/// Asserts that with an immediate takeover and no packet loss, no answered call is lost and no party is left in a dead
+/// call.
 fn assert_survival(world: &World, seed: u64) {
     for agent in &world.agents {
         let is_joined = agent.seen.acks > 0 || agent.seen.finals.contains(&200);
@@ -69,11 +70,11 @@ fn assert_survival(world: &World, seed: u64) {
             world.trace()
         );
     }
-    // One agent is one party: who is transferred to itself forgets one of its dialogs.
+    // Each agent is one party, so an agent that is transferred to itself forgets one of its dialogs.
     if world.agents.iter().any(|agent| agent.seen.replies.contains(&(Method::Refer, 202))) {
         return;
     }
-    // The last word of a dead switch was that nobody answers. Whoever answers the next one all the same is soon left.
+    // The failed switch had already reported no answer. A callee that still answers the next switch is soon released.
     let was_refused = world.agents[0].seen.finals.first().is_some_and(|code| *code >= 300);
     let said_bye = world.undelivered.iter().any(|line| line.starts_with("BYE"));
     for row in world.node.rows.iter().filter(|row| row.takeovers > 0 && row.answered.is_some()) {

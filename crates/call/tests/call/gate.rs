@@ -67,7 +67,7 @@ enum Rate {
     Missing,
 }
 
-/// What the tables say of the party that asks for the leg. The other customer has at most a credit limit.
+/// The configuration of the party that requests the leg. The other customer has at most a credit limit.
 #[derive(Clone, Debug)]
 struct Case {
     flow: Flow,

@@ -1,4 +1,4 @@
-//! What the parties of a call learn of each other: numbers, names, hosts, and who has forwarded the call.
+//! The identity that each party of a call receives: numbers, names, hosts and forwarding history.
 
 use sip::{Message, Name};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! What a call keeps, and in what blocks (`--nocapture` shows them): a node holds hundreds of thousands that do nothing but talk.
+//! The memory that a call retains, by allocation (`--nocapture` lists them). A node holds hundreds of thousands of idle
+//! established calls.
 
 #![allow(unsafe_code, reason = "a global allocator that counts cannot be written otherwise")]
 

@@ -1,4 +1,4 @@
-//! What the relay is told of an offer before it is answered, and of parties that do not name their address.
+//! Relay updates for offers that are not yet answered, and for parties whose SDP has no address.
 
 use call::effect::{MediaSide, Stage, Steer, Unknown};
 use std::time::Duration;

@@ -19,7 +19,7 @@ fn allowing(methods: &str) -> Script {
     Script { headers: vec![("Allow", methods.to_owned())], ..Script::default() }
 }
 
-/// Sends a request, and answers what came back and what the other one heard.
+/// Sends a request, and returns its response and what the other party received.
 fn ask(world: &mut World, who: usize, method: &str, headers: &[(Name, &str)], offers: bool) -> (u16, Vec<Method>) {
     let before = world.agents[1 - who].seen.requests.len();
     world.act(who, |agent, now| {

@@ -1,4 +1,4 @@
-//! The examples for operators: the tables of the page are applied, and each call that it tells of is played.
+//! The examples in the operator manual: applies each page's tables and plays each call that it describes.
 
 use model::RequestUri;
 use routing::{Origin, View};
@@ -8,7 +8,7 @@ use std::time::Duration;
 use testkit::tables::view;
 use testkit::{Faults, Script, World};
 
-/// Where whoever has registered calls from, and where he is called, by their place among the agents.
+/// The agent indices from which a registered party calls, and at which it is called.
 const ELSEWHERE: usize = 7;
 const CONTACT: usize = 8;
 
@@ -52,7 +52,7 @@ fn password<'t>(toml: &'t str, name: &str) -> Option<&'t str> {
     row.split_once("password = \"")?.1.split('"').next()
 }
 
-/// The place among the agents of a trunk with an address; nothing for whoever registers.
+/// The agent index of a trunk with an address; `None` for one that registers.
 fn place(view: &View, name: &str) -> Option<usize> {
     let gateway = view.trunk(name)?.egress.as_ref()?.gateways.first()?;
     let address: SocketAddr = gateway.address.parse().expect("an address");

@@ -50,7 +50,7 @@ fn all_phones_ring_and_the_first_to_answer_has_the_call() {
         let cancel = world.agents[other].seen.cancel.as_ref().expect("cancelled");
         assert!(cancel.get(Name::Reason).is_some_and(|reason| reason.contains("cause=200")), "no call was missed");
         assert_eq!(world.node.rows.len(), 1, "one attempt");
-        // The caller has heard one ringing, and the answer comes in its dialog, whoever gives it.
+        // The caller sees one ringing, and the answer arrives in that dialog, whichever phone answers.
         let tag = world.agents[CALLER].seen.answer.as_ref().and_then(|answer| answer.to_tag());
         assert_eq!(world.agents[CALLER].seen.tags, [tag.expect("a tag")], "{}", world.trace());
         assert_eq!(world.agents[CALLER].seen.provisionals, [100, 180]);

@@ -1,4 +1,4 @@
-//! What a call is sold and bought for is settled when it begins.
+//! A call's sell and buy rates are fixed when it begins.
 
 use call::record::Row;
 use std::time::Duration;
@@ -78,7 +78,7 @@ fn each_side_is_charged_by_its_own_list() {
     assert_eq!(bill.buy_billed_seconds, Some(row.duration_ms.div_ceil(1000)));
 }
 
-/// The trunk of another customer takes calls by a route as well, and nobody knows what those cost.
+/// Another customer's trunk can also be the target of a route, and its cost is unknown.
 #[test]
 fn a_call_to_another_customer_earns_all_that_it_is_sold_for() {
     let other = "[[account]]\nname = \"globe\"\ncurrency = \"EUR\"\n\

@@ -1,4 +1,4 @@
-//! What goes wrong when one carrier follows another: answers that come too late, callers that have left, media of the former one.
+//! Failover between carriers: late answers, callers that have hung up, and media from the previous carrier.
 
 use call::effect::MediaSide;
 use sip::{Method, Name};
@@ -29,7 +29,7 @@ fn answers(after: Duration) -> Vec<Answer> {
 
 #[test]
 fn an_answer_that_crosses_our_leaving_is_ended_and_the_caller_hears_nothing_of_it() {
-    // The first carrier says 100, and answers while the CANCEL is on its way.
+    // The first carrier sends 100, and answers while the CANCEL is in transit.
     let first = Script { rings: Vec::new(), answers: answers(Duration::from_millis(19_999)), ..Script::default() };
     let next = Script { answers: answers(SECOND * 5), ..Script::default() };
     let world = settled(calling(Script::hanging_up(1_000), vec![first, next]));
@@ -50,7 +50,7 @@ fn ringing_that_comes_too_late_does_not_reach_the_caller() {
 
 #[test]
 fn who_has_hung_up_is_not_called_for_any_more() {
-    // While the first is silent, while it only says 100, and while the second one rings.
+    // While the first carrier is silent, while it has sent only 100, and while the second one rings.
     let trying = || Script { rings: Vec::new(), answers: Vec::new(), ..Script::default() };
     let ringing = || Script { answers: Vec::new(), ..Script::default() };
     for (first, after, called) in
@@ -143,7 +143,7 @@ fn a_pause_that_one_carrier_wants_is_none_of_the_callers() {
         let answer = world.agents[CALLER].seen.answer.clone().expect("refused");
         assert_eq!((answer.code(), answer.get(Name::RetryAfter)), (Some(code), None), "{}", world.trace());
     }
-    // When a person can be reached again is for whoever calls.
+    // Retry-After for a callee is passed on to the caller.
     let away = Script { headers: vec![("Retry-After", "300".into())], ..Script::refuses(486) };
     let world = settled(calling(Script::default(), vec![away]));
     let answer = world.agents[CALLER].seen.answer.clone().expect("refused");

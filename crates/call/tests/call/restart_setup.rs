@@ -29,7 +29,8 @@ fn initial(world: &World, who: usize) -> Message {
     world.agents[who].seen.invite.clone().unwrap_or_else(|| panic!("{}", world.trace()))
 }
 
-/// The caller talks to `who`, by the new node; then it hangs up, and everything is given back.
+/// Asserts that the caller talks to `who` through the new node, then hangs up and checks that all resources are
+/// released.
 fn assert_talks(mut world: World, who: usize) -> World {
     let answer = world.agents[ALICE].seen.answer.clone().unwrap_or_else(|| panic!("{}", world.trace()));
     assert_eq!(answer.code(), Some(200), "{}", world.trace());
@@ -192,7 +193,7 @@ fn a_caller_that_changes_its_mind_is_heard() {
 fn a_call_that_its_caller_has_taken_back_from_the_dead_node_stops_ringing() {
     let mut world = calling(Script::default(), vec![answering_after(60_000)]);
     world.run_for(Duration::from_millis(500));
-    // It was told 487, and nobody else was told of that.
+    // The caller received 487, but the standby did not learn of that.
     world.act(ALICE, |alice, _| alice.forget());
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(500));
@@ -213,7 +214,7 @@ fn a_caller_that_waits_is_asked_and_keeps_its_call() {
         world.run_for(Duration::from_millis(500));
         world.fail_over(SECOND);
         world.run_for(Duration::from_millis(500));
-        // Having heard early media it is told of another dialog, which some phones do not know.
+        // After early media the caller gets a second early dialog, which some phones do not support.
         world.act(ALICE, |alice, _| alice.forget_forks());
         world.run_for(SECOND * 62);
         let requests = &world.agents[ALICE].seen.requests;
@@ -244,7 +245,7 @@ fn who_rings_late_is_asked_for_soon_all_the_same() {
     let mut world = calling(Script::default(), vec![late]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
-    // It rings three seconds after it is called anew.
+    // The callee rings three seconds after it is called again.
     world.run_for(Duration::from_millis(3_500));
     world.act(ALICE, |alice, _| alice.forget());
     world.run_for(SECOND * 2);
@@ -260,7 +261,7 @@ fn what_the_caller_says_in_the_early_dialog_is_heard() {
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(20));
     for (method, code) in [("PRACK", 200), ("INFO", 481), ("BYE", 200)] {
-        // Its dialog leads to the node that is gone; whoever keeps to the address of the switch reaches the new one.
+        // Its dialog points to the failed node, but a party that keeps using the switch's address reaches the new one.
         let target = format!("sip:x@{HEIR}:5060");
         world.act(ALICE, |agent, now| agent.request_at(now, 0, method, &target));
         world.run_for(Duration::from_millis(20));
@@ -284,7 +285,7 @@ fn a_callee_that_answered_the_former_node_is_left() {
     assert_talks(world, BOB);
 }
 
-/// The last word of the dead node was that the callee is busy, and nobody else was told of that.
+/// The failed node had already sent 486, and the standby did not learn of that.
 #[test]
 fn a_caller_that_denies_the_call_is_left_and_its_record_says_who_ended_it() {
     let busy = Answer { after: Duration::from_millis(600), code: 486, fork: 0 };

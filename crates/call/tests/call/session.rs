@@ -1,5 +1,5 @@
-//! What both parties have agreed on holds until both agree on something else, whoever asks and whoever is not there to answer
-//! (RFC 3261 §14, RFC 3264 §8, RFC 4028).
+//! The negotiated session stays in effect until both parties negotiate another, whichever party asks and even if one
+//! does not respond (RFC 3261 §14, RFC 3264 §8, RFC 4028).
 
 use call::effect::{MediaSide, Steer};
 use sip::{Message, Method, Name};
@@ -65,7 +65,7 @@ fn end(mut world: World, who: usize) -> World {
 fn what_was_refused_is_said_to_nobody_again() {
     for (who, method) in [(0, "INVITE"), (1, "INVITE"), (0, "UPDATE"), (1, "UPDATE")] {
         for (media, direction) in [(Some(FAX), "sendrecv"), (Some(OTHER_CODEC), "sendrecv"), (None, "sendonly")] {
-            // Who has no UPDATE is offered the same by INVITE, which it refuses.
+            // A party without UPDATE gets the same offer in a re-INVITE, which it rejects.
             let mut world = talking(allowing(PLAIN), allowing(PLAIN));
             let other = 1 - who;
             world.agents[other].script.moves = vec![(if direction == "sendonly" { 491 } else { 488 }, &[])];
@@ -73,7 +73,7 @@ fn what_was_refused_is_said_to_nobody_again() {
             offer(&mut world, who, method, direction);
             assert!(world.agents[other].script.moves.is_empty(), "{}", world.trace());
             world.agents[who].script.media = None;
-            // The one that has refused says what it has always said, and so does the one that has asked.
+            // Both the rejecting and the requesting party keep their previous SDP.
             for speaker in [other, who] {
                 let answer = offer(&mut world, speaker, "INVITE", "sendrecv");
                 let told = text(&answer);
@@ -254,7 +254,7 @@ fn a_refresh_that_the_far_end_does_not_take_is_taken_by_us() {
         let answer = offer(&mut world, 0, "INVITE", "sendrecv");
         assert_eq!((answer.code(), answer.has_sdp()), (Some(200), true), "{code}\n{}", world.trace());
         assert_eq!(last(&world, MediaSide::A).remote.map(|remote| remote.port()), Some(4_200), "and so is a new place");
-        // What the far end has to know is its own to refuse.
+        // The far end may reject a change that affects it.
         world.agents[1].script.moves = vec![(code, &[])];
         let refused = offer(&mut world, 0, "INVITE", "sendonly").code();
         assert_eq!(refused, Some(if code == 480 { 488 } else { code }), "{}", world.trace());
@@ -286,13 +286,13 @@ fn a_request_that_the_far_end_never_answers_ends_nobodys_dialog() {
 
 #[test]
 fn a_refresh_that_is_refused_or_lost_is_no_end() {
-    // Refused for ever: somebody is there.
+    // Repeated rejections show that the peer is alive.
     let mut world = talking(allowing(PLAIN), allowing(PLAIN));
     world.agents[1].script.moves = vec![(488, &[]); 100];
     world.run_for(SECOND * 6_000);
     assert_talking(&world);
     end(world, 0);
-    // Lost once, as when a border controller begins anew.
+    // One refresh is lost, as when an SBC restarts.
     let mut world = talking(Script::default(), allowing("INVITE, ACK, BYE, UPDATE"));
     world.run_for(SECOND * 890);
     world.agents[1].script.deaf = true;
@@ -331,7 +331,7 @@ fn who_forgets_to_refresh_its_session_is_asked_before_it_counts_as_gone() {
 fn a_short_session_lasts_until_our_own_refresh_is_lost() {
     let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", "90;refresher=uas".to_owned())];
     let mut world = talking(Script::default(), Script { headers, ..Script::default() });
-    // From now on the callee knows of no session timer, and says nothing for a while.
+    // From now on the callee has no session timer, and is silent for a while.
     world.agents[1].script.headers.clear();
     assert_eq!(offer(&mut world, 0, "INVITE", "sendrecv").code(), Some(200), "{}", world.trace());
     world.agents[1].script.deaf = true;

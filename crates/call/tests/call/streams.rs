@@ -33,7 +33,7 @@ fn reinvite(world: &mut World, agent: usize, offer: &'static str, answer: &'stat
     world.run_for(SECOND);
 }
 
-/// The `m=` lines that an agent was told last: kind and port.
+/// The kind and port of each `m=` line in the last SDP sent to an agent.
 fn told(world: &World, agent: usize) -> Vec<(String, u16)> {
     let sdp = world.agents[agent].seen.sdp.clone().expect("told");
     let session = Session::from_bytes(sdp).expect("valid");
@@ -94,7 +94,7 @@ fn a_stream_is_added_and_gets_ports_of_its_own() {
             assert!(!audio.sends && !audio.receives && audio.remote.is_none(), "{audio:?}");
             assert!(fax.sends && fax.receives && fax.protocol == Protocol::Datagrams, "{fax:?}");
         }
-        // Whoever forgets the second line afterwards still speaks to one who has it.
+        // A party that later omits the second line still talks to one that has it.
         reinvite(&mut world, agent, AUDIO, "m=audio 4000 RTP/AVP 8\r\nm=image 0 udptl t38\r\n");
         let other = 20_002 - 2 * u16::try_from(agent).expect("small");
         assert_eq!(told(&world, 1 - agent), medias([("audio", other), ("image", 0)]), "{}", world.trace());
@@ -199,7 +199,7 @@ fn an_offer_that_needs_a_dtls_handshake_is_refused() {
     let world = call(with(SECURE), with(SECURE));
     assert_eq!(world.agents[0].seen.finals, [488], "{}", world.trace());
     assert!(world.agents[1].seen.invite.is_none());
-    // Beside another one it is refused alone.
+    // Next to another stream, only this one is rejected.
     const BOTH: &str = "m=audio 4000 UDP/TLS/RTP/SAVP 8\r\na=fingerprint:sha-256 AB:CD\r\nm=audio 4004 RTP/AVP 8\r\n";
     let world = call(with(BOTH), with("m=audio 0 UDP/TLS/RTP/SAVP 8\r\nm=audio 4000 RTP/AVP 8\r\n"));
     assert_eq!(told(&world, 1), medias([("audio", 0), ("audio", 20_006)]), "{}", world.trace());

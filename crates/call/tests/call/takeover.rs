@@ -53,7 +53,7 @@ fn steered(world: &World, side: MediaSide) -> Steer {
     world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
 }
 
-/// The call ends by a BYE of `who`, and nothing is left.
+/// Ends the call with a BYE from `who`, and checks that nothing is left.
 fn end(mut world: World, who: usize) -> World {
     world.act(who, testkit::Agent::hang_up);
     world.run_for(SECOND * 120);
@@ -143,7 +143,7 @@ fn a_node_that_took_over_and_died_with_all_that_it_knew_is_passed_over() {
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
     assert!(text(&asked(&world, ALICE)).contains("192.0.2.102"), "{}", world.trace());
-    // What the wire has seen rises.
+    // CSeq numbers and SDP versions on the wire keep increasing.
     end(world, ALICE);
 }
 
@@ -516,7 +516,7 @@ fn talking_to_line() -> World {
     talking_to(PHONE, |world| world.node.policy.edge = 7)
 }
 
-/// A call to somebody who has registered, over a connection of its own.
+/// A call to a party that registered over its own connection.
 fn talking_over(transport: Transport, party: &str) -> World {
     let mut world = talking_to(party, |world| world.node.policy.over = Some(transport));
     world.run_for(SECOND * 2);
@@ -540,7 +540,7 @@ fn a_phone_follows_from_where_it_has_registered_again() {
         let (before, after) = (world.agents[BOB].address, "192.0.2.77:41000".parse().expect("an address"));
         world.agents[BOB].address = after;
         if over == Transport::Tcp {
-            // That is found out by trying. Over TLS nobody tries: what is sent there is lost.
+            // That is detected by trying to connect. Over TLS no connection is attempted, and messages are lost.
             world.node.policy.unreachable.push(before);
         }
         world.node.policy.returned = Some(after);

@@ -354,7 +354,7 @@ fn what_was_under_way_with_one_who_has_left_does_not_touch_the_next() {
     world.node.view = transfers_with("session_expires = 90");
     world.call("442071230000");
     world.run_for(Duration::from_millis(45_290));
-    // Bob's session is refreshed half a minute after it began, a moment after he has asked; he hears nothing of it.
+    // Bob's session is refreshed half a minute after it began, just after his request, without him noticing.
     world.act(BOB, |agent, now| agent.refer(now, TO_CAROL));
     world.run_for(Duration::from_millis(8));
     world.agents[BOB].script.deaf = true;

@@ -87,7 +87,7 @@ fn answer(trunks: usize) -> Answer {
     Answer { cluster, trunks: api::Trunks { trunks, ..api::Trunks::default() }, ..Answer::default() }
 }
 
-/// A view that has heard this.
+/// A view that has received this poll result.
 fn view(answer: Answer) -> View {
     let mut view = View::default();
     view.hear(Instant::now(), Ok(answer));

@@ -4,7 +4,7 @@ use crate::world::{Dice, MILLI, SECOND, STEP, World};
 use credit::{Day, Money};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// Runs a story for many seeds and says which one failed.
+/// Runs a scenario for many seeds and reports the one that failed.
 fn seeds(story: fn(u64)) {
     let given = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let range = given("CREDIT_SEED").map_or(0..given("CREDIT_SEEDS").unwrap_or(400), |seed| seed..seed + 1);
@@ -68,7 +68,7 @@ fn calm_down(world: &mut World) {
     nodes.clone().for_each(|id| world.restart(id));
     world.after(90 * SECOND);
     assert!(world.nodes.iter().all(|node| node.calls.is_empty()), "calls that never end");
-    // Nobody is settled before all have booked what their former runs have left.
+    // No credit is released until all nodes have posted their earlier processes' CDRs.
     for _ in 0..3 {
         nodes.clone().for_each(|id| world.book_soon(id));
         world.after(3 * SECOND);
@@ -134,7 +134,7 @@ fn a_day_has_its_own_limit_whatever_the_balance() {
             let spent = world.spent() - before;
             assert!(spent <= Money(400_000), "{spent} is spent in a day");
             (world.lost, world.late) = (0, 0);
-            // What was lost is asked for again.
+            // Lost requests are repeated.
             world.after(10 * SECOND);
             rush(&mut world);
             let left = Money(400_000) - (world.spent() - before);

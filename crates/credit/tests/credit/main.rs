@@ -1,4 +1,4 @@
-//! Money that is lent over a cluster: rule by rule, and on bad days by seed.
+//! Cluster-wide credit allocation: each rule, and seeded failure scenarios.
 //!
 //! `CREDIT_SEEDS=20000 cargo test -p credit --test credit` tries more, `CREDIT_SEED=7` only that one.
 

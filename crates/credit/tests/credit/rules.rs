@@ -58,7 +58,7 @@ impl Desk {
         self.standing(Run::default()).free.0
     }
 
-    /// Enters what a member wants and lets it read the books; what else it says.
+    /// Submits a member's request and gives it the resulting ledger state. Returns its other effects.
     fn serve(&mut self, member: &mut Member, now: Instant) -> Vec<Effect> {
         let mut said = Vec::new();
         while let Some(effect) = member.poll_effect() {
@@ -317,7 +317,7 @@ fn calls_that_are_booked_before_their_node_was_lent_anything_are_counted_once() 
     let mut desk = Desk::new(PREPAID);
     let charge = |amount| Entry::Charge { account: "a".into(), run: Some(ME), day: TODAY, amount: Money(amount) };
     desk.enter(&charge(2_000_000));
-    // It says all that its calls have cost, also those.
+    // It reports the cost of all its calls, including those.
     let uses = Funds::both(Money(2_000_000));
     desk.lend(Wish { uses, ..wish(ME, 1, 1_000_000) });
     assert_eq!((desk.books.lent("a"), desk.free()), (Money(1_000_000), 9_000_000));

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 pub(crate) const MILLI: u64 = 1000;
 pub(crate) const SECOND: u64 = 1000 * MILLI;
-/// What a call needs at least, and what it takes at most.
+/// The minimum and maximum that a call reserves.
 pub(crate) const STEP: Want = Want { least: Money(10_000), most: Money(50_000) };
 
 /// Chance from a seed (splitmix64).
@@ -44,7 +44,7 @@ enum Event {
     Commit(Entry),
     /// A node in one of its runs learns the log up to there.
     Apply(Run, usize),
-    /// A node gives up waiting for its wish.
+    /// A node's credit request times out.
     Fail(Run, u64),
     /// A call wants more, or ends.
     Turn(Run, u64),
@@ -72,7 +72,7 @@ pub(crate) struct Node {
     waiting: BTreeMap<Ticket, Option<u64>>,
     /// On the disk.
     rows: Vec<Row>,
-    /// Calls of a run that ended with them, which nobody has taken over so far.
+    /// Calls of an ended process that no node has taken over yet.
     orphans: BTreeMap<u64, (Run, Stake)>,
 }
 
@@ -84,15 +84,15 @@ pub(crate) struct World {
     log: Vec<Entry>,
     events: BTreeMap<(u64, u64), Event>,
     count: u64,
-    /// Of entries in percent: lost, and entered long after whoever wanted it has given up.
+    /// The percentages of entries that are lost, and that are applied long after the requester timed out.
     pub(crate) lost: u64,
     pub(crate) late: u64,
     pub(crate) cut: BTreeSet<u64>,
-    /// What has come in, and how far below zero the balance may be.
+    /// The total payments, and how far below zero the balance may go.
     pub(crate) funds: Money,
-    /// What calls that are over have cost.
+    /// The cost of ended calls.
     pub(crate) cost: Money,
-    /// What passed a stake when its call ended late.
+    /// The cost beyond their reservations of calls that ended late.
     pub(crate) overrun: Money,
     /// In percent of calls.
     pub(crate) late_ends: u64,
@@ -394,7 +394,7 @@ impl World {
         self.perform(heir.node);
     }
 
-    /// A new process of a dead node: what nobody has taken over has ended with the former one.
+    /// Restarts a failed node. Its calls that no node took over have ended with the previous process.
     pub(crate) fn restart(&mut self, id: u64) {
         if self.node(id).up {
             return;
@@ -430,8 +430,8 @@ impl World {
         self.ask(run, 0);
     }
 
-    /// Settles the former runs of a node once nobody has calls of which the books do not know. One node after the other is asked, and each of them
-    /// twice: a call may come from one that was not asked yet to one that was.
+    /// Releases the credit of a node's earlier processes once no node has calls that the ledger does not know. Nodes
+    /// are queried in turn, twice, because a call may move from an unqueried node to a queried one.
     fn ask(&mut self, asker: Run, asked: usize) {
         if !self.is_running(asker) || self.cut.contains(&asker.node) {
             return;
@@ -453,7 +453,7 @@ impl World {
         self.happen(Event::Commit(Entry::Pay { account: "a".into(), amount }));
     }
 
-    /// What calls have cost, and may cost without asking anybody.
+    /// The cost of calls so far, plus what they may still spend without a request.
     pub(crate) fn spent(&self) -> Money {
         let live = self.nodes.iter().flat_map(|node| node.calls.values());
         let orphans = self.nodes.iter().flat_map(|node| node.orphans.values().map(|(_, stake)| stake));

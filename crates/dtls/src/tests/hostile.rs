@@ -1,4 +1,4 @@
-//! Datagrams of nobody in particular: they must not be able to do more than a lost one.
+//! Datagrams from unknown senders must do no more harm than a lost packet.
 
 use super::*;
 use network::{Network, Party, check};
@@ -51,7 +51,8 @@ fn a_refusal_is_no_longer_than_what_it_answers() {
     assert!(matches!(&said[..], [Output::Send { to, bytes }] if *to == stranger() && bytes.len() <= asked.len()));
 }
 
-/// What whoever tries ports may send: no handshake at all, records that are cut off, and the first words of others with a byte changed.
+/// Input from a port scanner: non-handshake data, truncated records, and other peers' first flights with one byte
+/// changed.
 fn junk() -> Vec<Vec<u8>> {
     let (_, hello) = begun();
     let changed = |index: usize| {
@@ -116,7 +117,7 @@ fn a_stranger_with_a_certificate_of_his_own_takes_none_either() {
     assert_eq!((ours.keys.len(), &ours.failure), (1, &None));
 }
 
-/// The first words of strangers, each of whom is somewhere else.
+/// The first flights of strangers, each from a different address.
 fn crowd(numbers: std::ops::Range<u16>) -> impl Iterator<Item = (SocketAddr, Vec<u8>)> {
     let (_, hello) = begun();
     numbers.map(move |number| {

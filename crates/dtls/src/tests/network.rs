@@ -32,12 +32,12 @@ pub(super) struct Party {
     pub(super) at: SocketAddr,
     pub(super) endpoint: Endpoint,
     pub(super) terms: Terms,
-    /// What a browser knows of our credentials, and when it checks next.
+    /// The browser's copy of our ICE credentials, and the time of its next check.
     checks: Option<(Credentials, Instant)>,
     pub(super) selected: Vec<SocketAddr>,
     pub(super) keys: Vec<Keys>,
     pub(super) secured: Option<Instant>,
-    /// How often it was told that the other one begins once more.
+    /// How often it was notified that the peer starts a new handshake.
     pub(super) renewals: usize,
     pub(super) failure: Option<Failure>,
 }
@@ -88,7 +88,7 @@ impl Party {
     }
 }
 
-/// A check of somebody who leads, and has chosen this way (RFC 8445 §7.2.2, §8.1.1).
+/// An ICE check from a controlling agent that nominates this pair (RFC 8445 §7.2.2, §8.1.1).
 pub(super) fn check(credentials: &Credentials) -> Vec<u8> {
     let mut check = Message::builder_request(BINDING, MessageWriteVec::new());
     let username = Username::new(&format!("{}:them", credentials.ufrag)).expect("a short name");
@@ -106,7 +106,7 @@ pub(super) struct Network {
     pub(super) now: Instant,
     chance: SmallRng,
     loss: f64,
-    /// What gets through at all.
+    /// The filter for datagrams that the network delivers.
     pub(super) passes: fn(&[u8]) -> bool,
     flying: Vec<(Instant, SocketAddr, SocketAddr, Vec<u8>)>,
 }
@@ -117,7 +117,7 @@ impl Network {
         Self { now: Instant::ORIGIN, chance, loss, passes: |_| true, flying: Vec::new() }
     }
 
-    /// Lets time pass until all is quiet, somebody has failed, or `limit` is over.
+    /// Advances time until the network is idle, an endpoint has failed, or `limit` has passed.
     pub(super) fn run(&mut self, parties: &mut [&mut Party; 2], limit: Duration) {
         let end = self.now + limit;
         loop {

@@ -1,4 +1,4 @@
-//! Who may do what.
+//! Authentication and scopes.
 
 use crate::server::{CALL, TestServer, problem};
 use http_server::{Error, Listener, Options, Token};

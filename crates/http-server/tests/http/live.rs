@@ -1,4 +1,4 @@
-//! What is alive.
+//! The routes for live state.
 
 use crate::server::{CALL, TestServer, problem};
 use std::sync::atomic::Ordering;

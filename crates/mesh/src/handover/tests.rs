@@ -49,7 +49,7 @@ fn the_former_owner_lets_go_and_the_new_one_takes_up() {
     see(&mut former, 150, &cluster);
     assert!(!acts(&former, 150));
     assert_eq!(releases(&mut former), [(2, vec![(SHARD, 2)])]);
-    // Of another epoch, or of somebody else, it means nothing.
+    // A release for another epoch or from another node has no effect.
     new.handle_input(at(160), Input::Released { from: 1, shards: &[(SHARD, 1)] });
     new.handle_input(at(160), Input::Released { from: 3, shards: &[(SHARD, 2), (5000, 2)] });
     assert!(!acts(&new, 160));
@@ -102,7 +102,7 @@ fn an_owner_that_came_back_meanwhile_is_waited_for() {
     assert!(!acts(&new, 6199) && acts(&new, 6200));
 }
 
-/// 1 → 2 → 3, while 2 still waits for 1: what 2 says to 3 must speak for 1 too.
+/// 1 → 2 → 3, while 2 still waits for 1: node 2's release to 3 must also cover node 1.
 #[test]
 fn who_waits_itself_releases_only_when_its_own_wait_is_over() {
     let mut cluster = founded(&["a", "b", "c"]);

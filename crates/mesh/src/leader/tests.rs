@@ -22,7 +22,8 @@ fn effects(duties: &mut Duties) -> Vec<Effect> {
     std::iter::from_fn(|| duties.poll_effect()).collect()
 }
 
-/// Lets time pass every 50 ms up to `to`, while who is not dead renews its lease; what was wanted meanwhile.
+/// Advances time in 50 ms steps up to `to`, while live nodes renew their leases. Returns the duties requested
+/// meanwhile.
 fn pass(duties: &mut Duties, from: u64, to: u64) -> Vec<Effect> {
     let mut seen = Vec::new();
     for ms in (from..=to).step_by(50) {
@@ -156,7 +157,7 @@ fn who_is_heard_by_another_is_not_fenced() {
     assert_eq!(pass(&mut duties, 2900, 3900).len(), 1, "its word is a second old");
 }
 
-/// Lets time pass while `observer` hears node 2 but that gets no lease; the duties with their times.
+/// Advances time while `observer` reaches node 2, which gets no lease. Returns the duties with their times.
 fn without_lease(duties: &mut Duties, observer: NodeId, to: u64) -> Vec<(u64, Duty)> {
     let mut wanted = Vec::new();
     for ms in (50..=to).step_by(50) {

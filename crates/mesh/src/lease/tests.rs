@@ -47,7 +47,7 @@ fn a_process_that_slept_wakes_without_its_lease() {
     holder.handle_timeout(at(10_000));
     let renewal = Effect::Renew { to: 1, stamp: at(10_000), incarnation: 1 };
     assert_eq!(effects(&mut holder), [renewal, Effect::Held(false)]);
-    // What had waited in the socket is as old as its question.
+    // A grant that waited in the socket counts from when its request was sent.
     holder.handle_input(at(10_001), granted(200, cluster.version));
     assert!(!holder.holds(at(10_001)));
 }

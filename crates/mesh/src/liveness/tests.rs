@@ -15,7 +15,7 @@ fn changed(node: NodeId, state: State) -> Effect {
     Effect::Changed { node, state, incarnation: 1 }
 }
 
-/// Node 1 of these sites, that has heard all others at 0.
+/// Node 1 of these sites, which received a heartbeat from all others at time 0.
 fn node(sites: &[&str]) -> Liveness {
     let mut liveness = Liveness::new(1, at(0));
     liveness.handle_input(at(0), Input::Cluster(Arc::new(founded(sites))));
@@ -27,7 +27,7 @@ fn node(sites: &[&str]) -> Liveness {
     liveness
 }
 
-/// Lets time pass as a shell does, every 10 ms, with these peers heard all along.
+/// Advances time in 10 ms steps, as the driver does, with heartbeats from these peers throughout.
 fn pass(liveness: &mut Liveness, from: u64, to: u64, beating: &[NodeId]) -> Vec<(u64, Effect)> {
     let mut seen = Vec::new();
     for ms in (from..=to).step_by(10) {

@@ -79,7 +79,7 @@ fn a_node_that_stood_still_for_ten_seconds_comes_back_fenced_and_rejoins() {
             assert_eq!(live.len(), 2, "it calls nobody dead because it slept itself");
             world.run(5000);
             let member = &world.oracle.newest().members()[&victim];
-            // Where nobody learned that its start was made, it starts once more.
+            // A node that does not learn that its start was committed starts again.
             assert!(
                 (2..=3).contains(&member.incarnation) && member.liveness == Liveness::Up,
                 "seed {seed}: {member:?}"

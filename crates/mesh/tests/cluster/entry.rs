@@ -1,5 +1,5 @@
-//! Founding, joining, starting again; and who is refused. Where the data is on disk time is real: the clock of a paused
-//! runtime would run ahead of the disk.
+//! Founding, joining, restarting and rejected joins. Tests with data on disk use real time, because a paused runtime's
+//! clock would run ahead of the disk.
 
 use crate::lab::{Lab, Node, folder};
 use mesh::Options;
@@ -65,7 +65,7 @@ async fn a_reused_name_is_refused_with_the_reason() {
     assert_eq!(nodes[0].handle.cluster().members().len(), 2);
 }
 
-/// What becomes of a node without tables that is started in the place of the first of two, under this name: why it ends, if it does.
+/// Starts a node without tables, under this name, in place of the first of two. Returns why it exits, if it does.
 async fn founded_in_the_place_of_a_member(name: &str) -> Option<String> {
     let lab = Lab::default();
     let mut nodes = lab.cluster(&["fra", "lon"]).await;

@@ -82,7 +82,7 @@ async fn the_leader_dies_and_the_others_go_on() {
     assert!(since.elapsed() < Duration::from_secs(15), "{:?}", since.elapsed());
 }
 
-/// With the quorum lost nobody holds a lease; when it is back, everybody does, in the same life.
+/// Without a quorum no node holds a lease. When the quorum returns, all do, in the same incarnation.
 #[tokio::test(start_paused = true)]
 async fn without_a_quorum_there_is_no_lease() {
     let lab = Lab::default();

@@ -11,10 +11,10 @@ use std::time::Duration;
 use supervise::{Child, Never, Plan, Strategy, Supervisor};
 use tables::Storage;
 
-/// How long anything may take, in virtual time.
+/// The timeout for any step, in virtual time.
 pub(crate) const SOON: Duration = Duration::from_secs(60);
 
-/// What the nodes share.
+/// State shared by the nodes.
 #[derive(Default)]
 pub(crate) struct Lab {
     pub(crate) wire: Wire,
@@ -31,8 +31,8 @@ pub(crate) struct Node {
     root: ActorRef<Never>,
 }
 
-/// Keeps what it is told; answers a question with its own body reversed, and refuses one that is empty. Questions about
-/// checkpoints are kept unanswered.
+/// Stores one-way messages, answers a request with its body reversed, and rejects an empty one. Checkpoint requests are
+/// left unanswered.
 #[derive(Default)]
 pub(crate) struct Inbox {
     pub(crate) told: Mutex<Vec<(NodeId, Parcel)>>,
@@ -51,7 +51,7 @@ impl Receiver for Inbox {
 }
 
 impl Lab {
-    /// What the `number`-th node is started with: named after its site, on an address of its own.
+    /// The options of the `number`-th node: named after its site, on its own address.
     pub(crate) fn options(&self, site: &str, number: u16) -> Options {
         let address = format!("127.0.0.{number}:7060").parse().expect("an address");
         let mut options = Options::new(&format!("{site}-{number}"), site, address);

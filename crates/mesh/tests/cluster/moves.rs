@@ -12,7 +12,7 @@ async fn a_member_that_has_lost_its_disk_founds_no_second_cluster() {
     let lab = Lab::default();
     let mut nodes = lab.cluster(&["fra", "lon"]).await;
     nodes.remove(0).stop().await;
-    // As it was installed: with nobody to join.
+    // As after installation, with an empty `join`.
     let again = lab.start(lab.options("fra", 1), Storage::Memory).await;
     let error = tokio::time::timeout(SOON, again.handle.expelled()).await.expect("it is told").to_string();
     assert!(error.contains("lon-2 of cluster") && error.contains("in `join`"), "{error}");
@@ -69,7 +69,7 @@ async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_jo
     for node in nodes.drain(..) {
         node.stop().await;
     }
-    // The second is named by both others, and names nobody.
+    // Both other nodes list the second in `join`, and its own list is empty.
     for (number, join) in [(1, &[12][..]), (2, &[]), (3, &[12])] {
         let shelf = shelves[usize::from(number) - 1].clone();
         nodes.push(lab.start(options(number, number + 10, join), Storage::MemoryStore(shelf)).await);

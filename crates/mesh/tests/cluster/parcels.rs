@@ -18,7 +18,7 @@ async fn tell_and_ask_reach_the_other_node_and_this_one() {
         let refused = nodes[0].handle.ask(to, parcel(Kind::Query, ""), PATIENCE).await;
         assert!(matches!(refused, Err(Error::Refused(node)) if node == to), "{refused:?}");
     }
-    // What was told before was taken before the answer was given.
+    // Earlier messages were delivered before the response was sent.
     for node in &nodes {
         assert_eq!(*node.inbox.told.lock().expect("whole"), [(1, parcel(Kind::Sip, "BYE"))]);
     }
@@ -32,7 +32,7 @@ async fn a_question_without_an_answer_ends_with_the_askers_patience() {
     let answer = nodes[0].handle.ask(2, parcel(Kind::Checkpoint, "x"), PATIENCE).await;
     assert!(matches!(answer, Err(Error::TimedOut(2))), "{answer:?}");
     assert_eq!(asked.elapsed().as_secs(), PATIENCE.as_secs());
-    // The late answer finds nobody, and harms nobody.
+    // The late response has no requester and is ignored.
     nodes[1].inbox.kept.lock().expect("whole").remove(0).send(Bytes::from_static(b"late"));
     assert!(nodes[0].handle.ask(2, parcel(Kind::Trunk, "ok"), PATIENCE).await.is_ok());
 }

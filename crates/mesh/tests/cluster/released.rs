@@ -1,4 +1,5 @@
-//! What was released is never changed: every field, number and type of `proto/tandem/v1` that `released.txt` holds is there.
+//! The released protocol never changes: every field, number and type of `proto/tandem/v1` that `released.txt` lists
+//! must still exist.
 //!
 //! A node of another release speaks them. Something new is added to `released.txt` by hand, at the end of its block.
 

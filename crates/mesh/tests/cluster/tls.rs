@@ -38,7 +38,7 @@ async fn nodes_with_certificates_of_one_authority_form_a_cluster() {
     }
 }
 
-/// What a node is told that asks a member whose authority it shares or not.
+/// The rejection that a node gets from a member with the same or a different CA.
 async fn refused(lab: &Lab, options: Options) -> String {
     let node = lab.start(options, Storage::Memory).await;
     let error = node.entered().await.expect_err("refused").to_string();

@@ -10,12 +10,12 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, ReadBuf, duplex};
 use tokio::sync::{mpsc, watch};
 
-/// What a connection holds in each direction.
+/// The buffer size of a connection in each direction.
 const BUFFER: usize = 64 << 10;
 
 type Connecting = (DuplexStream, SocketAddr);
 
-/// What all nodes are connected by.
+/// The simulated network between all nodes.
 #[derive(Clone, Default)]
 pub(crate) struct Wire {
     listeners: Arc<Mutex<BTreeMap<SocketAddr, mpsc::Sender<Connecting>>>>,

@@ -1,4 +1,4 @@
-//! What is packed unpacks the same; what is anything else is refused and never panics.
+//! Blocks round-trip exactly, and any other input is rejected without a panic.
 
 use super::*;
 use crate::Prefix;
@@ -121,7 +121,7 @@ fn rows_that_do_not_ascend_are_refused() {
     assert_eq!(decode_rates(&bytes), Err(BadBlock::Damaged("its rates do not ascend")));
 }
 
-/// What a stored block of version 1 looks like for ever.
+/// The stored format of a version 1 block never changes.
 #[test]
 fn the_form_of_version_1_stays() {
     let day = Some(Wall(1_767_225_600_000));

@@ -18,7 +18,8 @@ impl Entry for Pair {
     }
 }
 
-/// What keeps: no empty piece, firsts that are the first keys, a length that is the sum, everything ascending.
+/// Asserts the invariants: no empty chunk, `firsts` holds each chunk's first key, the length is the sum, and keys
+/// ascend.
 fn assert_sound(runs: &Runs<Pair>) {
     assert!(runs.pieces.iter().all(|piece| !piece.is_empty() && piece.len() <= FULL));
     let firsts: Vec<u32> = runs.pieces.iter().map(|piece| piece[0].0).collect();

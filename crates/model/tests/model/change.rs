@@ -1,4 +1,4 @@
-//! Differences, their inverse, and what is said of them.
+//! Diffs, their inverse, and their text form.
 
 use crate::{change_of, read, tables_of};
 use clock::Wall;

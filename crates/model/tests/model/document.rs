@@ -1,11 +1,11 @@
-//! What a document may say, and what is said when it may not.
+//! Valid documents, and the errors for invalid ones.
 
 use crate::{EXAMPLE, complaints, read, tables_of};
 use model::{CallerPolicy, Order, Redirect, Referral, Trunk, WithoutLeader};
 use model::{Document, REALM, Row, RowKey, Tables};
 use secret::{Algorithm, Ha1};
 
-/// What the example names and does not hold.
+/// The rows that the example refers to but does not define.
 const REST: &str = r#"
 [[deck]]
 name = "acme-sell"

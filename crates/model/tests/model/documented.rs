@@ -51,7 +51,7 @@ fn rows<'p>(page: &'p str, heading: &str) -> Vec<(&'p str, Vec<&'p str>)> {
     section.lines().filter_map(row).collect()
 }
 
-/// What a message lists behind `lead`.
+/// The items that a message lists after `lead`.
 fn listed(message: &str, lead: &str) -> BTreeSet<String> {
     let list = message.split_once(lead).unwrap_or_else(|| panic!("{message}")).1;
     list.split(", ").map(str::to_owned).collect()

@@ -1,4 +1,4 @@
-//! Files in CSV: what is understood, what is refused and how it is said, and what a list makes of the tables.
+//! CSV imports: accepted formats, errors and their messages, and the resulting table changes.
 
 use crate::tables_of;
 use clock::Wall;
@@ -25,7 +25,7 @@ fn rates(text: &str) -> RateList {
     rates_with(text, options()).expect("a good file")
 }
 
-/// What is wrong with a file of rates.
+/// The errors in a rate file.
 fn complaints(text: &str) -> Vec<String> {
     rates_with(text, options()).expect_err("a bad file")
 }
@@ -190,7 +190,7 @@ fn a_file_that_cannot_be_read_on_says_why() {
     }
 }
 
-/// What a file that a person reads at a glance gives.
+/// Files that a person can read at a glance must import.
 #[test]
 fn sheets_are_read_as_people_save_them() {
     for (text, expected) in [

@@ -21,7 +21,7 @@ pub(crate) fn read(text: &str) -> Result<Document, Vec<Error>> {
     Document::parse(&[("t.toml".into(), text.to_owned())])
 }
 
-/// What is wrong with one file, said as an operator reads it.
+/// The errors in one file, as an operator sees them.
 pub(crate) fn complaints(text: &str) -> Vec<String> {
     let errors = match read(text) {
         Err(errors) => errors,

@@ -1,4 +1,4 @@
-//! A large document is read in pieces, and says what it would say as a whole.
+//! A large document that is parsed in chunks gives the same result as if it were parsed whole.
 
 use crate::read;
 use proptest::prelude::*;

@@ -208,7 +208,7 @@ fn xls(sheets: &[Sheet]) -> Vec<u8> {
     file.into_inner().into_inner()
 }
 
-/// What these sheets are in each format.
+/// These sheets in each workbook format.
 fn files(sheets: &[Sheet]) -> [(&'static str, Vec<u8>); 3] {
     [("r.xlsx", xlsx(sheets)), ("r.ods", ods(sheets)), ("r.xls", xls(sheets))]
 }
@@ -341,7 +341,7 @@ fn mistakes_are_told_by_sheet_row_and_column() {
         let said = read(file, &bytes, Some("Cover")).expect_err(file).concat();
         assert!(said.starts_with(&format!("{file} (Cover):1: no header was recognized")), "{said}");
     }
-    // Also what shows only beside the tables.
+    // Including errors that appear only when checked against the tables.
     let mut reader = Users::new(Path::new("r.xlsx"), UserOptions::default());
     reader.feed(&xlsx(&[("Phones", &[&["name", "extension"], &["alice", "101"]])]));
     let errors = reader.finish().expect("it reads").check(&Tables::default()).expect_err("no password");

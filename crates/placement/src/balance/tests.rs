@@ -32,7 +32,7 @@ fn even(share: usize, total: usize, among: usize) -> bool {
     (low.min(total / among)..=high.max(total.div_ceil(among))).contains(&share)
 }
 
-/// What holds once there is nothing left to do.
+/// Asserts the invariants of a fully balanced cluster.
 fn settled(cluster: &Cluster) {
     let carriers = carriers(cluster);
     let sites: BTreeSet<&str> = carriers.iter().map(|member| &*member.site).collect();

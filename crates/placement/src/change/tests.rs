@@ -165,7 +165,7 @@ fn any_change() -> impl Strategy<Value = ClusterChange> {
     ]
 }
 
-/// What holds whatever was proposed.
+/// Asserts the invariants that hold after any change.
 fn sound(cluster: &Cluster) {
     assert!(cluster.members().len() <= MAX_MEMBERS);
     for shard in cluster.shards() {

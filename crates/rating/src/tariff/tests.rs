@@ -79,7 +79,7 @@ fn the_fee_is_due_once_and_not_for_a_call_without_length() {
 
 #[test]
 fn a_half_of_the_last_place_is_rounded_away_from_zero() {
-    // 0.00003 a minute is 0.0000005 a second.
+    // 0.00003 per minute is 0.0000005 per second.
     assert_eq!(charged(&tariff("0.00003", "0", 1, 1), 1), (1, "0.000001".into()));
     assert_eq!(charged(&tariff("0.0000299", "0", 1, 1), 1), (1, "0.000000".into()));
     assert_eq!(charged(&tariff("0.00003", "0", 1, 1), 3).1, "0.000002");

@@ -1,4 +1,4 @@
-//! What rows charge is in the ledger once, whatever happens between the two.
+//! Each row's charge is posted to the ledger exactly once, whatever fails in between.
 
 use super::prices::priced;
 use super::*;
@@ -19,7 +19,7 @@ struct Node {
     cluster: Arc<placement::Cluster>,
     /// The answer to the next booking is lost.
     loses: AtomicBool,
-    /// Whoever has taken calls over has told the ledger.
+    /// The nodes that took calls over have reported them to the ledger.
     hears: AtomicBool,
 }
 
@@ -132,7 +132,7 @@ impl Ledger for Node {
     }
 }
 
-/// What one call of these tests costs, in millionths.
+/// The cost of one call in these tests, in millionths.
 const CALL: i64 = 60_000;
 
 #[tokio::test]

@@ -59,7 +59,7 @@ impl<'a> Copying<'a> {
     }
 }
 
-/// What is kept of the node: key and value of each row.
+/// The replica of the node: the key and value of each row.
 fn kept(outbox: &Outbox) -> Vec<(Vec<u8>, Vec<u8>)> {
     let state = outbox.state();
     state.rows_of(NODE, b"").map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
@@ -229,7 +229,8 @@ fn no_row_is_seen_outside_before_it_has_a_copy_or_has_waited() {
     assert_eq!(calls, ["7.1.1", "7.1.2", "7.1.5"]);
 }
 
-/// Takes over what is decided: `theirs` says whose call it is. The process may die when the finished rows are taken.
+/// Takes over the rows that are decided; `theirs` says which node has a call. The process may die once the finished
+/// rows are taken.
 fn inherit(outbox: &Outbox, verdict: impl Fn(u64) -> Verdict, dies: bool) -> u64 {
     let copy = copy(outbox, NODE).expect("a copy");
     let (open, mut taken) = (outbox.open_rows_of(NODE).expect("reads"), 0);
@@ -291,7 +292,7 @@ fn rows_of_a_removed_node_are_written_once_under_its_name_and_the_calls_of_other
             ["7.1.6-1", "true", "lon-1", "lon", ""],
         ]
     );
-    // Whoever comes late with an older copy hears that there was a later one.
+    // A node that comes late with an older replica learns that there was a newer one.
     drop(theirs);
     let theirs = among_others(dir.path(), &shelves[1]);
     assert!(copy(&theirs, NODE).is_some_and(|copy| copy.is_taken) && kept(&theirs).is_empty());
@@ -337,7 +338,7 @@ fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() 
     theirs.state().settle_in("newer", 1, 1).expect("noted");
     let of_both = left(&theirs);
     assert!(of_both.len() == 2 && of_both.contains(&of_old[0]), "{of_both:?}");
-    // Whoever was that node in either cluster still has its rows itself.
+    // The node that had that ID in either cluster still has its own rows.
     for (former, copy) in &of_both {
         let own = ours.state().mark_of(*former);
         assert!(own.is_some_and(|own| own.worth() > copy.mark.worth()), "{former:x}");
@@ -351,7 +352,7 @@ fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() 
     assert_eq!((written.len(), &*written[0]["node"], &*written[0]["call_id"]), (1, "lon-1", "7.1.1"));
 }
 
-/// A node goes on as a cluster of its own, takes others in, and begins anew some time later.
+/// A node continues as its own cluster, admits others, and restarts some time later.
 #[test]
 fn copies_of_members_stay_theirs_after_a_rescue() {
     let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [Shelf::default(), Shelf::default()]);

@@ -47,7 +47,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// How far a call is.
+/// A call's progress.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Stage {
     Begun,
@@ -67,7 +67,7 @@ struct World {
     /// The calls of this process as they are, and as the disk has them for sure.
     now: BTreeMap<u64, Stage>,
     stored: BTreeMap<u64, Stage>,
-    /// Calls that have a final row in the end, and whether it tells how they ended.
+    /// The calls that must have a final row, and whether that row shows how they ended.
     due: BTreeMap<u64, Stage>,
     reader: Reader,
     read: BTreeMap<String, u64>,
@@ -92,7 +92,7 @@ impl World {
 
     fn take(&mut self, step: Step) {
         match step {
-            // What cannot be stored is not begun.
+            // A call whose CDR cannot be stored is not started.
             Step::Begin | Step::Fail if !self.outbox.stores() => {}
             Step::Begin => {
                 self.next += 1;
@@ -139,7 +139,7 @@ impl World {
         }
     }
 
-    /// Whoever stores rows elsewhere has each of them in the last wording that it was given.
+    /// A consumer that stores rows elsewhere ends up with the last version of each.
     fn read(&mut self, rows: usize) {
         let Ok(bound) = self.outbox.visible(true) else { return };
         let (mut count, read) = (0, &mut self.read);

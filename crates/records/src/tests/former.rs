@@ -19,7 +19,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// A node's folder with the outbox of a release.
+/// A node's directory with the outbox of an earlier release.
 fn left_by(release: &str) -> tempfile::TempDir {
     let dir = tempfile::tempdir().expect("a folder");
     let outboxes = Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/outboxes"));
@@ -27,7 +27,7 @@ fn left_by(release: &str) -> tempfile::TempDir {
     dir
 }
 
-/// What comes of it: each row by its id, how it ended, and how long it was.
+/// The resulting rows by ID, with how each ended and its duration.
 fn finish(dir: &Path) -> BTreeSet<[String; 4]> {
     let outbox = Outbox::open(options(dir)).expect("opens");
     close_orphans(&outbox);

@@ -16,7 +16,7 @@ enum Step {
     Settle,
     /// The disk refuses changes until the next sync.
     Fail,
-    /// The process dies, and another one opens the same folder.
+    /// The process dies, and another one opens the same directory.
     Reopen,
 }
 
@@ -62,7 +62,7 @@ fn change(model: &mut Model, op: &Op) {
     }
 }
 
-/// What is there from a key on, but for what an outbox keeps itself.
+/// The entries from a key on, except the outbox's internal ones.
 fn from(log: &Log, key: &[u8]) -> Model {
     let there = log.from(key).filter(|(key, _)| KINDS.contains(&key[0]));
     there.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
@@ -235,7 +235,7 @@ fn a_sync_is_asked_of_the_disk_only_if_there_is_something_to_force() {
     outbox.put_closed(&row(2, 1)).expect("kept");
     outbox.force().expect_err("it is refused");
     assert!(!outbox.stores());
-    // Linux says so once: the next sync of the same file would succeed.
+    // Linux reports the error only once: the next sync of the same file would succeed.
     shelf.refuse_syncs(false);
     outbox.force().expect("it is written anew");
     assert!(outbox.stores());

@@ -79,7 +79,7 @@ fn a_row_has_what_both_sides_charge_also_if_its_process_dies() {
     assert_eq!(of("7.1.3-1"), ["4", "", "", "", "", "", "", "", "", "", "", "", "", ""]);
 }
 
-/// It was given away, and nobody has taken it.
+/// The call was given up, and no node took it over.
 #[test]
 fn a_call_whose_record_comes_back_has_its_prices() {
     let dir = tempfile::tempdir().expect("a folder");

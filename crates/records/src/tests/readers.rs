@@ -1,4 +1,4 @@
-//! Readers beside the files.
+//! Log readers other than the CSV export.
 
 use super::super::log::{FILES, Log};
 use super::super::op::Batch;
@@ -110,7 +110,7 @@ fn segments_go_while_calls_stay_up() {
     assert_eq!((rows.len(), died), (2_050, 25));
 }
 
-/// What a later release writes is not taken for damaged.
+/// A log from a later release is not mistaken for a damaged one.
 #[test]
 fn a_log_of_a_later_release_is_refused_and_left_as_it_is() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -124,7 +124,7 @@ fn a_log_of_a_later_release_is_refused_and_left_as_it_is() {
     assert_eq!(std::fs::read(&path).expect("there"), bytes);
 }
 
-/// A disk that has broken its word: what can be read is, and the rest is kept for whoever wants to look at it.
+/// The disk lost synced data. The readable part is used, and the rest is kept for inspection.
 #[test]
 fn a_log_that_is_damaged_in_its_middle_is_read_around_that() {
     let dir = tempfile::tempdir().expect("a folder");
@@ -132,7 +132,7 @@ fn a_log_that_is_damaged_in_its_middle_is_read_around_that() {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
         calls.for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
         outbox.force().expect("synced");
-        // Which the next entry says.
+        // The next entry reveals that.
         outbox.state().beat(Wall(T0)).expect("kept");
     }
     let path = dir.path().join("outbox/log/000000000001.log");
@@ -148,7 +148,7 @@ fn a_log_that_is_damaged_in_its_middle_is_read_around_that() {
     assert_eq!(outbox.pending(), 0);
 }
 
-/// What is lost there said that calls had ended.
+/// The lost entries had recorded the end of calls.
 #[test]
 fn no_call_comes_back_out_of_a_log_that_is_damaged() {
     let dir = tempfile::tempdir().expect("a folder");

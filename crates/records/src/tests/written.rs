@@ -18,7 +18,7 @@ fn a_crash_after_naming_the_file_writes_no_row_twice() {
     assert_eq!((files(dir.path()).len(), all(dir.path()).len()), (2, 6));
 }
 
-/// The disk refuses to say that the name is there for good: the next export does not write the rows once more.
+/// The directory sync fails after the rename, and the next export does not write the rows again.
 #[test]
 fn a_file_that_has_its_name_is_not_written_again() {
     let dir = tempfile::tempdir().expect("a folder");

@@ -87,7 +87,7 @@ fn a_row_is_small() {
 }
 
 proptest! {
-    /// However often each is woken and put to sleep again, it ends when its binding does, within a second.
+    /// However often each AoR is activated and stored again, it is dropped within a second of its binding's expiry.
     #[test]
     fn every_sleeper_ends_on_time(steps in prop::collection::vec((0..4usize, 60..400u32, 0..90u64), 1..80)) {
         let names = ["a", "b", "c", "d"];

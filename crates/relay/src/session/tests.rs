@@ -199,7 +199,7 @@ fn digits_with_a_number_of_the_senders_own_get_the_one_that_the_other_side_knows
     assert_eq!(to_a(&mut session, 4, A, &rtp(96, 3, 7)), as_101(None), "the header is authenticated");
 }
 
-/// Fax on the stream that was audio, each side on the port that `ports` says.
+/// Switches the audio stream to fax, with each side on the port in `ports`.
 fn fax(session: &mut Session, ports: [u16; 2]) {
     for side in Side::BOTH {
         let mut fax = update(side);
@@ -348,7 +348,7 @@ fn a_host_by_name_is_learnt_until_it_is_found() {
     session.locate(at(7), Side::A, "media-0.pbx.example", address(A).ip());
     assert!(matches!(to_a(&mut session, 8, A, &rtp(8, 1, 9)), Verdict::Forward { .. }));
     assert_eq!(to_b(&mut session, 9, B, &rtp(8, 4, 8)), forward(Component::Rtp, address(A)));
-    // A refresh says the same again.
+    // A refresh repeats the same SDP.
     session.handle_update(at(10), named(Some("media-0.pbx.example")));
     assert_eq!(to_b(&mut session, 11, B, &rtp(8, 5, 8)), forward(Component::Rtp, address(A)));
 }
@@ -419,7 +419,7 @@ fn round_trip_and_reported_loss_come_from_rtcp() {
     assert!((a.reported_loss_percent.expect("reported") - 10.16).abs() < 0.1);
 }
 
-/// It sends from another port than it names, so only its reports can say where it listens.
+/// It sends from a port other than the one in its SDP, so only its RTCP reports show where it listens.
 #[test]
 fn who_hears_twice_what_was_said_twice_is_still_sent_to_at_both_of_its_ports() {
     for times in [1, 2] {
@@ -500,7 +500,7 @@ fn of_encrypted_streams_rtcp_passes_unread() {
     let mut from_a = |packet: &[u8]| {
         session.handle_packet(at(50_000), Side::A, 0, Component::Rtcp, address("192.0.2.1:4001"), packet)
     };
-    // Nobody who listens could read it.
+    // The tap could not read it.
     assert_eq!(from_a(&encrypted), forward(Component::Rtcp, address("198.51.100.1:6001")));
     assert_eq!(from_a(&rtp(8, 1, 7)), Verdict::Drop(Reason::Malformed));
     assert_eq!(from_a(&[0x80, 200]), Verdict::Drop(Reason::Malformed));

@@ -1,4 +1,5 @@
-//! What a rate and a ported number weigh: a node keeps millions of them, and each change beside the last.
+//! The memory used by a rate and by a ported number. A node keeps millions of them, and each revision next to the
+//! previous one.
 
 #![allow(unsafe_code, reason = "a global allocator that counts cannot be written otherwise")]
 
@@ -43,7 +44,7 @@ const RATES: u64 = 1_000_000;
 /// Of what is put in no order, which takes longer.
 const SOME: u64 = 200_000;
 
-/// What `make` leaves allocated, a row.
+/// The bytes per row that `make` leaves allocated.
 fn weight<T>(rows: u64, make: impl FnOnce() -> T) -> (T, f64) {
     let before = LIVE.get();
     let made = make();

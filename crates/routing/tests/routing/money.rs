@@ -1,4 +1,4 @@
-//! Where calls go by what they cost and earn, one rule a test.
+//! Least-cost routing and margins, one rule per test.
 
 use crate::{read, view_of};
 use clock::Wall;
@@ -9,7 +9,7 @@ use routing::{Candidate, Origin, Quality, Query, Refusal, View};
 /// 2026-03-01.
 const MARCH: Wall = Wall(1_772_323_200_000);
 
-/// `PLAN` stands for what the plan says.
+/// `PLAN` is a placeholder for the plan's settings.
 const TABLES: &str = r#"
 [[account]]
 name = "acme"
@@ -111,7 +111,7 @@ impl Told {
         if found.kept { "" } else { &found.why }
     }
 
-    /// What else is said of one that is tried.
+    /// The remarks on a candidate that is tried.
     fn doubts(&self, trunk: &str) -> &str {
         let found = self.candidates.iter().find(|candidate| candidate.what == format!("trunk {trunk}"));
         &found.filter(|candidate| candidate.kept).expect("it is tried").why
@@ -220,7 +220,7 @@ fn nobody_loses_calls_by_what_was_never_written() {
         let tries = |text: &str, called: &str| call(&view_of(text), "pbx", called, MARCH).tries;
         assert_eq!(tries(&text, "+4930123456"), ["flat"], "{plan}: no trunk of the route has a price list");
         assert_eq!(tries(&text, "112"), ALL, "{plan}: nor has any list a price for help");
-        // All carriers are paid in dollars, and nothing could say what those are worth.
+        // All carriers are paid in dollars, and there is no exchange rate.
         let foreign = ["alpha", "beta"].iter().fold(text.clone(), |text, deck| {
             let head = |currency: &str| format!("[[deck]]\nname = \"{deck}\"\ncurrency = \"{currency}\"");
             text.replace(&head("EUR"), &head("USD"))
@@ -354,7 +354,8 @@ fn calls_that_were_made_show_what_a_change_would_do() {
     let replay = |after: &View, calls: Vec<Made>| {
         replay([&before, after].map(|view| Tried { view, at: MARCH, quality: &quality }), calls)
     };
-    // Two calls to Britain at 0.02: bought at 0.018, then at 0.012. France can only lose; of Germany nobody knows the price.
+    // Two calls to Britain at 0.02, bought at 0.018 and then at 0.012. France always loses money, and Germany has no
+    // known price.
     assert_eq!(
         replay(&after, calls().into()),
         [

@@ -1,7 +1,7 @@
-//! A month of calls of 20 customers over 50 carriers in three currencies: what the switch charges, and what the customers have left, is what a
-//! calculation of a few lines in whole numbers comes to, call by call and to the last digit.
+//! A month of calls by 20 customers over 50 carriers in three currencies. The switch's charges and the customers'
+//! balances must match a short integer calculation, for each call and to the last digit.
 //!
-//! 20,000 calls are priced always, and as many as `MONTH_CALLS` says: a whole month has 1,000,000.
+//! 20,000 calls are always rated, or as many as `MONTH_CALLS` specifies. A whole month has 1,000,000.
 
 use crate::tables_of;
 use clock::Wall;
@@ -20,7 +20,7 @@ use std::path::Path;
 const CUSTOMERS: u64 = 20;
 const CARRIERS: u64 = 50;
 const CURRENCIES: [&str; 3] = ["EUR", "USD", "GBP"];
-/// What each customer has paid in advance, in units of his currency.
+/// Each customer's prepayment, in units of its currency.
 const PAID: i128 = 25_000;
 /// 2026-03-01. Prices and the dollar change two weeks later.
 const BEGIN: u64 = 1_772_323_200_000;
@@ -133,7 +133,7 @@ const fn kept_in(customer: usize) -> usize {
     customer / 3 % 3
 }
 
-/// What customers have by the ledger, and in units of 10^-6 by hand.
+/// The customers' balances according to the ledger, and by the reference calculation in units of 10^-6.
 struct Balances<'t> {
     ledger: Ledger,
     tables: &'t Tables,
@@ -145,7 +145,8 @@ impl<'t> Balances<'t> {
         Self { ledger: Ledger::default(), tables, by_hand: vec![PAID * 1_000_000; CUSTOMERS as usize] }
     }
 
-    /// Charges a call as it is booked when its record is final; by hand at what one unit was worth when it began, and nobody pays less than it costs.
+    /// Charges a call as the ledger does for a final CDR. The reference calculation uses the exchange rate at the
+    /// call's start, and never charges less than the cost.
     fn charge(&mut self, customer: usize, (deal, sold): (Option<&Deal>, i128), talked_ms: u64, at: u64) {
         if let Some((_, amount)) = deal.and_then(|deal| ledger::costs(self.tables, deal, talked_ms, Wall(at)).next()) {
             let account = format!("customer{customer}").into();

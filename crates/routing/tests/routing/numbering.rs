@@ -1,4 +1,4 @@
-//! Partners of several countries and offices: whom a short number means, where calls go that are missed, and what contradicts itself.
+//! Peers in several countries and offices: short numbers, forwarding of missed calls, and conflicting settings.
 
 use crate::{complaints, view_of};
 use clock::Wall;

@@ -1,4 +1,4 @@
-//! The page on selling minutes: its tables and price lists, and what it says of calls.
+//! The manual's page on selling minutes: its tables, its rate decks and its example calls.
 
 use crate::tables_of;
 use clock::Wall;

@@ -1,4 +1,4 @@
-//! What is published to the calls.
+//! The published view that calls read.
 
 use crate::{change_of, tables_of};
 use clock::Wall;

@@ -19,7 +19,7 @@ fn unauthorized(values: &[String]) -> Message {
     Message::parse(builder.finish()).expect("valid")
 }
 
-/// What a client with `password` sends for the given challenges.
+/// The credentials that a client with `password` sends for the given challenges.
 fn answered(values: &[String], username: &str, password: &str) -> String {
     answer(&unauthorized(values), username, password, "REGISTER", URI, 42).expect("an answer").1
 }
@@ -57,7 +57,7 @@ fn the_digests_of_the_rfc() {
     }
 }
 
-/// What a peer with the password answers to a challenge of ours.
+/// The response of a peer with the password to a challenge of ours.
 fn proof(challenger: &Challenger, wall: Wall, algorithm: Algorithm) -> String {
     answered(&[challenger.challenge(wall, algorithm, false)], "alice", "secret")
 }

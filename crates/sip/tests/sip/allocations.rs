@@ -1,4 +1,4 @@
-//! What reading a message costs: allocations are counted, since they are what made other parsers slow.
+//! The cost of parsing a message. Allocations are counted, because they are what makes other parsers slow.
 
 #![allow(unsafe_code, reason = "a global allocator that counts cannot be written otherwise")]
 

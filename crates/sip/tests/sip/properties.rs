@@ -1,4 +1,4 @@
-//! What holds for every input: nothing panics, and the ways in which the same bytes can be read agree.
+//! Properties of every input: nothing panics, and all ways of parsing the same bytes agree.
 
 use bytes::Bytes;
 use proptest::prelude::*;

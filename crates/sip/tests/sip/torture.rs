@@ -1,5 +1,5 @@
-//! The rules that RFC 4475 and RFC 5118 torture parsers with, each in a message of our own: what is valid is understood
-//! value by value, what is invalid is refused as the RFC says.
+//! The torture tests of RFC 4475 and RFC 5118, each as a message of our own. Valid messages are checked value by value,
+//! and invalid ones are rejected as the RFC specifies.
 
 mod ipv6;
 mod refused;

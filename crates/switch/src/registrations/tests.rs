@@ -1,4 +1,4 @@
-//! What survives the death of an AOR's actor, and what expiry leaves.
+//! The state that survives the failure of an AoR's actor, and the state after expiry.
 
 use super::aor_actor::Act;
 use super::contacts::Turn;
@@ -290,7 +290,7 @@ fn who_has_left_is_not_brought_back_by_an_older_copy() {
     assert!(next.is_empty() && next.hops(ALICE, now).is_empty(), "she has unregistered since");
 }
 
-/// A node that begins anew in the same epoch knows nothing of what it had written before.
+/// A node that restarts in the same epoch has forgotten its earlier writes.
 #[test]
 fn a_second_life_writes_later_than_the_first() {
     let now = supervise::now();

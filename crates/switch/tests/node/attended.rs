@@ -1,4 +1,4 @@
-//! Two calls of a running node are joined (RFC 5589 §7): what they say to each other has no socket.
+//! Joins two calls of a running node (RFC 5589 §7). Their messages to each other use no socket.
 
 use crate::bench::{Bench, PATIENCE};
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! A node in a folder of its own, and a peer on UDP.
+//! A node in its own directory, and a UDP peer.
 
 use bytes::Bytes;
 use model::Document;
@@ -14,10 +14,10 @@ use tempfile::TempDir;
 use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout};
 
-/// How long anything may take that should happen.
+/// The timeout for any expected event.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(15);
 
-/// A running node and its folder.
+/// A running node and its directory.
 pub(crate) struct Bench {
     /// The node.
     pub node: Node,

@@ -1,4 +1,4 @@
-//! Gateways that are pinged, and carriers with whom we register.
+//! Gateway pings, and registration with carriers.
 
 use crate::bench::{Bench, Peer, until};
 use ::trunk::gateway::State;
@@ -35,7 +35,7 @@ async fn the_state_of_a_gateway_follows_its_answers() {
         standings.first().and_then(|trunk| trunk.gateways.first()).map(|(_, state)| *state)
     };
     until("there before anything is known", || state() == Some(State::Unknown)).await;
-    // It answers, whatever it says.
+    // Any response shows that it is alive.
     for code in [200, 404] {
         let (ping, from) = gateway.request(Method::Options).await;
         assert_eq!(ping.uri(), format!("sip:{address}"));
@@ -55,7 +55,7 @@ async fn the_state_of_a_gateway_follows_its_answers() {
     bench.stop().await;
 }
 
-/// What is wrong with the gateway.
+/// The gateway's last failure.
 fn trouble(bench: &Bench) -> Option<String> {
     let parts = bench.node.parts();
     let standings = parts.trunks.standings(&parts.tables.view());
@@ -114,7 +114,7 @@ impl Registrar {
         }
     }
 
-    /// Answers 200 with our binding after somebody else's.
+    /// Responds with a 200 that lists another binding before ours.
     async fn accept(&self, request: &Message, from: SocketAddr, seconds: u32) {
         let ours = request.get(Name::Contact).expect("a Contact");
         let both = format!("<sip:other@192.0.2.1>;expires=3600, {ours};expires={seconds}");
@@ -135,7 +135,7 @@ async fn we_register_refresh_in_time_and_leave_when_the_node_stops() {
     assert_eq!(is_registered(&bench), Some(false));
     let (first, from) = registrar.passed().await;
     assert_eq!((first.get(Name::Expires), from), (Some("60"), bench.address));
-    // Two granted seconds make the refresh come soon; the binding of somebody else does not count.
+    // A granted expiry of two seconds triggers an early refresh; the other binding is ignored.
     registrar.accept(&first, from, 2).await;
     until("registered", || is_registered(&bench) == Some(true)).await;
     let (second, from) = registrar.passed().await;

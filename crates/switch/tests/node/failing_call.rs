@@ -69,7 +69,7 @@ async fn fail_the_call(bench: &Bench) {
     until("the actor has failed", || matches!(call.actor.get_status(), ActorStatus::Stopped)).await;
 }
 
-/// The same in a turn that whoever read a message takes, and not the actor.
+/// The same when the call panics on the receiving thread instead of in its actor.
 async fn fail_where_it_is_read(bench: &Bench) {
     let parts = bench.node.parts();
     let (id, call) = parts.calls.directory.some(1).pop().expect("a call");

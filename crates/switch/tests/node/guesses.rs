@@ -1,4 +1,4 @@
-//! Whoever guesses passwords.
+//! Throttling of password guessing.
 
 use crate::bench::{Bench, Peer};
 use crate::phones::{TABLES, contact, register};
@@ -26,7 +26,7 @@ async fn a_guesser_is_slowed_and_then_not_heard_and_others_are() {
         refused += 1;
     }
     assert_eq!(refused, 10);
-    // Now that it has found the right one, nobody says so.
+    // The right password now gets no response either.
     let right = challenge.authorize("alice", "s3cret", "REGISTER", &uri, 99);
     let request = guesser.request_to(Method::Register, &uri, "alice").header(challenge.header(), right);
     guesser.send(&request.finish(), bench.address).await;

@@ -46,7 +46,7 @@ from = ["127.0.71.103/32"]
 const SDP: &str =
     "v=0\r\no=- 1 1 IN IP4 127.0.71.103\r\ns=-\r\nc=IN IP4 127.0.71.103\r\nt=0 0\r\nm=audio 40000 RTP/AVP 8\r\n";
 
-/// What a SUBSCRIBE for a line is answered, its challenge being answered before.
+/// The response to a SUBSCRIBE for a SIP user, after answering its challenge.
 async fn subscribe(peer: &Peer, bench: &Bench, who: (&str, &str), line: &str, event: &str) -> Message {
     ask(peer, bench, who, line, event).await.0
 }
@@ -73,7 +73,7 @@ async fn ask(peer: &Peer, bench: &Bench, (user, password): (&str, &str), line: &
     }
 }
 
-/// Answers what the phone is told until its lamp is as expected.
+/// Answers NOTIFYs until the BLF state is as expected.
 async fn lamp(phone: &Peer, expected: &str) -> (Message, SocketAddr) {
     loop {
         let (told, from) = phone.request(Method::Notify).await;
@@ -108,7 +108,7 @@ async fn the_lamp_of_a_colleague_follows_his_line_and_goes_out() {
     alice.answer(&ringing, from, 486, &[]).await;
     lamp(&bob, "<state>terminated</state>").await;
 
-    // The phone is told once more, and for the last time.
+    // The phone gets one final NOTIFY.
     let end = Builder::request(Method::Subscribe, first.contact().expect("where it is refreshed").uri)
         .header(Name::Via, format_args!("SIP/2.0/UDP {};branch=z9hG4bKend;rport", bob.address))
         .header(Name::MaxForwards, 70)

@@ -1,4 +1,4 @@
-//! Whatever is logged in a turn of a call says whose turn it is, and the span that says so ends with the call.
+//! Every line logged while a call processes an input names that call, and the call's span ends with the call.
 
 use crate::bench::{Bench, Peer, until};
 use crate::failing_call::{invite, tables};
@@ -35,7 +35,7 @@ impl<S: Subscriber + for<'a> LookupSpan<'a>> Layer<S> for Spans {
     }
 }
 
-/// What was written.
+/// The captured log lines.
 #[derive(Clone, Default)]
 struct Lines(Arc<Mutex<Vec<u8>>>);
 
@@ -58,7 +58,7 @@ impl Lines {
     }
 }
 
-// On one thread: only there the subscriber of this test is the one that hears.
+// Use one thread, because this test's subscriber is installed only there.
 #[tokio::test]
 async fn a_line_of_a_turn_names_its_call_whose_span_ends_with_it() {
     let (spans, text, json) = (Spans::default(), Lines::default(), Lines::default());

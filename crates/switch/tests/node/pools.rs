@@ -4,7 +4,7 @@ use crate::bench::{Bench, Peer, until};
 use crate::failing_call::{invite, response, tables};
 use sip::Method;
 
-/// What is in use of each limit, by name.
+/// The usage of each limit, by name.
 fn used(bench: &Bench) -> Vec<(String, u32)> {
     let parts = bench.node.parts();
     let standings = parts.trunks.standings(&parts.tables.view());

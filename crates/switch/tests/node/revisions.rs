@@ -22,7 +22,7 @@ fn tables(caller: &Peer, trunks: &[(&str, SocketAddr, u32)], route: &str) -> Str
     std::iter::once(inward).chain(outward).chain([plan]).collect()
 }
 
-/// Refuses a call that was offered, and waits until the caller has heard it.
+/// Rejects an offered call, and waits until the caller has the response.
 async fn refuse(caller: &Peer, callee: &Peer, offered: &(Message, SocketAddr), node: SocketAddr) {
     callee.answer(&offered.0, offered.1, 486, &[]).await;
     acknowledge(caller, &response(caller, 486).await, node).await;

@@ -77,7 +77,7 @@ async fn a_call_goes_to_a_carrier_over_tls_and_is_known_there_by_its_certificate
     let (offered, from) = callee.request(Method::Invite).await;
     callee.answer(&offered, from, 486, &[]).await;
     response(&caller, 486).await;
-    // Who does not come over TLS has no name.
+    // A peer that does not use TLS has no certificate name.
     caller.send(&invite(&caller, carrier.address), carrier.address).await;
     response(&caller, 403).await;
     own.stop().await;

@@ -42,7 +42,7 @@ async fn an_invite_that_comes_by_two_ways_is_one_call() {
         let refused = response(&caller, 486).await;
         acknowledge(&caller, &refused, bench.address).await;
     }
-    // Whoever was refused may try another address of ours with the same request.
+    // A rejected caller may retry the same request at another of our addresses.
     until("the call has ended", || directory.some(9).is_empty()).await;
     let third = again(&again(&first, "+447700900001"), "+447700900001");
     caller.send(&third, bench.address).await;

@@ -1,4 +1,4 @@
-//! What was written is read, and what is not whole is not.
+//! A written backup can be read, and an incomplete one cannot.
 
 use super::{Backup, LINE_MAX, Reader, Statement, write};
 use credit::Money;
@@ -121,7 +121,7 @@ fn a_ledger_that_is_too_long_for_a_line_takes_several_and_is_read_whole() {
     assert!(changes.iter().all(|change| crate::limits::check_ledger(change).is_ok()), "each is taken");
 }
 
-/// What an earlier release wrote had no ledger.
+/// Backups from an earlier release have no ledger.
 #[test]
 fn a_head_without_a_ledger_is_read() {
     let head = br#"{"tandem_backup":1,"cluster":"c","revision":1,"made":""}"#;

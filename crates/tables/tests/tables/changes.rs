@@ -1,4 +1,4 @@
-//! What a change leaves behind, over a restart too.
+//! The effects of a change, including after a restart.
 
 use crate::desk::{Desk, EVERY_KIND, account, document};
 use tables::{Apply, Error, Options, Proposal, Signature};

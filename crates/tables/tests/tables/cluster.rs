@@ -1,4 +1,4 @@
-//! What a cluster promises: one history on all nodes, through lost leaders, lost answers and lost networks.
+//! The cluster's guarantee: one history on all nodes, despite lost leaders, lost responses and partitions.
 
 use crate::desk::{account, document};
 use crate::fleet::{Fleet, until};

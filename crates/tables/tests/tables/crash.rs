@@ -66,7 +66,7 @@ async fn every_acknowledged_revision_outlives_a_kill() {
         };
         while note(lines.next().expect("the victim lives")) < goal {}
         child.kill().unwrap();
-        // What it said before it died counts too.
+        // Its output before it died counts too.
         lines.for_each(|line| {
             note(line);
         });
@@ -97,7 +97,7 @@ async fn replicates_for_ever() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_replicated_revision_outlives_a_kill_of_all_nodes() {
     let dir = Scratch::new();
-    // Founded in peace: what is tested is what a cluster has acknowledged.
+    // Found the cluster without faults, because the test is about changes that a cluster has acknowledged.
     let fleet = Fleet::at(dir.path(), 3).await;
     for id in 1..=3 {
         fleet.node(id).handle.read_index().await.unwrap();
@@ -192,7 +192,7 @@ async fn an_import_that_is_killed_is_there_whole_or_not_at_all() {
         until("committing ");
         let began = Instant::now();
         if round == 0 {
-            // One is let through, and says how long it takes.
+            // Let one run complete, to measure how long it takes.
             acknowledged = until("acknowledged ");
             commit = began.elapsed();
         } else if round % 2 == 0 {
@@ -219,7 +219,7 @@ async fn an_import_that_is_killed_is_there_whole_or_not_at_all() {
     }
 }
 
-/// Waits for a moment, for what happens then is what is tested.
+/// Sleeps, because the test is about what happens at that moment.
 fn wait_for(at: Instant) {
     std::thread::sleep(at.saturating_duration_since(Instant::now()));
 }

@@ -37,7 +37,7 @@ pub(crate) fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// What the refusal says, and what was done to the store.
+/// The expected error text, and the damage done to the store.
 type Tampering = (&'static str, fn(&DB));
 
 fn with_db(dir: &Path, act: impl FnOnce(&DB)) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tables::{Alone, Applied, Apply, Error, Handle, Message, Options, Tables};
 
-/// How long a folder may need until what was in its log is in force.
+/// The timeout for a reopened directory to apply its log.
 const AGAIN: Duration = Duration::from_secs(60);
 
 /// Tables with at least one row of every kind.
@@ -98,7 +98,7 @@ url = "https://portal.example/events"
 secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
 "#;
 
-/// The service of one folder.
+/// The tables service on one directory.
 pub(crate) struct Desk {
     pub(crate) handle: Handle,
     actor: ActorRef<Message>,
@@ -113,8 +113,8 @@ impl Desk {
     pub(crate) async fn with(options: Options) -> Result<Self, Error> {
         let (service, handle) = open(&options)?;
         let (actor, task) = Actor::spawn(None, service, ()).await.expect("the actor starts");
-        // What was in the log is in the tables once it leads; a large change that was cut short is made again first, which may
-        // take longer than a question does.
+        // The log is applied once the node leads. An interrupted large change is redone first, which may take longer
+        // than the request timeout.
         let began = Instant::now();
         while let Err(error) = handle.read_index().await {
             if !matches!(error, Error::NoQuorum { .. }) || began.elapsed() > AGAIN {
@@ -124,7 +124,7 @@ impl Desk {
         Ok(Self { handle, actor, task })
     }
 
-    /// Stops the service and lets go of the folder: the actor's task owns the service, so its end is waited for.
+    /// Stops the service and releases the directory. The actor's task owns the service, so this waits for that task.
     pub(crate) async fn close(self) {
         self.actor.stop(None);
         self.task.await.expect("it stops");

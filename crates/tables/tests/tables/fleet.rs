@@ -124,7 +124,7 @@ pub(crate) struct Node {
     task: tokio::task::JoinHandle<()>,
 }
 
-/// A folder that is removed while nodes may still write there: they run until the test has ended.
+/// A directory that is removed while nodes may still write to it, because they run until the test has ended.
 pub(crate) struct Scratch(PathBuf);
 
 impl Scratch {
@@ -157,7 +157,7 @@ pub(crate) struct Fleet {
     /// Removed with the fleet.
     _temporary: Option<Scratch>,
     disk: bool,
-    /// What its nodes say that they speak.
+    /// The protocol version that its nodes report.
     protocol: u32,
 }
 
@@ -282,7 +282,7 @@ impl Fleet {
         }
     }
 
-    /// Somebody who does not lead.
+    /// Any node other than the leader.
     pub(crate) async fn follower(&self) -> &Node {
         let leader = self.leader().await.id;
         self.up().find(|node| node.id != leader).expect("there are others")
@@ -298,7 +298,7 @@ impl Fleet {
         drop(handle);
     }
 
-    /// Starts a stopped node with its folder.
+    /// Starts a stopped node on its directory.
     pub(crate) async fn start(&mut self, number: NodeId) {
         let node = self.spawn(number as usize).await;
         self.nodes[number as usize - 1] = Some(node);
@@ -339,7 +339,7 @@ pub(crate) async fn until(what: &str, mut come: impl FnMut() -> bool) {
     }
 }
 
-/// The bytes of a folder's files.
+/// The total size of a directory's files.
 pub(crate) fn size_of(dir: &Path) -> u64 {
     let Ok(entries) = std::fs::read_dir(dir) else { return 0 };
     entries

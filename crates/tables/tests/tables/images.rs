@@ -1,4 +1,4 @@
-//! Machines that are put back to an earlier image of theirs: whoever has other tables than the leader throws them away.
+//! Machines restored to an earlier image: a node whose tables differ from the leader's discards them.
 
 use crate::damage::copy;
 use crate::fleet::{Fleet, Node, until};
@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tables::Error;
 
-/// How long it may take until all hold the same.
+/// The timeout for all nodes to have the same tables.
 const AGREED: Duration = Duration::from_secs(30);
 
 /// An image of a node that is down.
@@ -26,8 +26,8 @@ fn put_back(fleet: &Fleet, number: NodeId) {
     fs::rename(folder.with_extension("image"), &folder).unwrap();
 }
 
-/// Whoever differs is told so, as the mesh does at each question for a lease: two histories may have had their entries at the same
-/// places under the same leader, and then the log alone tells nothing.
+/// Notifies diverged nodes, as the mesh does on each lease request. Two histories may have entries with the same
+/// indices and leader, so the log alone cannot reveal the difference.
 async fn all_hold_the_same(fleet: &Fleet) {
     let began = Instant::now();
     let mut told = false;
@@ -90,9 +90,9 @@ async fn images_of_different_times_become_one_set_of_tables() {
     }
     fleet.leader().await.add("other").await.unwrap();
     fleet.start(3).await;
-    // Whose history goes on is decided by an election. Where the same node led both in terms of the same number, their entries have the same
-    // names: then what followed on the first of the one may follow on that of the other, and only what the tables hold tells them apart, once
-    // both have as many entries. A cluster writes some all the time.
+    // An election decides which history continues. If the same node led both in the same term, their entries have the
+    // same IDs, so one history's later entries may be appended to the other's. Only the tables' contents then
+    // distinguish them, once both have the same number of entries. A real cluster writes entries all the time.
     for number in 0..5 {
         add(&fleet, &format!("more-{number}")).await;
     }

@@ -75,7 +75,7 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
     fleet.agree().await;
 }
 
-/// What a release does not read that one of the members runs, is not sent to any.
+/// An encoding that one member's release cannot read is sent to no member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn pieces_are_packed_where_every_member_reads_them() {
     let mut sent = Vec::new();
@@ -87,7 +87,7 @@ async fn pieces_are_packed_where_every_member_reads_them() {
         fleet.node(2).handle.import(rows, import(), |_| ()).await.unwrap();
         fleet.agree().await;
         sent.push(fleet.net.entries() - before);
-        // So is what the leader itself has in pieces.
+        // The same applies to chunks that the leader stages itself.
         fleet.node(1).handle.rollback(0, Signature::default(), false).await.unwrap();
         let before = fleet.net.entries();
         fleet.node(1).handle.rollback(1, Signature::default(), false).await.unwrap();

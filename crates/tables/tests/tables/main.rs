@@ -1,4 +1,4 @@
-//! The tables on a real RocksDB in a folder of their own: what is kept, what is refused, what readers see.
+//! The tables on a real RocksDB in their own directory: what is stored, what is rejected, and what readers see.
 
 #![allow(clippy::unwrap_used, reason = "a test may fail anywhere")]
 

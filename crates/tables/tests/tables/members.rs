@@ -1,4 +1,4 @@
-//! Who takes part: folders and their identity, learners, voters, snapshots for those that come late.
+//! Membership: directories and their identity, learners, voters, and snapshots for late joiners.
 
 use crate::desk::{Desk, account};
 use crate::fleet::{Fleet, Node, until};
@@ -95,7 +95,7 @@ async fn a_change_of_voters_whose_leader_dies_half_way_is_completed_by_the_next(
     let dead = fleet.leader().await.id;
     let voters: BTreeSet<NodeId> = (1..=newcomer).filter(|id| *id != dead).collect();
     let rest: Vec<_> = voters.iter().map(|id| fleet.node(*id)).collect();
-    // The leader takes the second step when it has heard of the first.
+    // The leader takes the second step once it has seen the first.
     fleet.net.lose_answers(dead, RaftCall::Append, u32::MAX);
     let (leader, wanted) = (fleet.node(dead).handle.clone(), voters.clone());
     let change = tokio::spawn(async move { leader.set_voters(wanted).await });
@@ -174,11 +174,11 @@ async fn a_new_column_and_a_member_of_an_older_release_are_not_there_together() 
     fleet.node(2).handle.change_cluster(ClusterChange::Join(joiner)).await.unwrap();
 }
 
-/// It may have heard a leader a moment before it died, who counts on nobody else being elected for so long.
+/// Just before it died, it may have acknowledged a leader that relies on no other being elected for a while.
 #[tokio::test]
 async fn who_has_just_started_gives_nobody_a_vote() {
     let mut fleet = Fleet::new(1, true).await;
-    // Asked for nothing that can be read: that is looked at by whoever may vote.
+    // The request is unreadable, but only a node that may vote tries to read it.
     let may_vote = async |fleet: &Fleet| {
         let told = fleet.node(1).handle.serve(2, RaftCall::Vote, bytes::Bytes::new()).await;
         let error = told.expect_err("there is no such question");

@@ -117,7 +117,7 @@ async fn nothing_is_written_while_a_member_would_lack_it() {
     assert!(fleet.up().all(|node| node.handle.books().book("acme").is_none()));
 }
 
-/// It founded its cluster with the release before, and nobody else asks it to start.
+/// The node founded its cluster with the previous release, and nothing makes it start a new incarnation.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_alone_keeps_accounts_once_it_is_upgraded() {
     let dir = tempfile::tempdir().expect("a folder");

@@ -31,7 +31,7 @@ async fn what_others_have_changed_since_is_not_put_back_without_a_word() {
     let error = tables.apply(document(&first), by("bob", vec![exported])).await.unwrap_err();
     let Error::Overtaken(rows) = &error else { panic!("{error}") };
     assert_eq!(rows, &["account mine: revision 3 by bob", "account theirs: revision 2 by ann"]);
-    // Whoever exports anew, or says that he means it, is not asked.
+    // A fresh export, or an explicit overwrite, is not rejected.
     let now = tables.digest(3).expect("it is known");
     for since in [vec![now], Vec::new(), vec![12_345]] {
         let dry = Apply { dry_run: true, ..by("bob", since) };

@@ -1,4 +1,4 @@
-//! How many small changes a second a cluster on disks takes.
+//! Measures how many small changes per second a cluster on disks commits.
 
 use crate::fleet::Fleet;
 use std::sync::Arc;

@@ -65,7 +65,7 @@ async fn readers_see_whole_revisions_in_order() {
     });
 }
 
-/// How long this thread has stood in line for a processor.
+/// How long this thread has waited for a CPU.
 fn in_line() -> Duration {
     let text = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap_or_default();
     Duration::from_nanos(text.split_whitespace().nth(1).and_then(|field| field.parse().ok()).unwrap_or_default())
@@ -82,7 +82,7 @@ fn longest_look(handle: &Handle, change: impl FnOnce() + Send) -> Duration {
         let (mut longest, mut held) = (Duration::ZERO, handle.view());
         while !done.load(Ordering::Relaxed) {
             let (before, start) = (in_line(), Instant::now());
-            // Letting go of the view before belongs to it: a reader must never be the one who frees it.
+            // Releasing the previous view is included, because a reader must never be the one that frees it.
             held = handle.view();
             let took = start.elapsed();
             longest = longest.max(took.saturating_sub(in_line().saturating_sub(before)));

@@ -1,4 +1,4 @@
-//! What is refused is refused whole.
+//! A rejected change has no effect at all.
 
 use crate::desk::{Desk, EVERY_KIND, account, open};
 use model::{Change, Row, RowKey};

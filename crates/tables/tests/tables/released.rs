@@ -1,4 +1,5 @@
-//! The tables of nodes of earlier releases, as they lay there when those were killed: `released` has one folder for each protocol.
+//! The table stores of earlier releases, as their nodes left them when killed. `released` has one directory per
+//! protocol version.
 
 use crate::fleet::{Fleet, Scratch, until};
 use std::fs;

@@ -85,7 +85,7 @@ async fn a_rollback_of_tables_that_have_moved_on_is_refused() {
     let desk = Desk::open(dir.path()).await.unwrap();
     desk.apply(EVERY_KIND).await.unwrap();
     let seen = propose(&desk, vec![], vec![desk.rows().rows().last().unwrap().key()]).await;
-    // Somebody else, while the question is on the screen.
+    // Another operator makes a change while the prompt is on the screen.
     let now = propose(&desk, vec![], vec![desk.rows().rows().last().unwrap().key()]).await;
     for dry_run in [true, false] {
         let error = desk.handle.rollback_from(Some(seen), 1, Signature::default(), dry_run).await.unwrap_err();

@@ -139,7 +139,7 @@ fn every_mistake_names_its_line() {
     assert_eq!(told_otherwise(&wrong, |from, to| EXAMPLE.replacen(from, to, 1)), [""; 0]);
 }
 
-/// Each mistake, made by writing one text for another, that is not told with its line and these words.
+/// The mistakes, each made by a text replacement, that are not reported with their line and these words.
 fn told_otherwise(wrong: &[(&str, &str, usize, &str)], made: impl Fn(&str, &str) -> String) -> Vec<String> {
     let told = |(from, to, line, words): &(&str, &str, usize, &str)| {
         let text = made(from, to);

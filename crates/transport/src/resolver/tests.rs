@@ -11,16 +11,16 @@ use tokio::net::UdpSocket;
 
 type Zone = HashMap<(String, RecordType), Vec<RData>>;
 
-/// How a name server is.
+/// The behaviour of a name server.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mood {
     Well,
     /// It answers quickly that it cannot.
     Broken,
     Silent,
-    /// It says that there is no such name.
+    /// It responds that the name does not exist.
     Lying,
-    /// It answers with a record that nobody has asked for.
+    /// It responds with an unrelated record.
     Astray,
 }
 
@@ -65,7 +65,7 @@ impl Server {
     }
 }
 
-/// How long a name server takes for names that begin with `late.`: it has to ask others first.
+/// The delay for names that begin with `late.`, as for a recursive lookup.
 const LATE: Duration = Duration::from_millis(900);
 
 fn listeners(transports: &[Transport], bound: &[&str]) -> Vec<(Transport, SocketAddr)> {

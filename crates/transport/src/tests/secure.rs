@@ -59,7 +59,7 @@ impl Authority {
     }
 }
 
-/// An edge that speaks nothing but TLS, and knows whoever it connects to by this name.
+/// A TLS-only transport that expects this name from every peer that it connects to.
 pub(super) async fn edge(at: &str, certificates: Certificates, peer: &str) -> Bench {
     let (tls, certificates) = (vec![at.parse().expect("an address")], Some(certificates));
     edge_of(Options { tls, certificates, ..Options::default() }, peer).await
@@ -120,7 +120,7 @@ async fn who_is_not_the_one_of_the_tables_gets_no_message() {
     carrier.stop().await;
 }
 
-/// What a peer is told before its connection is closed, which is soon.
+/// The bytes that a peer receives before its connection is closed.
 async fn hears(peer: &mut TcpStream) -> Vec<u8> {
     let mut heard = Vec::new();
     timeout(Duration::from_secs(1), peer.read_to_end(&mut heard)).await.expect("at once").expect("reads");

@@ -33,7 +33,7 @@ where
     assert_eq!(client.next().await.expect("open").expect("reads"), Message::text("answer"));
     client.close(None).await.expect("closes");
     let deadline = tokio::time::Instant::now() + PATIENCE;
-    // It cannot be reached any more, and nobody tries to.
+    // It can no longer be reached, and no connection is attempted.
     while bench.transports.send(Bytes::from_static(b"late"), &flow, None) != Sent::Unreachable {
         assert!(tokio::time::Instant::now() < deadline, "its connection is never forgotten");
         tokio::time::sleep(Duration::from_millis(10)).await;

@@ -14,7 +14,7 @@ fn seconds(seconds: u64) -> Duration {
     Duration::from_secs(seconds)
 }
 
-/// Runs the clock to `until` and answers each ping at once, or never; says when pings were sent.
+/// Runs the clock to `until` and answers each ping at once, or never. Returns when pings were sent.
 fn run(gateway: &mut Gateway, until: Instant, answer: Option<u16>) -> Vec<Instant> {
     let mut sent = Vec::new();
     while let Some(due) = gateway.poll_timeout().filter(|due| *due <= until) {

@@ -6,7 +6,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
 use trunk::quota::{Limits, MAX_WAIT, Refusal, SETTLE};
 
-/// Runs a story for many seeds and says which one failed.
+/// Runs a scenario for many seeds and reports the one that failed.
 fn seeds(story: fn(u64)) {
     let given = |name: &str| std::env::var(name).ok().and_then(|text| text.parse::<u64>().ok());
     let range = given("QUOTA_SEED").map_or(0..given("QUOTA_SEEDS").unwrap_or(1000), |seed| seed..seed + 1);
@@ -75,12 +75,12 @@ fn calm_down(world: &mut World) {
     for id in 0..world.nodes.len() as u64 {
         world.restart(id);
     }
-    // Whoever waits has its answer, and the longest call has ended.
+    // Every waiting call has its result, and the longest call has ended.
     world.after(MAX_WAIT + Duration::from_secs(3));
     assert_eq!(world.used(), 0, "calls that never end");
 }
 
-/// Offers six times the limit over all nodes at once and says how many are admitted.
+/// Offers six times the limit across all nodes at once, and returns how many calls are admitted.
 fn rush(world: &mut World) -> usize {
     world.duration = 100 * SECOND..101 * SECOND;
     let before = world.starts.len();
@@ -96,7 +96,7 @@ fn rush(world: &mut World) -> usize {
     let waited = world.starts.last().map_or(0, |last| last - moment);
     let gained = world.limits.cps.map_or(0, |cps| usize::try_from(waited * u64::from(cps) / SECOND).unwrap());
     assert_eq!(admitted + world.denied.len(), 6 * usize::try_from(least).unwrap(), "some still wait");
-    // What the bucket gains while messages travel may be spent too.
+    // Tokens that the bucket gains while messages are in transit may be spent too.
     admitted - gained.min(admitted.saturating_sub(usize::try_from(least).unwrap()))
 }
 
@@ -106,7 +106,7 @@ fn the_limit_holds_on_a_bad_day_and_all_of_it_is_there_afterwards() {
         let mut world = world(seed);
         bad_day(&mut world, 6 * SECOND);
         calm_down(&mut world);
-        // What those who died held is counted for so long.
+        // The quota of failed nodes stays counted for this long.
         world.after(SETTLE);
         let least = world.limits.channels.into_iter().chain(world.limits.cps).min().unwrap();
         assert_eq!(rush(&mut world), usize::try_from(least).unwrap());
@@ -122,7 +122,7 @@ fn the_limit_holds_on_a_bad_day_and_all_of_it_is_there_afterwards() {
     });
 }
 
-/// The others go on without it, or have died: it cannot tell.
+/// The node cannot tell whether the others continue without it or have failed.
 #[test]
 fn a_node_that_is_left_alone_serves_its_share_and_all_is_settled_when_the_others_are_back() {
     seeds(|seed| {
@@ -133,7 +133,7 @@ fn a_node_that_is_left_alone_serves_its_share_and_all_is_settled_when_the_others
         world.restart(id);
         let part = |limit: Option<u32>| limit.map(|limit| limit.div_ceil(u32::try_from(nodes).unwrap()));
         let (channels, starts) = (part(world.limits.channels), part(world.limits.cps));
-        // What those who are alone may use beyond the limit.
+        // The amount that isolated nodes may use beyond the limit.
         world.allowed = world.allowed.saturating_add(channels.unwrap_or(0));
         world.cut.insert(id);
         world.alone.insert(id);

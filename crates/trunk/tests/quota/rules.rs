@@ -19,7 +19,7 @@ fn world(nodes: u64, limits: Limits) -> World {
     world
 }
 
-/// A member that knows its leader, node 9, and has told it what it holds.
+/// A member that knows its leader, node 9, and has reported its quota.
 fn member(limits: Limits, policy: WithoutLeader) -> Member {
     let mut member = Member::new(1, 1, limits, policy);
     member.handle_input(T0, member::Input::Leader { node: 9, term: TERM });
@@ -48,7 +48,7 @@ fn answer(member: &mut Member, now: Instant, sequence: u64, granted: (u32, u32),
     hear(member, now, TERM, Notice::Answer { sequence, granted, short, round: 0, over: Some(false) });
 }
 
-/// Offers a call that has to wait, answers its request, and says what became of it.
+/// Offers a call that has to wait, answers its request, and returns the call's result.
 fn granted(member: &mut Member, channels: u32) {
     assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
     let sequence = requests(member).pop().unwrap().sequence;
@@ -79,7 +79,7 @@ fn request(node: u64, sequence: u64, held: u32, need: u32) -> Request {
     }
 }
 
-/// A leader whose census has ended: nobody holds anything, and each of the nodes has said so twice.
+/// A leader that has finished counting: each node has reported twice that it holds nothing.
 fn counted(limits: Limits, nodes: &[u64]) -> Leader {
     let mut leader = Leader::new(T0, 9, TERM, limits, &peers(nodes));
     for round in 1..=2 {
@@ -129,7 +129,7 @@ fn ten_channels_allow_exactly_ten_of_sixty_calls_over_three_nodes_a_hundred_time
             world.kill(turn / 3 % 3);
             world.after(Duration::from_millis(600));
             world.restart(turn / 3 % 3);
-            // What the dead life held is counted for so long.
+            // The failed incarnation's quota stays counted for this long.
             world.after(SETTLE);
             world.after(Duration::from_millis(20));
         }
@@ -250,7 +250,7 @@ fn a_new_leader_lends_nothing_before_everybody_has_told_what_it_holds() {
     assert!(leader.is_counting(), "the first may have been handed something by the second since");
     tell(&mut leader, now, Request { round: 4, ..request(1, 3, 2, 20) });
     tell(&mut leader, now, Request { round: 4, ..request(2, 3, 5, 0) });
-    // The other has to say that it has nothing idle, before the rest is refused.
+    // The other node must report that it has no idle quota before the rest is refused.
     tell(&mut leader, now, Request { round: 5, ..request(2, 4, 5, 0) });
     assert_eq!((leader.granted(), leader.is_counting()), (10, false));
 }
@@ -259,11 +259,11 @@ fn a_new_leader_lends_nothing_before_everybody_has_told_what_it_holds() {
 fn a_new_leader_counts_no_word_that_answers_nothing() {
     let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1, 2]));
     tell(&mut leader, T0, Request { round: 1, ..request(2, 1, 0, 10) });
-    // Node 1 wants something, while it cannot say yet what becomes of the calls of the dead that it keeps.
+    // Node 1 requests quota before it knows where the failed node's calls in its store will go.
     let said = tell(&mut leader, T0, request(1, 1, 0, 0));
     let asks_again = said.iter().any(|(_, notice)| matches!(notice, Notice::Ask { round: 2, .. }));
     assert!(!asks_again && given(&said, 2).is_none(), "it is no answer: {said:?}");
-    // It has handed three of them to node 2 when it answers, which had said before that it holds nothing.
+    // By the time it responds it has handed three of them to node 2, which had already reported holding nothing.
     tell(&mut leader, T0, Request { round: 1, ..request(1, 2, 0, 0) });
     assert!(leader.is_counting());
     tell(&mut leader, T0, Request { round: 2, ..request(1, 3, 0, 0) });
@@ -536,7 +536,7 @@ fn what_an_adopted_call_frees_is_for_nobody_before_the_leader_has_counted_it() {
     assert_eq!(member.free(), 2);
 }
 
-/// What becomes of a call that finds a channel which has just become free, after a new leader has answered what the member holds.
+/// The result for a call that finds a just-freed channel, after a new leader has responded to the member's report.
 fn after_the_next_leader(mut member: Member, over: Option<bool>) -> Acquire {
     let next = Term { epoch: TERM.epoch + 1, ..TERM };
     member.handle_input(T0, member::Input::Leader { node: 9, term: next });

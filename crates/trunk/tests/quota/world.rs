@@ -27,7 +27,7 @@ impl Dice {
     }
 }
 
-/// How bad the network is, in percent of messages.
+/// The network's fault rates, in percent of messages.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Weather {
     pub(crate) lost: u64,
@@ -82,13 +82,13 @@ pub(crate) struct World {
     log: Vec<(u64, Commit)>,
     events: BTreeMap<(u64, u64), Event>,
     count: u64,
-    /// What a dead node that is not fenced yet held, by node and life.
+    /// The quota held by failed nodes that are not fenced yet, by node and incarnation.
     ghosts: BTreeMap<(u64, u64), u32>,
     suspects: BTreeSet<(u64, u64)>,
     pub(crate) cut: BTreeSet<u64>,
     /// Nodes that have had no lease for long.
     pub(crate) alone: BTreeSet<u64>,
-    /// How late nodes learn the log, at most.
+    /// The longest delay until a node applies a log entry.
     pub(crate) lag: u64,
     /// Calls go on for so long.
     pub(crate) duration: std::ops::Range<u64>,
@@ -372,7 +372,7 @@ impl World {
         }
     }
 
-    /// Commits that somebody else, or the same node anew, leads.
+    /// Commits a new leader, which may be the same node in a new term.
     pub(crate) fn elect(&mut self) {
         let up: Vec<_> = self.nodes.iter().filter(|node| node.up).map(|node| (node.id, node.incarnation)).collect();
         if up.is_empty() {
@@ -476,7 +476,7 @@ impl World {
                     node.leader = (to == id && term.incarnation == life).then(|| {
                         let mut leader = Leader::new(clock, id, term, limits, &members);
                         for (node, incarnation, at) in recent {
-                            // The shell may have seen it later, so this is the strictest that it can say.
+                            // The driver may have seen it later, so this is the strictest time that it can report.
                             let at = Instant::from_micros(at + offset);
                             leader.handle_input(clock, leader::Input::Fenced { node, incarnation, at });
                         }
@@ -521,7 +521,7 @@ impl World {
         self.nodes.iter().map(|node| node.calls).sum()
     }
 
-    /// Channels held by members and by those who died and are not fenced.
+    /// Channels held by members and by failed nodes that are not fenced.
     pub(crate) fn held(&self) -> u32 {
         let alive: u32 = self.nodes.iter().filter(|node| node.up).map(|node| node.member.granted()).sum();
         alive + self.ghosts.values().sum::<u32>()

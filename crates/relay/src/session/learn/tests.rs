@@ -1,4 +1,4 @@
-//! What may move a side, and what may not.
+//! Which packets may change a side's latched address.
 
 use super::*;
 
@@ -16,7 +16,7 @@ const fn at(ms: u64) -> Instant {
     Instant::from_micros(ms * 1000)
 }
 
-/// A side, and the stream of somebody who is on probation.
+/// A side, and an unconfirmed source on probation.
 struct Side(Learn, Probation);
 
 /// Considers every host, as with `latch_from = ["0.0.0.0/0"]`.
@@ -146,7 +146,7 @@ fn a_host_that_sends_from_another_port_than_it_named_gets_audio_at_both() {
     let mut side = Side::told("127.0.0.1:4000");
     assert!(side.follows(0, "127.0.9.1:4000", 7));
     assert_eq!(side.places(), ["127.0.9.1:4000"]);
-    // It was where it said, and has moved on.
+    // It sent from its SDP address, and has since moved.
     let mut side = Side::told(SDP);
     assert!(side.hears(0, SDP, 7, 1) && side.hears(1_000, OUTSIDE, 7, 2));
     assert_eq!(side.places(), [OUTSIDE]);

@@ -1,4 +1,4 @@
-//! Who is not heard, for how long, and who should be.
+//! Media timeout and one-way audio detection.
 
 use super::*;
 
@@ -56,7 +56,7 @@ proptest! {
 }
 
 proptest! {
-    /// Once a party was heard from where its SDP says, no other host can move the audio that it gets or add to what it says.
+    /// Once a party has sent from its SDP address, no other host can redirect its audio or inject packets.
     #[test]
     fn nobody_moves_the_audio_of_a_party_that_is_where_it_said(
         strangers in proptest::collection::vec((0_u64..9_000, 2_u8..5, any::<u16>(), 0_u16..3, 0_u32..3, any::<bool>()), 0..60),

@@ -1,4 +1,4 @@
-//! The shelves say what each price list says by itself, also after changes.
+//! The cost cache agrees with each rate deck, also after changes.
 
 use super::*;
 use model::{Breakout, Change, Document, Price};

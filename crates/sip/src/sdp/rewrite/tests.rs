@@ -1,4 +1,4 @@
-//! What stays byte for byte and what changes when a description passes the relay.
+//! Which SDP lines stay byte for byte and which change when media goes through the relay.
 
 use super::super::samples::{ALL, BARESIP, IPV6, LINPHONE, MIXED, PJSIP, Random, T38, WEBRTC};
 use super::*;
@@ -196,7 +196,7 @@ fn each_leg_is_keyed_by_itself() {
     let browser = written(PJSIP, &browser, &["ice-lite".to_owned()]);
     assert!(browser.contains("a=ice-lite\r\nm=audio 20000 UDP/TLS/RTP/SAVPF"), "{browser}");
     assert!(!browser.contains("a=rtcp:") && browser.matches("rtcp-mux").count() == 1, "{browser}");
-    // What is refused has no keys, and the protocol that its leg knows.
+    // A rejected stream has no keys, and keeps the protocol that its leg knows.
     let both = format!("{BARESIP}m=message 9 TCP/MSRP *\r\n");
     let refused = write(&both, &Rewrite { keying: &[own("RTP/SAVP", &["crypto:1 S inline:k"])], ..refusing() });
     assert!(refused.contains("m=audio 0 RTP/SAVP") && !refused.contains("crypto"), "{refused}");

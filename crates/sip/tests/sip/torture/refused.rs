@@ -155,7 +155,7 @@ fn missing_headers() {
     }
 }
 
-/// §3.3.2, §3.3.3: Request-URI schemes that nobody serves.
+/// §3.3.2, §3.3.3: unsupported Request-URI schemes.
 #[test]
 fn unknown_schemes_in_the_request_uri() {
     assert_eq!(refusal(request("OPTIONS noOneKnows:opaque SIP/2.0", "", &[])), 416);

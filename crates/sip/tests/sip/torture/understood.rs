@@ -1,4 +1,4 @@
-//! Valid messages: RFC 4475 §3.1.1, and those of §3.2 to §3.4 that a parser must let through to who decides.
+//! Valid messages: RFC 4475 §3.1.1, and those of §3.2 to §3.4 that a parser must pass on to the layer above.
 
 use super::{request, understood, with};
 use sip::addr::NameAddr;
@@ -122,7 +122,7 @@ fn semicolons_in_the_user_part() {
     assert!(uri.params.has("lr") && !uri.params.has("ext"));
 }
 
-/// §3.1.1.10: a Via may name a transport that nobody knows.
+/// §3.1.1.10: a Via may name an unknown transport.
 #[test]
 fn transports_that_nobody_knows() {
     let message = understood(request(
@@ -148,7 +148,7 @@ fn a_body_in_parts() {
     assert_eq!(message.sdp().as_deref(), Some(&b"v=0\r\n"[..]));
 }
 
-/// Prose in another character set than UTF-8 harms nobody; `refused` has what may not be so written.
+/// Informational text in a character set other than UTF-8 is accepted; `refused` covers the headers where it is not.
 #[test]
 fn prose_in_latin_1() {
     let mut bytes = request("OPTIONS sip:bob@example.org SIP/2.0", "", &[]);
@@ -193,14 +193,14 @@ fn reason_phrases() {
     assert_eq!((empty.code(), empty.reason_phrase(), empty.method()), (Some(100), &b""[..], Method::Options));
 }
 
-/// §3.1.2.12: a Date that makes no sense harms nobody who does not need it.
+/// §3.1.2.12: an invalid Date is harmless to an element that does not use it.
 #[test]
 fn a_bad_date_is_left_alone() {
     let message = understood(with("Date", "Fri, 41 Jan 2010 25:99:00 EST"));
     assert_eq!(message.get(Name::Date), Some("Fri, 41 Jan 2010 25:99:00 EST"));
 }
 
-/// §3.3.2 to §3.3.4: unknown schemes outside the Request-URI are for who uses the value.
+/// §3.3.2 to §3.3.4: unknown schemes outside the Request-URI are left to the code that uses the value.
 #[test]
 fn unknown_schemes_in_addresses() {
     let message = understood(request(
@@ -221,7 +221,7 @@ fn extensions_that_we_lack() {
     assert_eq!(unsupported_extensions(&ack, &[]), [""; 0]);
 }
 
-/// §3.3.6: a body that nobody understands is for the core to refuse.
+/// §3.3.6: an unknown body type is left for the core to reject.
 #[test]
 fn an_unknown_body() {
     let mut bytes = request("INVITE sip:bob@example.org SIP/2.0", "c: application/x-none\r\nl: 3\r\n", &[]);
@@ -230,14 +230,14 @@ fn an_unknown_body() {
     assert!(message.body_is_unsupported(&["application/sdp"]) && !message.has_sdp());
 }
 
-/// §3.3.7: an authorization scheme that nobody knows is as none.
+/// §3.3.7: an unknown authorization scheme counts as no credentials.
 #[test]
 fn an_unknown_authorization_scheme() {
     let message = understood(with("Authorization", "NoOneKnowsThis opaque=x, realm=\"r\", username=\"u\""));
     assert_eq!(sip::digest::Credentials::of(&message, "r", false), None);
 }
 
-/// §3.3.11: no hops left; who forwards answers 483.
+/// §3.3.11: no hops left; the forwarding code responds with 483.
 #[test]
 fn no_hops_left() {
     assert_eq!(understood(with("Max-Forwards", "0")).max_forwards(), Some(0));

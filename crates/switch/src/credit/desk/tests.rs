@@ -46,7 +46,7 @@ impl Desk {
     }
 }
 
-/// Says what has become of its wish.
+/// A waiter that reports the result of its credit request.
 struct Asker(Arc<Mutex<Option<bool>>>);
 
 impl Waiter for Asker {
@@ -94,7 +94,7 @@ async fn many_wishes_are_entered_one_part_after_the_other() {
     assert_eq!(last, WISHES);
 }
 
-/// Nothing may be entered before all members have books, so nobody could say what an account has left.
+/// Nothing may be posted until all members support the ledger, so no account's remaining credit is known.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_call_is_held_to_money_while_a_member_runs_a_release_without_books() {
     let desk = Desk::speaking(5).await;

@@ -1,11 +1,11 @@
-//! What a restart leaves of registrations, and who is kept reachable meanwhile.
+//! The registrations that survive a restart, and which phones stay reachable meanwhile.
 
 use super::*;
 use crate::registrations::keepalive;
 use std::fs;
 use std::path::Path;
 
-/// The folder as it lies on the disk of a process that is killed now.
+/// The directory as it would be on disk if the process were killed now.
 fn killed(folder: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().expect("a folder");
     for entry in fs::read_dir(folder.join("registrations")).expect("it is there") {

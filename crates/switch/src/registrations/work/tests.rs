@@ -1,4 +1,4 @@
-//! What is asked and copied as shards move.
+//! The fetches and copies that follow shard moves.
 
 use super::*;
 use placement::{ClusterChange, Member, Move, Outcome};
@@ -64,7 +64,7 @@ fn a_new_owner_asks_also_those_that_have_nothing_to_do_with_the_shard() {
     assert_eq!(todo.copy, map(&[(1, &[SHARD])]));
 }
 
-/// Rows of shards that are somebody else's are forgotten after a minute: a node that has just started is nobody yet.
+/// Rows of other nodes' shards are dropped after a minute, and a node that has just started has no ID yet.
 #[test]
 fn a_node_looks_again_when_it_has_learned_who_it_is() {
     let (cluster, mut work) = (cluster(), Work::default());
@@ -154,7 +154,7 @@ fn what_has_left_is_kept_for_a_while() {
     assert!(work.forgets(at(335), true).any(|shard| shard == SHARD), "a copy may have come late");
 }
 
-/// The owner has heard of the new backup, and sends its copy, before the backup itself has.
+/// The owner learns of the new standby, and sends its copy, before the standby itself learns of it.
 #[test]
 fn a_copy_that_comes_before_its_reason_is_not_forgotten() {
     let (mut cluster, mut work) = (cluster(), Work::default());

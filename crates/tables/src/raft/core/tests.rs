@@ -8,7 +8,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 const ME: NodeId = 1;
 const LEADER: NodeId = 2;
-/// Who votes alone elects itself much sooner.
+/// A sole voter elects itself much sooner.
 const SOON: Duration = Duration::from_millis(500);
 
 fn node(storage: Storage, transport: Arc<dyn Transport>) -> Core {
@@ -44,7 +44,7 @@ async fn leads(core: &Core) -> bool {
     tokio::time::timeout(SOON, leadership.wait_for(|now| now.me)).await.is_ok()
 }
 
-/// A node that has heard from a leader of three entries that it lacks, and what that leader said.
+/// A node that has learnt from a leader of three entries that it lacks, and that leader's message.
 async fn behind(core: &Core) -> (Running, AppendEntriesRequest<Types>) {
     let running = start(core).await;
     assert!(leads(core).await, "nobody else votes");
@@ -145,6 +145,6 @@ async fn a_leader_whose_disk_hangs_has_another_lead() {
     for running in all.values() {
         running.stop().await;
     }
-    // Before the folder goes.
+    // Do this before the directory is removed.
     cores[0].replica.engine.close();
 }

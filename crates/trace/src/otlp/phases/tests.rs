@@ -1,4 +1,4 @@
-//! A call as a node sees it, and the phases that it tells.
+//! A call as a node sees it, and the phases that it exports.
 
 use super::*;
 use crate::otlp::Options;
@@ -17,7 +17,7 @@ fn queue() -> Queue {
     Queue::new(Options { endpoint: "http://127.0.0.1:4317".to_owned(), percent: 100 })
 }
 
-/// What was handed over: which phase, from when to when in milliseconds, and how much happened in it.
+/// The exported phases: kind, start and end in milliseconds, and number of events.
 fn told(queue: &Queue) -> Vec<(What, u64, u64, usize)> {
     let ms = |us: u64| us / 1_000 - 50_000;
     queue
