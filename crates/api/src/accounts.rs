@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// The accounts with their balances.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Accounts {
-    /// Sorted by name.
+    /// The accounts, sorted by name.
     pub accounts: Vec<Account>,
     /// Why charging is currently suspended; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -100,6 +100,6 @@ pub struct Paid {
 /// The payments of an account.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Payments {
-    /// The newest first.
+    /// The payments, newest first.
     pub payments: Vec<Payment>,
 }

@@ -20,7 +20,7 @@ pub struct Cluster {
     pub revision: u64,
     /// Whether the tables can be changed: a leader is known and a majority of the voters respond to it.
     pub quorum: bool,
-    /// Sorted by name.
+    /// The members, sorted by name.
     pub nodes: Vec<Member>,
     /// Nodes that did not answer.
     #[serde(default)]
@@ -40,16 +40,16 @@ pub struct Drain {
 /// A cluster member. Fields that only the node itself knows are absent while it does not respond.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Member {
-    /// Unique in the cluster.
+    /// The node name, unique in the cluster.
     pub name: String,
     /// Its failure domain.
     pub site: String,
     /// `up`, `draining`, `down` (it does not answer), or `fenced` (its shards were given to others).
     pub state: String,
-    /// It is out of service because it hears none of its partners while other nodes do. Absent if false.
+    /// The node is out of service because it receives no traffic from SIP peers while other nodes do. Absent if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uplink_lost: bool,
-    /// The node through which the one that was asked reaches it, while their direct link is down.
+    /// The node through which the responding node reaches this member while their direct link is down.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub via: Option<String>,
     /// `leader`, `voter`, `learner` or `witness`.
@@ -68,14 +68,14 @@ pub struct Member {
     /// Calls that it owns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls: Option<u64>,
-    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have
-    /// answered.
+    /// Other nodes' calls that signal through this node's sockets. Present only while it drains, and if all other nodes
+    /// have responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dependent_calls: Option<u64>,
     /// Addresses of record in its own shards, excluding replicas held for other nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub registrations: Option<u64>,
-    /// Sessions on its relay, each of two legs.
+    /// Media sessions on its relay, each with two legs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relay_sessions: Option<u64>,
     /// The revision of its tables.
@@ -95,6 +95,6 @@ pub struct Member {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rescue {
-    /// Their names.
+    /// The names of all other nodes.
     pub lost: Vec<String>,
 }

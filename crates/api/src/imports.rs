@@ -26,7 +26,7 @@ pub struct Imported {
     /// The columns of the file, in order.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub columns: Vec<ImportColumn>,
-    /// Up to five rows as they were understood, by field.
+    /// Up to five rows as they were parsed, by field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub samples: Vec<BTreeMap<String, String>>,
     /// What was skipped or counted, and how prices change.
@@ -56,7 +56,7 @@ pub struct ImportColumn {
 /// Running and recently finished imports.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Imports {
-    /// The newest first.
+    /// The imports, newest first.
     pub imports: Vec<ImportState>,
 }
 
@@ -65,7 +65,7 @@ pub struct Imports {
 pub struct ImportState {
     /// The ID chosen by the client.
     pub id: String,
-    /// `rates`, `numbers`, `ported`, `users` or `backup`.
+    /// The kind of import: `rates`, `numbers`, `ported`, `users` or `backup`.
     pub what: String,
     /// The file name given by the client.
     pub file: String,

@@ -43,7 +43,7 @@ pub struct Step {
     /// The method of a message: for a response that of its request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub method: Option<String>,
-    /// `udp`, `tcp` …
+    /// The SIP transport, such as `udp` or `tcp`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub transport: Option<String>,
     /// The node's address.
@@ -61,7 +61,7 @@ pub struct Step {
     /// The message contains SDP.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub sdp: bool,
-    /// Bytes of the whole message.
+    /// The size of the whole message in bytes.
     #[serde(default, skip_serializing_if = "is_zero")]
     #[schemars(extend("x-unit" = "bytes"))]
     pub length: u32,
@@ -83,9 +83,9 @@ pub struct Move {
     /// When the call moved.
     #[schemars(extend("format" = "date-time"))]
     pub at: String,
-    /// The owner before.
+    /// The previous node.
     pub from: String,
-    /// The owner after.
+    /// The new node.
     pub to: String,
     /// `node_lost` or `drain`.
     pub why: String,

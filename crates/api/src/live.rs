@@ -12,14 +12,14 @@ pub struct Missing {
     pub node: String,
     /// Its failure domain.
     pub site: String,
-    /// In words, such as `down` or `silent for 1 s`.
+    /// The reason, such as `down` or `silent for 1 s`.
     pub why: String,
 }
 
 /// A filter for live calls.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct CallFilter {
-    /// From or to this trunk.
+    /// Only calls from or to this trunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trunk: Option<String>,
     /// Only calls after this ID, the last of the previous page.
@@ -34,9 +34,9 @@ pub struct CallFilter {
 /// Live calls.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Calls {
-    /// Sorted numerically by ID: shard, epoch and call.
+    /// The calls, sorted numerically by ID: shard, epoch and call.
     pub calls: Vec<Call>,
-    /// There are more than these.
+    /// Whether more calls follow.
     #[serde(default)]
     pub more: bool,
     /// Nodes that did not respond. Their calls are missing.
@@ -117,7 +117,7 @@ pub struct Call {
 /// All trunks.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Trunks {
-    /// Sorted by name.
+    /// The trunks, sorted by name.
     pub trunks: Vec<Trunk>,
     /// Nodes that did not respond. Their data is missing.
     #[serde(default)]
@@ -181,9 +181,9 @@ pub struct Traffic {
     pub active: i64,
     /// Calls or attempts.
     pub attempts: u64,
-    /// Those that were answered.
+    /// The number that were answered.
     pub answered: u64,
-    /// Those that rang, or were answered at once.
+    /// The number that rang, or were answered at once.
     pub rang: u64,
     /// The sum of their post-dial delays, in milliseconds.
     pub pdd_ms_sum: u64,
@@ -196,12 +196,12 @@ pub struct Traffic {
 /// A gateway of a trunk.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Gateway {
-    /// As it is written in the tables.
+    /// The gateway's address as written in the tables.
     pub address: String,
     /// `up` if any site sees it as up, else `unknown` if any site reports that, else `down`.
     #[schemars(extend("enum" = ["up", "down", "unknown"]))]
     pub state: String,
-    /// As it is seen from each site that answers.
+    /// The gateway's state as seen from each responding site.
     #[serde(default)]
     pub sites: Vec<GatewaySite>,
 }
@@ -224,7 +224,7 @@ pub struct GatewaySite {
 pub struct Registrations {
     /// One entry per contact, sorted by name.
     pub registrations: Vec<Registration>,
-    /// There are more than these.
+    /// Whether more registrations follow.
     #[serde(default)]
     pub more: bool,
     /// Nodes that did not respond. Their registrations are missing.
@@ -255,7 +255,7 @@ pub struct Registration {
 /// The nodes of the cluster.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Nodes {
-    /// Sorted by name.
+    /// The nodes, sorted by name.
     pub nodes: Vec<Node>,
     /// Nodes that did not respond. They still appear in `nodes`, with the data that the cluster has.
     #[serde(default)]
@@ -265,20 +265,20 @@ pub struct Nodes {
 /// One node. Fields that only the node itself knows are absent while it does not respond.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Node {
-    /// Unique in the cluster.
+    /// The node name, unique in the cluster.
     pub name: String,
     /// Its failure domain.
     pub site: String,
     /// `up`, `draining`, `down` (it does not answer), or `fenced` (its shards were given to others).
     pub state: String,
-    /// It is out of service because it hears none of its partners while other nodes do. Absent if false.
+    /// The node is out of service because it receives no traffic from SIP peers while other nodes do. Absent if false.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub uplink_lost: bool,
     /// Calls that it owns.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub calls: Option<u64>,
-    /// Calls of other nodes that signal through its sockets. Only while it drains, and if all other nodes have
-    /// answered.
+    /// Other nodes' calls that signal through this node's sockets. Present only while it drains, and if all other nodes
+    /// have responded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub dependent_calls: Option<u64>,
     /// Addresses of record in its own shards, excluding replicas held for other nodes.
@@ -311,9 +311,9 @@ pub struct Node {
 /// The DIDs.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Numbers {
-    /// Sorted by number.
+    /// The DIDs, sorted by number.
     pub numbers: Vec<Number>,
-    /// There are more than these.
+    /// Whether more DIDs follow.
     #[serde(default)]
     pub more: bool,
     /// Nodes that did not respond, so the state of their destinations is unknown.
@@ -324,23 +324,23 @@ pub struct Numbers {
 /// A DID.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Number {
-    /// With its `+`.
+    /// The number in E.164 format, with its `+`.
     pub number: String,
     /// Its account.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
-    /// Where calls to it go.
+    /// The destination of calls to the DID.
     pub to: String,
-    /// Where they go when that fails.
+    /// The fallback if the destination fails.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<String>,
-    /// Where they go when it is busy or declines.
+    /// The fallback if the destination is busy or declines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_busy: Option<String>,
-    /// Where they go when nobody answers.
+    /// The fallback if the destination does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_no_answer: Option<String>,
-    /// Where they go when it cannot be reached.
+    /// The fallback if the destination is unreachable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_unreachable: Option<String>,
     /// The destination's state: `registered`, `not registered`, `up`, `down` or `unknown`; absent if it has none.
@@ -358,10 +358,10 @@ pub struct CdrFilter {
     /// Ended before this time (RFC 3339, or a date in UTC).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
-    /// Of this ingress or egress trunk.
+    /// Only CDRs with this ingress or egress trunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trunk: Option<String>,
-    /// Of this ingress, egress or paying account.
+    /// Only CDRs with this ingress, egress or paying account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
     /// Charged to this account; only the columns that a customer may see.
@@ -388,7 +388,7 @@ pub struct CdrFilter {
 /// A page of CDRs.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Cdrs {
-    /// The oldest first; those of one node in the order in which it wrote them.
+    /// The CDRs, oldest first. Each node's are in the order in which it wrote them.
     pub cdrs: Vec<Cdr>,
     /// There are more: newer ones after `next` or, if the newest were requested, older ones.
     #[serde(default)]

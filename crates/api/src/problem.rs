@@ -19,7 +19,7 @@ pub struct Problem {
     /// The JSON field or query parameter that is wrong, such as `ingress.channels`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub field: Option<Box<str>>,
-    /// Where: `file:line`, a row, a parameter.
+    /// The location: `file:line`, a row or a parameter.
     #[serde(rename = "where", default, skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
     /// How to fix it.

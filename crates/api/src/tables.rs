@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Apply {
-    /// The files of which it consists.
+    /// The document's TOML files.
     pub files: Vec<File>,
     /// Who applies it.
     #[serde(default)]
@@ -23,7 +23,7 @@ pub struct Apply {
 pub struct File {
     /// Its path, for messages only.
     pub name: String,
-    /// TOML.
+    /// The file's TOML content.
     pub text: String,
 }
 
@@ -53,7 +53,7 @@ pub struct Applied {
 /// The revisions that are kept.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct History {
-    /// The oldest first.
+    /// The revisions, oldest first.
     pub revisions: Vec<Revision>,
 }
 
@@ -97,7 +97,7 @@ pub struct RevisionDetail {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rollback {
-    /// The revision to return to; 0 is the empty tables of the start.
+    /// The revision to return to; 0 is the initial, empty state.
     pub revision: u64,
     /// Only report what would change.
     #[serde(default)]
@@ -128,7 +128,7 @@ pub struct RouteQuery {
 /// The routing decision for a call.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Route {
-    /// The revision of the tables that decided.
+    /// The revision of the tables that was used.
     pub revision: u64,
     /// The called number in normalised form; absent if it is not valid in the caller's notation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -136,7 +136,7 @@ pub struct Route {
     /// How the numbers were interpreted, in words.
     #[serde(default)]
     pub steps: Vec<String>,
-    /// What is tried, in order. Empty if the call is refused.
+    /// The attempts, in order. Empty if the call is rejected.
     pub attempts: Vec<Attempt>,
     /// All candidates that were considered.
     pub candidates: Vec<Candidate>,
@@ -179,13 +179,13 @@ pub struct Attempt {
 /// A trunk or SIP user that was considered.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Candidate {
-    /// `trunk alpha`, `user alice`.
+    /// The candidate, such as `trunk alpha` or `user alice`.
     pub what: String,
     /// The plan and prefix that led there.
     pub by: String,
     /// Whether it is tried.
     pub kept: bool,
-    /// Why, or why not.
+    /// Why it is tried or skipped.
     pub why: String,
     /// The cost of a three-minute call on this route, with the currency.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -6,7 +6,7 @@ use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use std::time::SystemTime;
 
-/// For example `2026-01-01T00:00:00.000Z`.
+/// Formats a time, for example `2026-01-01T00:00:00.000Z`.
 #[must_use]
 pub fn show_time(at: Wall) -> String {
     let time = i64::try_from(at.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or_default();
@@ -25,7 +25,7 @@ pub fn parse_time(text: &str) -> Option<Wall> {
     u64::try_from(time.as_millisecond()).ok().map(Wall)
 }
 
-/// `90s`, `30m`, `1h` or `1d` in milliseconds.
+/// Parses a duration such as `90s`, `30m`, `1h` or `1d` into milliseconds.
 #[must_use]
 pub fn span_ms(text: &str) -> Option<u64> {
     let (count, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;

@@ -75,7 +75,7 @@ impl Client {
     /// Reads a resource below `/api/v1/`.
     ///
     /// # Errors
-    /// The node cannot be reached or refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub fn get(&self, path: &str) -> anyhow::Result<Value> {
         let mut request = self.agent.get(self.url(path));
         if let Some(token) = &self.token {
@@ -87,7 +87,7 @@ impl Client {
     /// Reads a text resource and one response header, which is empty if absent.
     ///
     /// # Errors
-    /// The node is unreachable or rejects the request.
+    /// Fails if the node is unreachable or rejects the request.
     pub(crate) fn get_text(&self, path: &str, header: &str) -> anyhow::Result<(String, String)> {
         let mut request = self.agent.get(self.url(path));
         if let Some(token) = &self.token {
@@ -107,7 +107,7 @@ impl Client {
     /// Sends `body` with PUT or POST.
     ///
     /// # Errors
-    /// The node cannot be reached or refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub fn send(&self, method: &str, path: &str, body: &Value) -> anyhow::Result<Value> {
         let url = self.url(path);
         let mut request = if method == "PUT" { self.agent.put(url) } else { self.agent.post(url) };
@@ -128,7 +128,7 @@ impl Client {
     /// Ends or removes a resource.
     ///
     /// # Errors
-    /// The node cannot be reached or refuses.
+    /// Fails if the node is unreachable or rejects the request.
     pub(crate) fn delete(&self, path: &str) -> anyhow::Result<()> {
         let mut request = self.agent.delete(self.url(path));
         if let Some(token) = &self.token {
@@ -142,7 +142,7 @@ impl Client {
     /// Streams a potentially large resource.
     ///
     /// # Errors
-    /// The node is unreachable or rejects the request.
+    /// Fails if the node is unreachable or rejects the request.
     pub(crate) fn download(&self, path: &str) -> anyhow::Result<impl std::io::Read + use<>> {
         let mut request = self.agent.get(self.url(path));
         if let Some(token) = &self.token {
@@ -160,7 +160,7 @@ impl Client {
     /// Streams a file of this content type with POST. A rejection based on the headers arrives before the body is sent.
     ///
     /// # Errors
-    /// The file cannot be read, or the node is unreachable or rejects the request.
+    /// Fails if the file cannot be read, or the node is unreachable or rejects the request.
     pub(crate) fn upload(&self, path: &str, kind: &str, mut file: impl std::io::Read) -> anyhow::Result<Value> {
         let request = self.agent.post(self.url(path)).header("content-type", kind).header("expect", "100-continue");
         let request = match &self.token {
@@ -261,7 +261,7 @@ pub(crate) fn escape(text: &str) -> String {
 /// The rows of a listing: the array itself, or the array under `name`.
 ///
 /// # Errors
-/// The answer holds no such array.
+/// Fails if the answer holds no such array.
 pub fn rows(value: Value, name: &str) -> anyhow::Result<Vec<Value>> {
     match value {
         Value::Array(rows) => Ok(rows),
@@ -277,7 +277,7 @@ pub fn rows(value: Value, name: &str) -> anyhow::Result<Vec<Value>> {
 
 /// The author name for the revision history.
 pub(crate) fn who() -> String {
-    // Cron and containers set one of them, if any.
+    // Cron and containers may set only one of these variables, or none.
     let named =
         ["USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok().filter(|name| !name.is_empty()));
     named.unwrap_or_else(|| "unknown".to_owned())

@@ -12,7 +12,7 @@ const PIECE: usize = 64 << 10;
 /// Reads the text of a file of at most `most` bytes.
 ///
 /// # Errors
-/// A message that explains why the file cannot be read, with a hint.
+/// Returns a message that explains why the file cannot be read, with a hint.
 pub fn text(path: &Path, most: u64) -> Result<String, String> {
     let mut text = String::new();
     each(path, most, |piece| {

@@ -45,7 +45,7 @@ const BETWEEN: Duration = Duration::from_secs(1);
 /// Runs until `q` is pressed.
 ///
 /// # Errors
-/// The first query fails, or standard output is not a terminal.
+/// Fails if the first query fails, or standard output is not a terminal.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let client = arguments.reach.client();
     let mut view = View::default();

@@ -55,8 +55,8 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     }
 }
 
-/// What an account may still spend under its credit and daily limits, counting posted charges only. `None` if it has
-/// neither limit.
+/// The amount that an account may still spend under its credit and daily limits, counting posted charges only. `None`
+/// if it has neither limit.
 pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Money> {
     let (terms, book) = (ledger.books().terms(account), ledger.books().book(&account.name));
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
@@ -112,7 +112,7 @@ pub fn unknown(tables: &Tables, name: &str) -> Problem {
 pub struct Advice {
     /// Removed accounts that still have a balance.
     pub losses: Vec<String>,
-    /// Changes that do not have their apparent effect.
+    /// Warnings about changes that do not have their apparent effect.
     pub warnings: Vec<String>,
 }
 

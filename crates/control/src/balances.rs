@@ -49,7 +49,7 @@ async fn warn(tables: &Handle, control: &Control) {
         ticks.tick().await;
         match is_ours(tables) {
             true => warnings.send(tables, control).await,
-            // This state would be stale by the time the node leads again.
+            // Drop this state, which would be stale by the time the node leads again.
             false => warnings = Warnings::default(),
         }
     }

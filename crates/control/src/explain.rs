@@ -50,7 +50,7 @@ pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<
     Ok(api::Route { called: Some(read.number.clone()), steps, ..answer(view, &asked, &identity) })
 }
 
-/// Notes on trunks whose gateways are all down that other trunks are tried first.
+/// Adds a note to each trunk whose gateways are all down, saying that other trunks are tried first.
 pub fn with_health(mut route: api::Route, standing: &api::Trunks) -> api::Route {
     let is_down =
         |trunk: &api::Trunk| !trunk.gateways.is_empty() && trunk.gateways.iter().all(|gateway| gateway.state == "down");

@@ -75,7 +75,7 @@ pub struct Import {
     pub file: String,
     /// The sheet to read, if the file is a workbook with several.
     pub sheet: Option<String>,
-    /// What the operator says about its columns, remarks and notes.
+    /// The operator's options for the file's columns, remarks and notes.
     pub profile: Profile,
     /// Whether to delete rows that are not in the file: the deck's rates, all DIDs, or all ported numbers. A backup
     /// always does.

@@ -69,7 +69,7 @@ mod tests {
     fn the_disk_and_each_certificate_are_told() {
         let dir = tempfile::tempdir().expect("a folder");
         let file = dir.path().join("ca.pem");
-        // Two authorities: the one of the cluster ends first.
+        // Two CA files, of which the cluster's expires first.
         std::fs::write(&file, certificate(2035) + &certificate(2031)).expect("written");
         let machine = Machine::new(dir.path());
         machine.has_read(&[file.clone(), dir.path().join("missing.pem")]);

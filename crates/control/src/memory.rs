@@ -1,13 +1,13 @@
-//! How much memory an upload may take without endangering the calls of the node.
+//! Computes how much memory an upload may use without endangering the node's calls.
 
 use std::fs::read_to_string;
 use std::path::Path;
 
-/// Small files are accepted however tight memory is.
+/// Uploads up to this size are accepted however tight memory is.
 const MIN_BYTES: u64 = 32 << 20;
 
-/// Bytes that one upload may use: 40 % of what the process could still get, because two uploads can run at once. That
-/// is the least of what the machine, the control group and `ulimit -v` leave.
+/// The bytes that one upload may use: 40 % of the available memory, because two uploads can run at once. Available
+/// memory is the least that the machine, the cgroup and `ulimit -v` allow.
 #[must_use]
 pub fn upload_memory() -> u64 {
     spare(|path| read_to_string(path).unwrap_or_default()).map_or(u64::MAX, |bytes| (bytes / 5 * 2).max(MIN_BYTES))
@@ -29,7 +29,7 @@ fn spare(read: impl Fn(&Path) -> String) -> Option<u64> {
     let machine = value("/proc/meminfo", "MemAvailable:").map(|kib| kib << 10);
     let mapped = value("/proc/self/status", "VmSize:").unwrap_or(0) << 10;
     let ulimit = value("/proc/self/limits", "Max address space").map(|limit| limit.saturating_sub(mapped));
-    // The kernel reclaims cached files before it kills anything.
+    // Count the page cache as available, because the kernel reclaims it before killing a process.
     let group = |folder: &Path, [limit, usage, cache]: [&str; 3]| {
         let (stat, of) = (read(&folder.join("memory.stat")), |file: &str| number(&read(&folder.join(file)), ""));
         let cached =

@@ -61,7 +61,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// running.
     fn drain(&self, asked: api::Drain) -> Answer<'_, ()>;
 
-    /// Removes a node from the cluster for good.
+    /// Permanently removes a node from the cluster.
     fn remove(&self, name: String) -> Answer<'_, ()>;
 
     /// Continues without all other nodes, which are permanently lost.

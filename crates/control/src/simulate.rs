@@ -19,7 +19,7 @@ const WEEK_MS: u64 = 7 * 24 * 3_600_000;
 /// Recent calls as they were dialled, for simulating a configuration change before it is applied.
 #[derive(Clone, Debug)]
 pub struct Past {
-    /// The oldest first.
+    /// The calls, oldest first.
     calls: Vec<Made>,
     /// Recent call quality per trunk.
     quality: Arc<Quality>,
@@ -125,7 +125,7 @@ mod tests {
         let view = View::build(&tables, 1);
         let call = Made { trunk: "pbx".into(), called: "+442071230000".into(), talked_ms: 1000 };
         let past = Past { calls: vec![call], quality: Arc::default(), note: None };
-        // A Wednesday at 10:00, and prices that begin on the first of March, a Sunday at midnight.
+        // Calls on a Wednesday at 10:00, and rates that take effect on Sunday, 1 March, at midnight.
         let [wednesday, march] =
             ["2026-02-18T10:00:00Z", "2026-03-01T00:00:00Z"].map(|time| api::parse_time(time).expect("a time"));
         let lines = past.compare((&view, wednesday), (&view, march));

@@ -12,19 +12,19 @@ use std::process::{Child, Command, ExitCode, Stdio};
 /// The hidden command. Its only argument is the memory limit in bytes.
 const COMMAND: &str = "parse-workbook";
 
-/// Memory of the child, in bytes.
+/// The child's memory limit, in bytes.
 const MAX_MEMORY: u64 = 1 << 30;
 
-/// CPU time of the child, in seconds.
+/// The child's CPU time limit, in seconds.
 const MAX_SECONDS: u64 = 300;
 
 /// Parses a workbook in a child process that may use `memory` bytes, up to [`MAX_MEMORY`]. Blocks until it has ended.
 ///
 /// # Errors
-/// The workbook is damaged or exceeds the limits, or the process cannot be started.
+/// Fails if the workbook is damaged or exceeds the limits, or the process cannot be started.
 pub fn parse(bytes: Vec<u8>, memory: u64) -> Result<Book, Unreadable> {
     let memory = memory.min(MAX_MEMORY);
-    // This link still works after an upgrade has replaced the file.
+    // `/proc/self/exe` still works after an upgrade has replaced the file.
     let mut command = Command::new("/proc/self/exe");
     // By default mimalloc reserves address space a gigabyte at a time.
     command.args([COMMAND, &memory.to_string()]).env("MIMALLOC_ARENA_RESERVE", "32MiB").env("RUST_BACKTRACE", "0");
@@ -69,7 +69,8 @@ fn serve(memory: u64) -> io::Result<()> {
         let limit = Some(getrlimit(resource).maximum.map_or(limit, |inherited| inherited.min(limit)));
         setrlimit(resource, Rlimit { current: limit, maximum: limit })?;
     }
-    // Calls come first, for the CPU and for the OOM killer. The limits above hold even if these fail.
+    // Give calls priority for the CPU, and make the OOM killer choose this process first. The limits above hold even if
+    // these calls fail.
     let _ = setpriority_process(None, 19);
     let _ = std::fs::write("/proc/self/oom_score_adj", "1000");
     let mut bytes = Vec::new();

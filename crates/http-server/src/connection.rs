@@ -336,7 +336,7 @@ mod tests {
         connection.read_exact(&mut bytes).await.unwrap();
         let error = connection.read_exact(&mut bytes).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
-        // A peer that asks and never reads.
+        // A client that sends a request and never reads the response.
         let block = vec![0; 1 << 20];
         let error = loop {
             if let Err(error) = connection.write_all(&block).await {
@@ -354,7 +354,7 @@ mod tests {
         connection.timeout = Duration::from_millis(50);
         let guest = Arc::clone(connection.guest());
         let (mut from, mut to) = tokio::io::split(connection);
-        // More than the system takes at once, so that some of it waits for the reader.
+        // More than the socket buffer holds, so that some data waits for the reader.
         let answer = vec![b'x'; 8 << 20];
         let reading = async {
             sleep(Duration::from_millis(300)).await;
@@ -401,7 +401,7 @@ mod tests {
             clients.push(connect(address, if nth == 0 { 9 } else { 1 }).await);
             connections.push(door.accept().await);
         }
-        // The first one is alone at its address, the second is being answered, which takes as long as it takes.
+        // The first connection is the only one from its address, and the second has a request in progress.
         let asking = connections[1].guest().asks();
         clients.push(connect(address, 1).await);
         let third = connections.remove(2);

@@ -10,7 +10,7 @@ pub enum Error {
         "[http] listen = \"{0}\" is not a loopback address, and no token is set; add `tokens` to [http], or listen on 127.0.0.1"
     )]
     Open(SocketAddr),
-    /// A token that is easily guessed.
+    /// A token is too short.
     #[error(
         "token {0} of [http] is shorter than 16 characters; make a longer one, for example with `openssl rand -hex 16`"
     )]

@@ -118,7 +118,7 @@ fn operation<S>(route: &Route<S>, generators: &mut Generators) -> Value {
     operation
 }
 
-/// `get_calls_id` for `GET /api/v1/calls/{id}`.
+/// The operation ID, such as `get_calls_id` for `GET /api/v1/calls/{id}`.
 fn operation_id<S>(route: &Route<S>) -> String {
     let path = route.path.trim_start_matches("/api/v1").replace(['{', '}'], "").replace(['/', '.', '-'], "_");
     format!("{}{path}", route.method.as_str().to_lowercase())

@@ -157,7 +157,7 @@ pub(crate) const HISTOGRAMS: &[(&str, &str, &[f64])] = &[
 /// The buckets for unlisted histograms, suited to short durations in seconds.
 const OTHER_BOUNDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 60.0];
 
-/// Renders what was recorded.
+/// The metrics recorder, which renders the Prometheus text.
 #[derive(Clone)]
 pub struct Recorder {
     handle: PrometheusHandle,
@@ -189,7 +189,7 @@ impl Recorder {
     /// [`Recorder::render`] returns only values sampled at scrape time.
     ///
     /// # Errors
-    /// A subset of those of [`Recorder::install`].
+    /// Returns a subset of the errors of [`Recorder::install`].
     pub fn aside(node: &str, site: &str) -> Result<Self, Error> {
         Ok(Self::of(build(node, site)?.handle(), node, site))
     }

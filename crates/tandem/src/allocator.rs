@@ -126,7 +126,7 @@ mod tests {
     }
 
     extern "C" fn note(text: *const c_char, to: *mut c_void) {
-        // SAFETY: mimalloc passes a text that ends with 0, and `to` as it was given below.
+        // SAFETY: mimalloc passes a NUL-terminated string, and `to` as it was given below.
         unsafe { (*to.cast::<String>()).push_str(&CStr::from_ptr(text).to_string_lossy()) }
     }
 
@@ -134,7 +134,7 @@ mod tests {
     fn the_option_is_still_where_this_version_of_mimalloc_has_it() {
         keep_huge_pages();
         let mut options = String::new();
-        // SAFETY: `note` has the text to itself until this returns.
+        // SAFETY: `note` has exclusive access to the text until this returns.
         unsafe { mi_options_print_out(note, (&raw mut options).cast()) }
         assert!(options.contains("option 'allow_thp': 2"), "{options}");
     }
@@ -145,7 +145,7 @@ mod tests {
         for size in (1..200).chain([1_000, 1_024, 1_025, 1_500, 4_096, 5_000, 32_767, 32_768, 70_000, 3_000_000]) {
             for align in [1, 2, 4, 8, 16, 32, 64, 4_096] {
                 let layout = Layout::from_size_align(size, align).expect("a layout");
-                // SAFETY: the block is written within its size, moved to another one and freed with the layout that it has then.
+                // SAFETY: the block is written within its size, reallocated, and freed with its new layout.
                 unsafe {
                     let block = Allocator.alloc(layout);
                     assert_eq!(block.align_offset(align), 0, "{layout:?}");
@@ -163,7 +163,7 @@ mod tests {
             }
         }
         for (block, layout) in blocks {
-            // SAFETY: it was given out with this layout and not freed since.
+            // SAFETY: the block was allocated with this layout and has not been freed.
             unsafe { Allocator.dealloc(block, layout) }
         }
     }

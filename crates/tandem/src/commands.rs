@@ -53,7 +53,7 @@ fn command() -> clap::Command {
 /// Parses the process's arguments.
 ///
 /// # Errors
-/// A usage error, or a request for help or the version.
+/// Returns a usage error, or a request for help or the version.
 pub(crate) fn parse() -> Result<Cli, clap::Error> {
     Cli::from_arg_matches(&command().try_get_matches()?)
 }
@@ -61,7 +61,7 @@ pub(crate) fn parse() -> Result<Cli, clap::Error> {
 /// Runs a command.
 ///
 /// # Errors
-/// A one-line description of the invalid input.
+/// Returns a one-line description of the invalid input.
 pub(crate) fn run(cli: Cli) -> anyhow::Result<ExitCode> {
     match cli.command {
         Command::Node(arguments) => node_command::run(arguments),

@@ -120,7 +120,7 @@ impl Config {
     /// Reads and checks a file.
     ///
     /// # Errors
-    /// A [`Problem`].
+    /// Returns a [`Problem`].
     pub(crate) fn load(path: &Path) -> Result<Self, Problem> {
         Self::parse(path, &read(path)?)
     }
@@ -128,7 +128,7 @@ impl Config {
     /// Parses and validates text.
     ///
     /// # Errors
-    /// All errors in its sections, or the first syntax error if it is not valid TOML.
+    /// Returns all errors in its sections, or the first syntax error if it is not valid TOML.
     pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, Problem> {
         let told = |(at, what): (usize, String)| Problem {
             path: path.to_owned(),
@@ -181,7 +181,8 @@ impl Config {
         Err(Problem::first(problems).unwrap_or_else(unsaid))
     }
 
-    /// Outside a cluster `witness` has no effect: the node would take calls, without the means to carry them.
+    /// Rejects `witness` on a standalone node, where it has no effect: the node would accept calls that it cannot
+    /// carry.
     fn check_witness(&self) -> Result<(), (&'static str, String)> {
         let has_sip = !self.sip.udp.is_empty() || !self.sip.tcp.is_empty();
         if self.cluster.listen.is_none() && (!has_sip || self.media.addresses().is_empty()) {
@@ -218,7 +219,7 @@ impl Config {
 /// Reads the file in any encoding.
 ///
 /// # Errors
-/// The file cannot be read.
+/// Fails if the file cannot be read.
 pub(crate) fn read(path: &Path) -> Result<String, Problem> {
     toml_input::text(path, MOST).map_err(|what| Problem { path: path.to_owned(), line: None, what, more: Vec::new() })
 }

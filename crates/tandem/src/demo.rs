@@ -39,7 +39,7 @@ const FRAME: Duration = Duration::from_millis(500);
 /// audio and a CDR.
 ///
 /// # Errors
-/// A node fails to start, for example because a port is in use.
+/// Fails if a node fails to start, for example because a port is in use.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     told::listen()?;
     match show(arguments) {

@@ -84,7 +84,7 @@ enum Side {
 /// Runs the load and prints the report. Exits with 1 unless every call had its expected outcome.
 ///
 /// # Errors
-/// The arguments conflict, or an address cannot be bound.
+/// Fails if the arguments conflict, or an address cannot be bound.
 pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     crate::limits::raise_open_files();
     let options = options(arguments)?;

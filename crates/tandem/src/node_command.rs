@@ -45,7 +45,7 @@ const STRAYS: Duration = Duration::from_millis(60);
 /// with 1 if the node itself failed.
 ///
 /// # Errors
-/// The file is invalid, a port is in use, a store is damaged, or the cluster rejects the node.
+/// Fails if the file is invalid, a port is in use, a store is damaged, or the cluster rejects the node.
 pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let config = Config::load(&arguments.config)?;
     config.find_files(&arguments.config)?;

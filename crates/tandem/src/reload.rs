@@ -18,7 +18,7 @@ use toml::{Table, Value};
 /// Certificate polling interval. New files are loaded once unchanged for two polls, because a key is written after its
 /// certificate.
 const LOOK: Duration = Duration::from_secs(5);
-/// Delay until a closed terminal is detectable.
+/// The delay after SIGHUP until a closed terminal can be detected.
 const LAST_LIGHT: Duration = Duration::from_millis(200);
 /// Keys of node.toml that can be reloaded.
 const TAKEN: [&str; 2] = ["http.tokens", "node.drain_seconds"];
@@ -99,7 +99,7 @@ impl Renewal {
     /// Creates the reloader for a node that is about to start with this file.
     ///
     /// # Errors
-    /// The file has disappeared since it was validated.
+    /// Fails if the file has disappeared since it was validated.
     pub(crate) fn new(
         path: &Path,
         config: &Config,
@@ -239,7 +239,7 @@ impl Hangup {
     /// Installs the handler, so that SIGHUP no longer terminates the process.
     ///
     /// # Errors
-    /// The handler cannot be installed.
+    /// Fails if the handler cannot be installed.
     pub(crate) fn new() -> std::io::Result<Self> {
         let had_terminal = has_terminal() && !is_ignored(&fs::read_to_string("/proc/self/status").unwrap_or_default());
         Ok(Self { signal: signal(SignalKind::hangup())?, had_terminal })
@@ -308,7 +308,7 @@ mod tests {
         is_good.store(false, Ordering::Relaxed);
         write("wrong");
         assert!(!certificates.look(true) && !certificates.look(false));
-        // The clock may have been wrong, and not the file.
+        // The failure may have been due to a wrong clock rather than to the file.
         is_good.store(true, Ordering::Relaxed);
         assert!(certificates.look(false));
         fs::remove_file(&files[1]).expect("removed");

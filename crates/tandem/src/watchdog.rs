@@ -52,7 +52,7 @@ impl Watch {
 /// Watches the runtime that this is called in, until the process ends.
 ///
 /// # Errors
-/// The thread cannot be made.
+/// Fails if the thread cannot be started.
 pub(crate) fn start() -> std::io::Result<()> {
     watch(LIMIT, || {
         let said = std::thread::spawn(|| {

@@ -8,7 +8,7 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 use std::process::ExitCode;
 
-/// What is asked of accounts, if not all of them.
+/// The subcommands of `tandem accounts`.
 #[derive(Subcommand)]
 pub(crate) enum What {
     /// Post a payment. Repeating it with the same reference has no effect.
@@ -58,7 +58,7 @@ const PAYMENTS: [text_table::Column; 5] =
 /// Lists the accounts.
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     let answer = client.get("accounts")?;
     if client.json {
@@ -86,7 +86,7 @@ fn with_span(row: &mut Value) {
 /// Posts a payment or lists posted ones.
 ///
 /// # Errors
-/// The node is unreachable or rejects the request. Nothing is posted then.
+/// Fails if the node is unreachable or rejects the request. Nothing is posted then.
 pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
     match what {
         What::Pay(pay) => book(client, pay),

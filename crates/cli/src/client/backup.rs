@@ -1,4 +1,4 @@
-//! `tandem backup` and `tandem restore`: all tables as one file, and back as one revision.
+//! `tandem backup` and `tandem restore`: save all tables to one file, and restore them as one revision.
 
 use super::bar::grouped;
 use super::imports::{new_id, said, send};
@@ -45,7 +45,8 @@ pub(crate) struct Restore {
 /// Downloads a backup to a temporary name, verifies it, and then renames it.
 ///
 /// # Errors
-/// The file exists or cannot be written, the node is unreachable or rejects the request, or the download is incomplete.
+/// Fails if the file exists or cannot be written, the node is unreachable or rejects the request, or the download is
+/// incomplete.
 pub(crate) fn backup(client: &Client, file: &Path) -> anyhow::Result<ExitCode> {
     if file.exists() {
         bail!("{}: already exists; choose another file name", file.display());
@@ -90,7 +91,7 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
 /// Uploads a backup, and prints the diff and the revision.
 ///
 /// # Errors
-/// The file is unreadable or damaged, or the node rejects it. Nothing has changed then.
+/// Fails if the file is unreadable or damaged, or the node rejects it. Nothing has changed then.
 pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     let Restore { file, dry_run, yes, expect, comment, reach } = arguments;
     check(file)?;

@@ -102,7 +102,7 @@ const SHOWN_TO_CARRIER: [text_table::Column; 8] = [
 /// Prints existing CDRs and, with `--follow`, new ones, each row once.
 ///
 /// # Errors
-/// The node is unreachable or rejects the request.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
@@ -248,7 +248,7 @@ mod tests {
         Arguments::from_arg_matches(&matches).expect("they are right")
     }
 
-    /// What is shown of three pages, where each was asked for, and the last answer.
+    /// Pages through three responses. Returns the rows shown, the cursor of each request, and the last response.
     fn seen(words: &[&str]) -> (Vec<Value>, Vec<Option<String>>, Value) {
         let (shown, asked) = (RefCell::new(Vec::new()), RefCell::new(Vec::new()));
         let get = |place: Option<&str>| {

@@ -27,7 +27,7 @@ const COLUMNS: [text_table::Column; 12] = [
 /// `tandem cluster status`. Exits with 1 if there is no quorum.
 ///
 /// # Errors
-/// The node is unreachable or rejects the request.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn status(client: &Client) -> anyhow::Result<ExitCode> {
     let answer = client.get("cluster")?;
     let cluster: api::Cluster = serde_json::from_value(answer.clone())?;
@@ -98,7 +98,7 @@ fn row(node: &api::Member, all: &[api::Member]) -> Value {
 /// `tandem cluster remove NODE`
 ///
 /// # Errors
-/// The queried node is unreachable, or the named node is not a member or may not be removed.
+/// Fails if the queried node is unreachable, or the named node is not a member or may not be removed.
 pub(crate) fn remove(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     client.delete(&format!("cluster/nodes/{}", escape(name)))?;
     if client.json {
@@ -112,7 +112,7 @@ pub(crate) fn remove(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
 /// `tandem cluster rescue NODE…`
 ///
 /// # Errors
-/// The node cannot be reached, is not alone, or not all others were named.
+/// Fails if the node cannot be reached, is not alone, or not all others were named.
 pub(crate) fn rescue(client: &Client, lost: &[String]) -> anyhow::Result<ExitCode> {
     let answer = client.send("POST", "cluster/rescue", &json!({ "lost": lost }))?;
     if client.json {
@@ -139,7 +139,7 @@ pub(crate) struct Certs {
 /// Writes the certificate files without contacting a node.
 ///
 /// # Errors
-/// A name is invalid in a certificate, a file exists, or the directory is not writable.
+/// Fails if a name is invalid in a certificate, a file exists, or the directory is not writable.
 pub(crate) fn certs(arguments: &Certs, json: bool) -> anyhow::Result<ExitCode> {
     let subjects = arguments.nodes.iter().map(|node| subject(node)).collect::<anyhow::Result<Vec<Subject>>>()?;
     let written = certs::make(&arguments.out, &subjects)?;

@@ -9,7 +9,7 @@ use switch::cdr::read::{self, Filter, Place};
 /// Emulates a node's response from these files: the rows after a cursor, or the first page.
 ///
 /// # Errors
-/// The directory or a file in it cannot be read.
+/// Fails if the directory or a file in it cannot be read.
 pub(super) fn answer(folder: &Path, filter: &Filter, place: Option<&str>) -> anyhow::Result<Value> {
     let unreadable = || format!("failed to search {}", folder.display());
     let from = match (place, &filter.since) {

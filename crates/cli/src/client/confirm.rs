@@ -12,7 +12,7 @@ pub(super) fn is_asked(client: &Client, yes: bool) -> bool {
 /// Lists what will be removed and asks for confirmation.
 ///
 /// # Errors
-/// The user did not confirm. Nothing has changed.
+/// Fails if the user did not confirm. Nothing has changed.
 pub(super) fn ask(losses: &[String]) -> anyhow::Result<()> {
     let mut to = io::stderr();
     writeln!(to, "This change takes away:")?;

@@ -1,4 +1,4 @@
-//! `tandem cluster drain` and `undrain`: empties a node while its calls go on elsewhere.
+//! `tandem cluster drain` and `undrain`: moves a node's calls and shards to other nodes, or returns it to service.
 
 use super::Client;
 use super::bar::{Bar, Step};
@@ -10,15 +10,15 @@ use std::time::{Duration, Instant};
 
 /// Polling interval.
 const LOOK: Duration = Duration::from_millis(300);
-/// How long an empty node is given to learn from all others how many of their calls depend on it.
+/// How long a drained node is given to count the other nodes' calls that still signal through it.
 const COUNTING: Duration = Duration::from_secs(3);
 
 /// `tandem cluster drain NODE`: waits until the node has no calls or shards, and prints whether it can be stopped. With
 /// `until_unused`, also waits until no call of another node signals through it.
 ///
 /// # Errors
-/// The queried node is unreachable, the named node does not exist, no other node can take its calls, or the wait times
-/// out.
+/// Fails if the queried node is unreachable, the named node does not exist, no other node can take its calls, or the
+/// wait times out.
 pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unused: bool) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
     let (began, mut bar, mut most, mut emptied) = (Instant::now(), Bar::new(), 0, None);
@@ -91,7 +91,7 @@ fn step(left: u64, most: u64, shards: u16) -> Step {
 /// `tandem cluster undrain NODE`
 ///
 /// # Errors
-/// The queried node is unreachable, or the named node does not exist.
+/// Fails if the queried node is unreachable, or the named node does not exist.
 pub(crate) fn undrain(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": false }))?;
     if client.json {

@@ -17,7 +17,7 @@ use std::time::Duration;
 /// Redraw interval of the progress bar.
 const FRAME: Duration = Duration::from_millis(200);
 
-/// The columns of sample rows, of all kinds of import.
+/// The columns of sample rows, for all kinds of import.
 const SAMPLE: [text_table::Column; 13] = [
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
@@ -148,7 +148,7 @@ pub(crate) struct Source {
 /// Uploads the file and prints the result.
 ///
 /// # Errors
-/// The file cannot be read or the node rejects it. Nothing has changed then.
+/// Fails if the file cannot be read or the node rejects it. Nothing has changed then.
 pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
     let id = new_id();
     let (path, source) = match import {

@@ -36,7 +36,7 @@ pub(crate) struct Show {
 /// `tandem calls show ID`
 ///
 /// # Errors
-/// The node cannot be reached, there is no such call, or the file cannot be written.
+/// Fails if the node cannot be reached, there is no such call, or the file cannot be written.
 pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
     let Show { id, messages, pcap } = asked;
     let with = if *messages || pcap.is_some() { "?messages=true" } else { "" };
@@ -62,7 +62,7 @@ pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
 /// Fetches a live or ended call with its SIP trace, merged from all nodes involved, without message text.
 ///
 /// # Errors
-/// The node is unreachable or rejects the request, or no node still has the call.
+/// Fails if the node is unreachable or rejects the request, or no node still has the call.
 pub(crate) fn fetch(client: &Client, id: &str) -> anyhow::Result<api::Call> {
     read(client.get(&resource(id))?)
 }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// Which calls, and how many.
+/// The filter and limit for listing calls.
 #[derive(Args)]
 pub(crate) struct Which {
     /// Only calls from or to this trunk.
@@ -23,7 +23,7 @@ pub(crate) struct Which {
     most: Most,
 }
 
-/// Which calls are to end.
+/// The calls to hang up.
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 pub(crate) struct Ended {
@@ -34,7 +34,7 @@ pub(crate) struct Ended {
     trunk: Option<String>,
 }
 
-/// How many rows.
+/// The row limit of a listing.
 #[derive(Args)]
 pub(crate) struct Most {
     /// Maximum number of rows, up to 10000.
@@ -89,7 +89,7 @@ pub(super) fn below(answer: &Value) -> Vec<String> {
 /// `tandem calls`
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn calls(client: &Client, which: &Which) -> anyhow::Result<ExitCode> {
     let columns = [
         ("ID", "id"),
@@ -112,7 +112,7 @@ pub(crate) fn calls(client: &Client, which: &Which) -> anyhow::Result<ExitCode> 
 /// `tandem calls hangup`
 ///
 /// # Errors
-/// The node cannot be reached, or there is no such call.
+/// Fails if the node cannot be reached, or there is no such call.
 pub(crate) fn hangup(client: &Client, which: &Ended) -> anyhow::Result<ExitCode> {
     if let Some(id) = &which.id {
         end(client, id)?;
@@ -168,7 +168,7 @@ fn hangup_all(client: &Client, trunk: &str) -> anyhow::Result<(Vec<String>, bool
 /// `tandem trunks`
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn trunks(client: &Client) -> anyhow::Result<ExitCode> {
     let columns = [
         ("TRUNK", "name"),
@@ -191,7 +191,7 @@ fn trunk_row(trunk: &mut Value) {
     let gateways: Vec<String> = read.gateways.iter().map(gateway_text).collect();
     trunk["nodes"] = json!(by_node.join(", "));
     trunk["gateways"] = json!(gateways);
-    // One node registers for all.
+    // Only one node registers for the whole cluster.
     if let Some(why) = read.nodes.iter().find_map(|share| share.why.as_ref()) {
         trunk["registered"] = json!(format!("{} ({why})", if read.registered == Some(true) { "yes" } else { "no" }));
     }
@@ -211,7 +211,7 @@ fn gateway_text(gateway: &api::Gateway) -> String {
 /// `tandem numbers`
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn numbers(client: &Client, most: &Most) -> anyhow::Result<ExitCode> {
     let columns =
         [("NUMBER", "number"), ("ACCOUNT", "account"), ("TO", "to"), ("STATE", "state"), ("ON FAILURE", "on_failure")];
@@ -230,7 +230,7 @@ fn number_row(number: &mut Value) {
 /// `tandem registrations`
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn registrations(client: &Client, most: &Most) -> anyhow::Result<ExitCode> {
     let columns = [
         ("NAME", "name"),
@@ -246,7 +246,7 @@ pub(crate) fn registrations(client: &Client, most: &Most) -> anyhow::Result<Exit
 /// `tandem nodes`
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn nodes(client: &Client) -> anyhow::Result<ExitCode> {
     let columns = [
         ("NODE", "name"),
@@ -300,7 +300,7 @@ mod tests {
     fn a_call_that_cannot_be_ended_keeps_no_other_one_up() {
         const SILENT: (&str, u16, &str) =
             ("/api/v1/calls/1.1.1", 503, r#"{"error":"`1.1.1` may be at lon-1, which does not answer: down"}"#);
-        // The second has ended by itself.
+        // The second call has already ended.
         let (client, asked) = node(&[LISTED, SILENT, ("/api/v1/calls/1.1.3", 200, "{}")], 4);
         let (said, is_whole) = hangup_all(&client, "thief").expect("it goes on");
         assert_eq!(asked.iter().last().as_deref(), Some("/api/v1/calls/1.1.3"));

@@ -14,7 +14,7 @@ pub(super) fn moment(text: &str, now: Wall) -> String {
         return show_time(Wall(now.0.saturating_sub(ago)));
     }
     let at = |whole: String| parse_time(&whole);
-    // With and without seconds.
+    // Try the format with and without seconds.
     let clock = |day: &str, time: &str| at(format!("{day}T{time}:00Z")).or_else(|| at(format!("{day}T{time}Z")));
     let whole = match text.split_once([' ', 'T']) {
         Some((day, time)) => clock(day, time),

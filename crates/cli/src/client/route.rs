@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
 /// Queries the node and prints the explanation. Exits with 1 if the call would be rejected.
 ///
 /// # Errors
-/// The node is unreachable, or the trunk does not exist.
+/// Fails if the node is unreachable, or the trunk does not exist.
 pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
     let mut path = format!(
         "route?trunk={}&called={}&caller={}",

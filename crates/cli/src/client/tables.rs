@@ -51,7 +51,7 @@ const MOST: u64 = 256 << 20;
 /// Uploads the files, and prints the diff and the revision.
 ///
 /// # Errors
-/// A file is unreadable or the node rejects it. Nothing has changed then.
+/// Fails if a file is unreadable or the node rejects it. Nothing has changed then.
 pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Result<ExitCode> {
     let (mut files, mut marks) = (Vec::new(), Vec::new());
     for path in &arguments.paths {
@@ -100,7 +100,7 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
     let unless_wrong = |looked: Result<(), Wrong>| {
         let Err(Wrong { errors, rows, above }) = looked else { return Ok(true) };
         let said = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-        // The line at which the node would report the same error.
+        // Use the line at which the node would report the same error.
         let line = match errors.first() {
             Some(model::Error::Written { place, .. }) => place.line.saturating_sub(above),
             Some(model::Error::Cell { .. } | model::Error::Row { .. }) | None => 0,
@@ -206,7 +206,7 @@ fn count(lines: &[Value]) -> u64 {
 /// Prints the tables as TOML.
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn export(client: &Client) -> anyhow::Result<ExitCode> {
     let (text, digest) = client.get_text("tables", "x-tandem-digest")?;
     if let Some(line) = export_header::line(&digest) {
@@ -241,7 +241,7 @@ pub(crate) struct Rollback {
 /// Prints the revisions, the newest last.
 ///
 /// # Errors
-/// The node cannot be reached or refuses.
+/// Fails if the node is unreachable or rejects the request.
 pub(crate) fn history(client: &Client) -> anyhow::Result<ExitCode> {
     let answer = client.get("history")?;
     if client.json {
@@ -274,7 +274,7 @@ fn say_way_back(revision: &mut Value) {
 /// Prints a revision's diff.
 ///
 /// # Errors
-/// The node is unreachable or rejects the request, for example because the revision is no longer retained.
+/// Fails if the node is unreachable or rejects the request, for example because the revision is no longer retained.
 pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCode> {
     let mut answer = client.get(&format!("history/{revision}"))?;
     if client.json {
@@ -292,7 +292,7 @@ pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCod
 /// Rolls the tables back, or undoes one revision.
 ///
 /// # Errors
-/// The node is unreachable or rejects the request, for example because the revision is no longer retained.
+/// Fails if the node is unreachable or rejects the request, for example because the revision is no longer retained.
 pub(crate) fn rollback(client: &Client, arguments: &Rollback) -> anyhow::Result<ExitCode> {
     let Rollback { revision, only, dry_run, yes, comment, .. } = arguments;
     let body = |dry_run: bool| json!({ "revision": revision, "who": who(), "comment": comment, "dry_run": dry_run });

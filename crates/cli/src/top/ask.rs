@@ -13,7 +13,7 @@ const CALLS: usize = 500;
 /// The detail to fetch besides nodes and trunks.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) enum Wanted {
-    /// Nothing.
+    /// No extra detail.
     #[default]
     Overview,
     /// A trunk's calls; all calls, including those of phones, if the name is empty.

@@ -139,7 +139,7 @@ fn help() -> Vec<Line<'static>> {
 fn overview(view: &View, width: usize, room: usize) -> Vec<Line<'static>> {
     let mut lines = vec![head(" SITE    NODE          STATE      ROLE      CALLS  SHARDS   LEASE     RTT")];
     let nodes = view.nodes();
-    // The trunks get at least half of the room.
+    // The trunks get at least half of the screen.
     let shown = nodes.len().min((room / 2).saturating_sub(2).max(3));
     lines.extend(nodes.iter().take(shown).map(|node| of_node(node)));
     if nodes.len() > shown {
@@ -234,7 +234,7 @@ fn of_trunk(view: &View, name: &str, width: usize, room: usize) -> Vec<Line<'sta
     };
     let shares: Vec<String> = trunk.nodes.iter().map(share).collect();
     lines.push(Line::from(format!(" channels: {}", shares.join(" · "))));
-    // Half of the room is for its calls.
+    // Half of the screen is for the trunk's calls.
     let shown = trunk.gateways.len().min((room / 2).saturating_sub(5).max(1));
     lines.extend(trunk.gateways.iter().take(shown).map(gateway));
     if trunk.gateways.len() > shown {
@@ -243,7 +243,7 @@ fn of_trunk(view: &View, name: &str, width: usize, room: usize) -> Vec<Line<'sta
     of_calls(view, name, lines, (width, room))
 }
 
-/// A listing of calls below these lines.
+/// Draws a list of calls below these lines.
 fn of_calls(
     view: &View,
     name: &str,

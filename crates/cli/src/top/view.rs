@@ -19,11 +19,11 @@ pub(super) enum Key {
     Down,
     /// Ten rows up; one screen in a ladder.
     PageUp,
-    /// The same distance down.
+    /// Ten rows down; one screen in a ladder.
     PageDown,
-    /// To the first row.
+    /// Go to the first row.
     Home,
-    /// To the last one.
+    /// Go to the last row.
     End,
     /// Open the selected row.
     Enter,
@@ -97,7 +97,7 @@ impl View {
             return ControlFlow::Break(());
         }
         if self.help {
-            // Any key closes it.
+            // Any key closes the help.
             self.help = false;
             return ControlFlow::Continue(());
         }

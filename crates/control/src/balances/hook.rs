@@ -26,7 +26,7 @@ pub(super) fn body(account: &Account, balance: Money, below: Money) -> Value {
 /// Posts the payload. Redirects are not followed, since the operator has not approved their targets.
 ///
 /// # Errors
-/// The endpoint is unreachable or rejects the request.
+/// Fails if the endpoint is unreachable or rejects the request.
 pub(super) async fn post(url: &str, body: Value) -> Result<(), String> {
     let url = url.to_owned();
     let sent = tokio::task::spawn_blocking(move || {
@@ -51,7 +51,7 @@ mod tests {
     use std::net::TcpListener;
     use std::thread::JoinHandle;
 
-    /// Answers one request on loopback; what it was.
+    /// Answers one request on loopback, and returns that request.
     fn answer(with: &'static str) -> (String, JoinHandle<String>) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let url = format!("http://{}/low", listener.local_addr().expect("bound"));

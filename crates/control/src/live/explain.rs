@@ -182,7 +182,7 @@ fn rounded(figure: f32) -> f64 {
     (f64::from(figure) * 100.0).round() / 100.0
 }
 
-/// The method of a request, code and reason of a response.
+/// A request's method, or a response's status code and reason.
 fn what(message: &[u8]) -> String {
     let line = message.split(|b| matches!(b, b'\r' | b'\n')).find(|line| !line.is_empty()).unwrap_or_default();
     let line = String::from_utf8_lossy(line);

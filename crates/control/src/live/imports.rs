@@ -31,7 +31,7 @@ enum Rows {
 /// Reads the whole file and commits it as a revision.
 ///
 /// # Errors
-/// The file's errors by line, or why the tables reject it. Nothing has changed then.
+/// Returns the file's errors by line, or why the tables reject it. Nothing has changed then.
 pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
     if matches!(import.what, ImportOf::Backup) {
         return restore::run(tables, import).await;

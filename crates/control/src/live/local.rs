@@ -160,7 +160,7 @@ impl Local {
     /// This node's CDRs, in write order.
     ///
     /// # Errors
-    /// The reason, phrased to follow the node's name.
+    /// Returns the reason for a failure, phrased to follow the node's name.
     async fn records(&self, which: Records, limit: usize) -> Result<Page<Recorded>, String> {
         let folder = self.parts.cdr.folder();
         let Records { after, since, until, trunk, account, payer, carrier, number, failed } = which;

@@ -3,14 +3,14 @@
 use super::local::parse;
 use super::question::Page;
 
-/// Calls of all nodes by id, at most `limit`, and whether there are more.
+/// Merges all nodes' calls by ID, up to `limit`, and returns whether there are more.
 pub(super) fn calls(told: impl IntoIterator<Item = Page<api::Call>>, limit: usize) -> (Vec<api::Call>, bool) {
     let (mut rows, more) = joined(told);
     rows.sort_by_cached_key(|call| (parse(&call.id), call.node.clone()));
     cut(rows, more, limit)
 }
 
-/// Registrations of all nodes by name, at most `limit`, and whether there are more.
+/// Merges all nodes' registrations by name, up to `limit`, and returns whether there are more.
 pub(super) fn registrations(
     told: impl IntoIterator<Item = Page<api::Registration>>,
     limit: usize,
@@ -36,7 +36,7 @@ fn cut<T>(mut rows: Vec<T>, more: bool, limit: usize) -> (Vec<T>, bool) {
     (rows, more)
 }
 
-/// Trunks of all nodes by name. Configured values come from the first node that reports the trunk.
+/// Merges all nodes' trunks by name. Configured values come from the first node that reports the trunk.
 pub(super) fn trunks(told: impl IntoIterator<Item = Page<api::Trunk>>) -> Vec<api::Trunk> {
     let (mut rows, _) = joined(told);
     // A stable sort keeps that node first.

@@ -54,7 +54,7 @@ impl Peers {
     /// Returns the first result that `read` finds in a reply.
     ///
     /// # Errors
-    /// No reply has one. Lists the unresponsive nodes, which might.
+    /// Fails if no reply has one, and lists the unresponsive nodes, which might.
     pub(super) async fn find<T>(
         &self,
         question: &Question,
@@ -106,7 +106,7 @@ impl Peers {
     /// Queries one node.
     ///
     /// # Errors
-    /// The reason, phrased to follow the node's name.
+    /// Returns the reason for a failure, phrased to follow the node's name.
     pub(super) async fn one<T>(
         &self,
         member: &Member,
@@ -212,7 +212,7 @@ mod tests {
         Question::Trunks { after }
     }
 
-    /// Ten rows, three a page.
+    /// Serves ten rows, three per page.
     fn turn(asked: Question) -> std::future::Ready<Result<Page<u32>, String>> {
         let Question::Trunks { after } = asked else { panic!("{asked:?}") };
         let first = after.map_or(0, |after| after.parse::<u32>().expect("a number") + 1);

@@ -65,7 +65,7 @@ mod tests {
     use std::time::Duration;
     use tokio::sync::mpsc;
 
-    /// Answers when it is allowed to.
+    /// A handler that responds only when released.
     struct Slow(Semaphore);
 
     impl Knows for Slow {

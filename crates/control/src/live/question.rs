@@ -77,7 +77,7 @@ pub(super) enum Question {
     },
     /// The cost so far of its active calls, for these accounts. Requires protocol [`UNBILLED`].
     Unbilled {
-        /// At most [`AORS`].
+        /// The account names, at most [`AORS`].
         accounts: Vec<String>,
     },
     /// The node is about to be removed and must hand over its CDRs.
@@ -119,7 +119,7 @@ pub(super) struct Records {
 /// A CDR with the cursor after it, or only a cursor up to which nothing matched.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Recorded {
-    /// For [`Records::after`].
+    /// The cursor, for [`Records::after`].
     pub at: String,
     /// The CDR.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,41 +133,41 @@ pub(super) struct Recorded {
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "tell", rename_all = "snake_case")]
 pub(super) enum Answer {
-    /// To [`Question::Node`].
+    /// The reply to [`Question::Node`].
     Node {
         /// The node.
         node: Box<api::Node>,
     },
-    /// To [`Question::Calls`].
+    /// The reply to [`Question::Calls`].
     Calls(Page<api::Call>),
-    /// To [`Question::Call`].
+    /// The reply to [`Question::Call`].
     Call {
         /// The call, if the node knows it.
         #[serde(default)]
         call: Option<Box<api::Call>>,
     },
-    /// To [`Question::Hangup`].
+    /// The reply to [`Question::Hangup`].
     Hangup {
         /// The node has the call and is hanging it up.
         found: bool,
     },
-    /// To [`Question::Trunks`].
+    /// The reply to [`Question::Trunks`].
     Trunks(Page<api::Trunk>),
-    /// To [`Question::Registrations`].
+    /// The reply to [`Question::Registrations`].
     Registrations(Page<api::Registration>),
-    /// To [`Question::Records`].
+    /// The reply to [`Question::Records`].
     Records(Page<Recorded>),
-    /// To [`Question::Registered`].
+    /// The reply to [`Question::Registered`].
     Registered {
         /// The registered ones.
         aors: Vec<String>,
     },
-    /// To [`Question::Unbilled`].
+    /// The reply to [`Question::Unbilled`].
     Unbilled {
         /// Cost in millionths of each account's currency. Accounts with no cost are omitted.
         accounts: BTreeMap<String, i64>,
     },
-    /// To [`Question::Leave`].
+    /// The reply to [`Question::Leave`].
     Leave {
         /// Another node has all its CDRs.
         ready: bool,
@@ -182,7 +182,7 @@ pub(super) enum Answer {
 /// One page of a listing.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(super) struct Page<T> {
-    /// In order.
+    /// The rows, in order.
     pub rows: Vec<T>,
     /// The cursor of the next page, if there may be one.
     #[serde(default = "none", skip_serializing_if = "Option::is_none")]
@@ -207,7 +207,7 @@ impl Question {
     }
 
     /// # Errors
-    /// The reason to send to the requester.
+    /// Returns the reason to send to the requester.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {
         decode(bytes).ok_or("does not support the query")
     }

@@ -123,7 +123,7 @@ fn newest(told: Told, limit: usize, places: &mut BTreeMap<String, Place>) -> (Ve
 mod tests {
     use super::*;
 
-    /// A row that ended at this second and is written at this place; without a second a place alone.
+    /// A row with this end time in seconds at this cursor, or a bare cursor if there is no time.
     fn told(ended: Option<u32>, byte: u32) -> Recorded {
         let row = ended.map(|ended| api::Cdr::from([("ended".to_owned(), format!("{ended:03}"))]));
         Recorded { at: format!("20260101T000000Z-1.{byte}"), row, collected: None }

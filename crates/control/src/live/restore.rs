@@ -19,7 +19,7 @@ const MEMORY_PER_BYTE: u64 = 4;
 /// Reads the whole backup and makes the tables match it.
 ///
 /// # Errors
-/// The file is damaged or the tables reject it. Nothing has changed then.
+/// Fails if the file is damaged or the tables reject it. Nothing has changed then.
 pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported, Problem> {
     let Import { file, dry_run, expect, by, upload, progress, .. } = import;
     let view = tables.view();

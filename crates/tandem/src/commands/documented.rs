@@ -89,7 +89,7 @@ fn unknown(line: &str) -> Option<&str> {
         let is_known = match (word.strip_prefix("--"), word.strip_prefix('-')) {
             (Some("help" | "version"), _) => true,
             (Some(long), _) => has(&|arg| arg.get_long() == long.split(['=', ')']).next()),
-            // A number below zero is a value.
+            // A negative number is a value, not an option.
             (None, Some(short)) => {
                 short.starts_with(|sign: char| sign.is_ascii_digit())
                     || has(&|arg| arg.get_short() == short.chars().next())

@@ -8,7 +8,7 @@ impl Config {
     /// Checks that the paths are usable for their purpose.
     ///
     /// # Errors
-    /// The unusable ones, each with its line.
+    /// Returns the unusable paths, each with its line.
     pub(crate) fn find_files(&self, path: &Path) -> Result<(), Problem> {
         let folder = no_folder(&self.node.data_dir).map(|what| ("node.data_dir".to_owned(), what));
         let unfit = self.unfit().into_iter().map(|Unfit { section, key, path, what }| {

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Node {
-    /// Unique in the cluster.
+    /// The node name, unique in the cluster.
     pub name: String,
     /// The failure domain.
     pub site: String,

@@ -136,7 +136,7 @@ impl ListOf {
         }
     }
 
-    /// Addresses that have no certificate.
+    /// The TLS listen addresses that have no certificate.
     #[must_use]
     pub(crate) fn bare(&self) -> &[SocketAddr] {
         match self {
@@ -147,7 +147,7 @@ impl ListOf {
 }
 
 impl Sip {
-    /// The secure WebSocket addresses that are opened. Without a certificate they stay closed, whatever they are.
+    /// The secure WebSocket addresses to listen on; none without a certificate.
     pub(super) fn opened_wss(&self) -> &[SocketAddr] {
         if self.tls.table().is_some() { &self.wss } else { &[] }
     }

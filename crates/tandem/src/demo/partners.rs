@@ -1,4 +1,4 @@
-//! The built-in partners: a PBX that calls, and carriers that answer with audio of their own.
+//! The demo's simulated peers: a PBX that places calls, and carriers that answer with their own audio.
 
 use anyhow::{Context as _, anyhow};
 use load::{Mix, NumberRange, Options, Progress, Report, Snapshot};
@@ -34,14 +34,15 @@ impl Partners {
     /// The regular calls, which enter at each site in turn and go to alpha.
     ///
     /// # Errors
-    /// The thread cannot be started.
+    /// Fails if the thread cannot be started.
     pub(super) fn usual(calls: u64, entrances: &[SocketAddr]) -> anyhow::Result<Self> {
         let mut options = options(PBX, ALPHA, entrances)?;
         options.rate = 1_000.0 / f64::from(EVERY);
         options.calls = Some(calls);
-        // Twice the time that the calls need at this rate: the count ends the run, not the clock.
+        // Allow twice the time that the calls need at this rate, so that the call count ends the run rather than the
+        // clock.
         options.duration = Duration::from_secs(calls / 10 + 10);
-        // Long enough that calls up when a site dies continue well beyond it.
+        // Hold calls long enough that those active when a site fails continue well beyond the failure.
         options.hold = Duration::from_secs(8);
         options.ring = Duration::from_millis(300);
         options.mix = Mix { answered: 8, busy: 1, cancelled: 1, no_answer: 0 };
@@ -52,7 +53,7 @@ impl Partners {
     /// A burst of calls across all sites that exceeds beta's cluster-wide channel limit.
     ///
     /// # Errors
-    /// The thread cannot be started.
+    /// Fails if the thread cannot be started.
     pub(super) fn burst(entrances: &[SocketAddr]) -> anyhow::Result<Self> {
         let mut options = options(PBX_SECOND, BETA, entrances)?;
         options.rate = 1_000.0;
@@ -101,7 +102,7 @@ impl Partners {
     /// Waits for the final report.
     ///
     /// # Errors
-    /// A partner's address cannot be bound.
+    /// Fails if a partner's address cannot be bound.
     pub(super) fn report(&mut self) -> anyhow::Result<Report> {
         let thread = self.thread.take().ok_or_else(|| anyhow!("the partners have reported already"))?;
         let report = thread.join().map_err(|_| anyhow!("the partners failed"))?;

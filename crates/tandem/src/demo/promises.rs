@@ -172,7 +172,7 @@ mod tests {
         }
     }
 
-    /// The words of the promises that did not hold.
+    /// The descriptions of the failed checks.
     fn broken(change: impl FnOnce(&mut Facts)) -> Vec<String> {
         let mut facts = facts();
         change(&mut facts);

@@ -24,7 +24,7 @@ pub(super) struct Scene {
     pub trunks: Vec<TrunkLine>,
     /// The leader according to most nodes.
     pub leader: Option<String>,
-    /// The highest term and revision that a node has seen.
+    /// The highest Raft term that any node reports.
     pub term: u64,
     /// The revision of the tables.
     pub revision: u64,
@@ -32,7 +32,7 @@ pub(super) struct Scene {
     pub usual: Snapshot,
     /// Progress of the burst, once started.
     pub burst: Option<Snapshot>,
-    /// The site that was killed, once it was.
+    /// The site failure, once it has happened.
     pub death: Option<Death>,
 }
 

@@ -36,7 +36,7 @@ impl Stage {
     /// Starts the nodes and waits until each responds.
     ///
     /// # Errors
-    /// A node fails to start. The error includes its log.
+    /// Fails if a node fails to start. The error includes its log.
     pub(super) fn start() -> anyhow::Result<Self> {
         let began = Instant::now();
         let folder = std::env::temp_dir().join(format!("tandem-demo-{}", std::process::id()));
@@ -56,7 +56,7 @@ impl Stage {
     /// Waits until the nodes form one cluster. Returns the time since their start or, on timeout, the unmet condition.
     ///
     /// # Errors
-    /// A node's process has exited.
+    /// Fails if a node's process has exited.
     pub(super) fn wait_formed(&mut self) -> anyhow::Result<Result<Duration, String>> {
         let deadline = Instant::now() + PATIENCE;
         loop {
@@ -75,7 +75,7 @@ impl Stage {
     /// Checks that the demo can continue.
     ///
     /// # Errors
-    /// A node's process has exited, or the demo received a termination signal.
+    /// Fails if a node's process has exited, or the demo received a termination signal.
     pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
         if told::to_end() {
             bail!("told to end");
@@ -86,7 +86,7 @@ impl Stage {
     /// Applies the tables at one node. Returns the time until they were active on all.
     ///
     /// # Errors
-    /// The node rejects them, or another does not receive them.
+    /// Fails if the node rejects them, or another does not receive them.
     pub(super) fn apply_tables(&self) -> anyhow::Result<Duration> {
         let (Some(first), Some(tables)) = (self.sites.first(), &self.topology.tables) else {
             bail!("no node, no tables")
@@ -107,7 +107,7 @@ impl Stage {
         }
     }
 
-    /// Simulates a site failure by killing its node when `wait` returns. Returns the node's last reported call count.
+    /// Simulates a site failure by killing its node once `wait` returns. Returns the node's last reported call count.
     pub(super) fn kill(&mut self, index: usize, wait: impl FnOnce()) -> u64 {
         let Some(site) = self.sites.get_mut(index) else { return 0 };
         let name = site.node.name.clone();
@@ -120,7 +120,7 @@ impl Stage {
     /// Starts a node again on its data, and waits until the nodes are one cluster.
     ///
     /// # Errors
-    /// It does not start.
+    /// Fails if the node does not start.
     pub(super) fn restart(&mut self, index: usize) -> anyhow::Result<Result<Duration, String>> {
         self.began = Instant::now();
         let Some(node) = self.topology.nodes.get(index) else { bail!("no such node") };

@@ -8,7 +8,7 @@ static TOLD: AtomicBool = AtomicBool::new(false);
 /// Installs handlers for Ctrl-C, SIGTERM and SIGHUP. A second signal exits immediately.
 ///
 /// # Errors
-/// The handlers cannot be installed.
+/// Fails if the handlers cannot be installed.
 pub(super) fn listen() -> std::io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let entered = runtime.enter();

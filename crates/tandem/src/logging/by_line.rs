@@ -1,5 +1,5 @@
-//! Creates a call's span only when a line is logged, instead of on every turn ([`switch::calls::span`]). The output is
-//! the same.
+//! Creates a call's span only when a line is logged, instead of for every input ([`switch::calls::span`]). The output
+//! is the same.
 //!
 //! This wrapper forwards everything to the inner subscriber and only adds a span around each event.
 //! `Dispatch::downcast_ref` cannot find the inner subscriber, but no code here needs to.
@@ -35,7 +35,7 @@ impl Callsite for Here {
 pub(super) struct ByLine<S>(pub(super) S);
 
 impl<S: Subscriber> ByLine<S> {
-    /// Enters the span of the call being processed; `None` outside a turn.
+    /// Enters the span of the call being processed; `None` if there is none.
     fn enter_span(&self) -> Option<Id> {
         let (fields, call) = (SPAN.fields(), display(switch::calls::span::turn()?));
         let values = [(&fields.field("call")?, Some(&call as &dyn Value))];

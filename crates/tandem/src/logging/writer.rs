@@ -72,7 +72,7 @@ mod tests {
     use std::sync::mpsc::{Receiver, Sender, channel};
     use tracing_subscriber::fmt;
 
-    /// A reader that takes no line before it is let go.
+    /// A reader that blocks until it is released.
     struct Reader {
         may_read: Receiver<()>,
         read: Sender<String>,
@@ -96,7 +96,7 @@ mod tests {
         let (writer, worker) = queue(Reader { may_read, read });
         let lost = writer.error_counter();
         let subscriber = fmt().with_writer(writer).with_ansi(false).finish();
-        // Would hang, if it waited.
+        // This would hang if logging blocked.
         tracing::subscriber::with_default(subscriber, || (0..2 * LINES).for_each(|line| tracing::info!(line, "said")));
         assert!((LINES - 1..=LINES).contains(&lost.dropped_lines()), "{}", lost.dropped_lines());
         within(Duration::from_millis(50), move || drop(worker));

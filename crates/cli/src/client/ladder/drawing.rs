@@ -396,7 +396,7 @@ mod tests {
         lines
     }
 
-    /// A call that is refused at one trunk and taken by the next.
+    /// A call that one trunk rejects and the next one answers.
     fn rerouted() -> Call {
         call(vec![
             Step { sdp: true, repeats: 2, ..step(0, "a", "in", "INVITE") },

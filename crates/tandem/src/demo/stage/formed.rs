@@ -8,7 +8,7 @@ const SHARDS: u32 = placement::SHARDS as u32;
 /// Allowed deviation from an even share of the shards, in percent.
 const UNEVEN: u32 = 10;
 
-/// What still prevents the nodes from being one cluster; `None` once they are.
+/// The condition for a formed cluster that is still unmet; `None` once all are met.
 pub(super) fn missing(topology: &Topology, clusters: &[Option<Cluster>]) -> Option<String> {
     let mut ids = clusters.iter().flatten().map(|cluster| &cluster.id);
     let first = ids.next();

@@ -57,7 +57,7 @@ impl Site {
     /// Waits until the node responds.
     ///
     /// # Errors
-    /// The process exits, or the deadline passes.
+    /// Fails if the process exits, or the deadline passes.
     pub(super) fn wait_ready(&mut self, deadline: Instant) -> anyhow::Result<()> {
         while self.looks.get("nodes").is_err() {
             self.check_alive()?;
@@ -71,7 +71,7 @@ impl Site {
     }
 
     /// # Errors
-    /// The process has exited. The error includes the end of its log.
+    /// Fails if the process has exited. The error includes the end of its log.
     pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
         match self.child.try_wait()? {
             None => Ok(()),
