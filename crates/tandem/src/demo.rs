@@ -101,7 +101,7 @@ fn summary(report: &load::Report) -> Vec<String> {
     let (setup, ringing) = (&report.setup_us, &report.post_dial_delay_us);
     let mut lines = vec![
         format!(
-            "calls   {offered} placed in {elapsed_seconds:.1} s, {answered} answered, {refused} refused as meant, \
+            "calls   {offered} placed in {elapsed_seconds:.1} s, {answered} answered, {refused} expected refusals, \
              {failed} failed"
         ),
         format!(

@@ -28,7 +28,7 @@ pub(crate) struct Arguments {
     /// Only calls with this ingress or egress trunk.
     #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
-    /// Of this ingress, egress or paying account.
+    /// Only CDRs with this ingress, egress or paying account.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
     /// Calls charged to this account, without costs and carriers: the export for a customer.

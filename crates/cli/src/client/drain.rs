@@ -38,7 +38,7 @@ pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unuse
             break member.dependent_calls;
         }
         if member.state == "down" || member.state == "fenced" {
-            bail!("`{name}` is {}: its calls go on from the other nodes, and it can be stopped", member.state);
+            bail!("`{name}` is {}: its calls continue on the other nodes, and it can be stopped", member.state);
         }
         let left = if is_empty { member.dependent_calls } else { member.calls }.unwrap_or(0);
         most = most.max(left);
@@ -49,7 +49,7 @@ pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unuse
             if is_empty {
                 bail!("`{name}` is empty after {seconds} s, but {}", remaining(member.dependent_calls));
             }
-            bail!("`{name}` still carries {left} calls after {seconds} s; it goes on to drain");
+            bail!("`{name}` still carries {left} calls after {seconds} s; it continues to drain");
         }
         std::thread::sleep(LOOK);
     };
@@ -65,7 +65,7 @@ pub(crate) fn drain(client: &Client, name: &str, patience: Duration, until_unuse
 /// Advice to the operator on whether the drained node can be stopped.
 fn verdict(name: &str, seconds: f64, dependents: Option<u64>) -> String {
     if dependents == Some(0) {
-        return format!("{name} carries no call any more, after {seconds:.1} s; it can be stopped");
+        return format!("{name} has no calls left after {seconds:.1} s; it can be stopped");
     }
     format!(
         "{name} has handed over its calls, after {seconds:.1} s, but {}\n\

@@ -118,7 +118,7 @@ fn partners(scene: &Scene) -> [Line<'static>; 4] {
         Line::from(vec![
             head("calls"),
             Span::from(format!("{} placed · {} up · {} ended · ", usual.offered, usual.in_flight, usual.completed)),
-            Span::from(format!("{} refused as meant · ", usual.refused)),
+            Span::from(format!("{} expected refusals · ", usual.refused)),
             bad(usual.failed, format!("{} failed", usual.failed)),
         ]),
         Line::from(vec![
