@@ -1,11 +1,13 @@
 //! An account's webhook: one POST, only to the URL that the operator configured.
 
 use api::show_time;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use certificates::trust::client_config;
 use credit::Money;
 use ledger::shown;
 use model::Account;
 use serde_json::{Value, json};
+use sip::uri::unescape;
 use std::time::Duration;
 
 /// The webhook timeout.
@@ -23,6 +25,15 @@ pub(super) fn body(account: &Account, balance: Money, below: Money) -> Value {
     })
 }
 
+/// The Authorization value for a URL with `user:password@` (RFC 7617). The HTTP client would send both still
+/// percent-encoded.
+fn basic_credentials(url: &str) -> Option<String> {
+    let url: ureq::http::Uri = url.parse().ok()?;
+    let (userinfo, _) = url.authority()?.as_str().rsplit_once('@')?;
+    let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
+    Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", unescape(user)?, unescape(password)?))))
+}
+
 /// Posts the payload. Redirects are not followed, since the operator has not approved their targets.
 ///
 /// # Errors
@@ -37,7 +48,11 @@ pub(super) async fn post(url: &str, body: Value) -> Result<(), String> {
             .proxy(None);
         let config = if url.starts_with("https:") { config.tls_config(client_config(None)) } else { config };
         let agent = ureq::Agent::from(config.build());
-        let answer = agent.post(&url).header("content-type", "application/json").send(body.to_string());
+        let mut request = agent.post(&url).header("content-type", "application/json");
+        if let Some(credentials) = basic_credentials(&url) {
+            request = request.header("authorization", credentials);
+        }
+        let answer = request.send(body.to_string());
         let status = answer.map_err(|error| error.to_string())?.status();
         if status.is_success() { Ok(()) } else { Err(format!("it answers {status}")) }
     });
@@ -67,6 +82,15 @@ mod tests {
             String::from_utf8(request).expect("text")
         });
         (url, served)
+    }
+
+    #[tokio::test]
+    async fn credentials_in_the_url_are_percent_decoded() {
+        let (url, served) = answer("HTTP/1.1 204 No Content\r\n\r\n");
+        post(&url.replace("//", "//ops%40acme:a%3Ab%25@"), json!({})).await.expect("accepted");
+        let request = served.join().expect("served");
+        let sent: Vec<_> = request.lines().filter_map(|line| line.strip_prefix("authorization: Basic ")).collect();
+        assert_eq!(sent, [BASE64_STANDARD.encode("ops@acme:a:b%")], "{request}");
     }
 
     #[tokio::test]
