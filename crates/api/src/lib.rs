@@ -14,7 +14,7 @@ mod tables;
 mod time;
 
 pub use self::tables::{
-    Applied, Apply, Attempt, Candidate, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
+    Applied, Apply, Attempt, Candidate, Charge, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
 };
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments};
 pub use cluster::{Cluster, Drain, Member, Rescue};

@@ -171,9 +171,38 @@ pub struct Attempt {
     /// The caller ID as sent, if one is presented.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub caller_out: Option<String>,
-    /// The account that would pay for this attempt.
+    /// The account that would be the `payer` in this attempt's CDR.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub payer: Option<String>,
+    /// Every charge that the attempt would have if it were answered, from the caller's to the vendor's.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub charges: Vec<Charge>,
+}
+
+/// What one party would pay, or be paid, for an attempt.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct Charge {
+    /// `caller` or `forwarder`, which pay, or `vendor`, which is paid.
+    pub role: String,
+    /// The party's account; absent for a vendor's trunk without one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// The number that is rated.
+    pub number: String,
+    /// The rate deck.
+    pub deck: String,
+    /// The prefix that matched in the deck.
+    pub prefix: String,
+    /// The price per minute, as a decimal.
+    pub rate: String,
+    /// The price per call, as a decimal.
+    pub connect_fee: String,
+    /// The currency of both prices.
+    pub currency: String,
+    /// The first billing increment in seconds.
+    pub initial: u32,
+    /// Each further billing increment in seconds.
+    pub next: u32,
 }
 
 /// A trunk or SIP user that was considered.

@@ -7,8 +7,10 @@ use api::{now, parse_time};
 use credit::Money;
 use ledger::{Ledger, shown};
 use model::Country;
+use rating::{Charge, Role};
 use routing::plan::{Origin, Query, Target};
 use routing::{Attempt, Quality, View};
+use std::collections::BTreeSet;
 use trunk::Identity;
 use trunk::caller::Presented;
 use trunk::translate::{self, Read};
@@ -63,12 +65,13 @@ pub fn with_health(mut route: api::Route, standing: &api::Trunks) -> api::Route 
     route
 }
 
-/// Adds the paying account and its remaining credit, if it has a limit.
+/// Adds the remaining credit of each account that pays for the first attempt and has a limit.
 pub fn with_credit(mut route: api::Route, view: &View, ledger: &Ledger) -> api::Route {
-    let account = route.attempts.first().and_then(|first| view.account(first.payer.as_deref()?));
-    if let Some(account) = account
-        && let Some(left) = accounts::left(account, ledger, now())
-    {
+    let Some(first) = route.attempts.first() else { return route };
+    let paying = first.charges.iter().filter(|charge| Role::named(&charge.role).is_some_and(Role::pays));
+    let payers: BTreeSet<&String> = paying.filter_map(|charge| charge.account.as_ref()).chain(&first.payer).collect();
+    for account in payers.into_iter().filter_map(|payer| view.account(payer)) {
+        let Some(left) = accounts::left(account, ledger, now()) else { continue };
         let step = match left > Money::ZERO {
             true => format!(
                 "{} pays and has {} {} available",
@@ -113,10 +116,11 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
                 .attempts
                 .iter()
                 .map(|one| {
-                    let payer =
-                        Some(one.sale(account, query.at).payer).filter(|payer| !payer.is_empty() && !plan.emergency);
+                    let sale = Some(one.sale(account, query.at)).filter(|_| !plan.emergency);
+                    let payer = sale.map(|sale| sale.payer).filter(|payer| !payer.is_empty());
+                    let charges = sale.iter().flat_map(|sale| view.charges(sale)).map(charge).collect();
                     let shown = attempt(view, one, identity.shown_to(account, one), plan.emergency);
-                    api::Attempt { payer: payer.map(str::to_owned), ..shown }
+                    api::Attempt { payer: payer.map(str::to_owned), charges, ..shown }
                 })
                 .collect(),
             candidates,
@@ -150,7 +154,22 @@ fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: b
         prefix: attempt.prefix.to_string(),
         called_out: Some(translate::egress(&attempt.called, prefix, &notation, is_emergency)),
         caller_out: caller.map(|number| translate::caller(number, &notation).into_owned()),
-        payer: None,
+        ..api::Attempt::default()
+    }
+}
+
+fn charge(Charge { role, account, number, deck, tariff }: Charge) -> api::Charge {
+    api::Charge {
+        role: role.name().to_owned(),
+        account: (!account.is_empty()).then(|| account.to_string()),
+        number: number.to_string(),
+        deck: deck.to_string(),
+        prefix: tariff.prefix.to_string(),
+        rate: tariff.rate.normalize().to_string(),
+        connect_fee: tariff.connect_fee.normalize().to_string(),
+        currency: tariff.currency.to_string(),
+        initial: tariff.initial,
+        next: tariff.next,
     }
 }
 

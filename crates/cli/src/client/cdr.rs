@@ -288,7 +288,10 @@ mod tests {
         let text = csv(&columns, &[json!({ "call_id": "1.1.a", "reason": "no, thanks", "id": "1.1.a-1" })], true)
             .expect("CSV");
         let lines: Vec<&str> = text.lines().collect();
-        assert!(lines[0].starts_with("id,call_id,attempt,final,node,") && lines[0].ends_with(",payer"), "{text}");
+        assert!(
+            lines[0].starts_with("id,call_id,attempt,final,node,") && lines[0].contains(",payer,other_charges"),
+            "{text}"
+        );
         assert!(lines[1].starts_with("1.1.a-1,1.1.a,,") && lines[1].contains(",\"no, thanks\","), "{text}");
         let old = csv(&columns, &[json!({ "id": "=A1", "call_id": "+4420" })], false).expect("CSV");
         assert!(old.starts_with("%3DA1,+4420,"), "{old}");

@@ -72,10 +72,27 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             part("plan"),
             part("prefix")
         ));
+        for charge in attempt.get("charges").and_then(Value::as_array).into_iter().flatten() {
+            say(&charge_line(charge));
+        }
     }
     let candidates = rows(answer, "candidates").unwrap_or_default();
     let columns =
         [("CANDIDATE", "what"), ("BY", "by"), ("KEPT", "kept"), ("COST", "cost"), ("PROFIT", "profit"), ("WHY", "why")];
     text_table::print(&columns, &candidates, "no candidate");
     Ok(code)
+}
+
+/// Describes one charge, indented below its attempt.
+fn charge_line(charge: &Value) -> String {
+    let [role, number, deck, prefix, rate, fee, currency, initial, next] =
+        ["role", "number", "deck", "prefix", "rate", "connect_fee", "currency", "initial", "next"]
+            .map(|name| text_table::cell(charge.get(name)));
+    let account = charge.get("account").and_then(Value::as_str).map_or_else(String::new, |name| format!(" {name}"));
+    let verb = if role == "vendor" { "is paid" } else { "pays" };
+    let fee = if fee == "0" { String::new() } else { format!(" and {fee} per call") };
+    format!(
+        "   {role}{account} {verb} {rate} {currency} per minute{fee} for {number} \
+         (deck {deck}, prefix {prefix}, increments {initial}/{next})"
+    )
 }
