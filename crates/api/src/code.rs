@@ -18,6 +18,18 @@ pub enum Code {
     MethodNotAllowed,
     /// The request conflicts with the current state.
     Conflict,
+    /// A row with this key exists.
+    AlreadyExists,
+    /// Another row refers to the one that would be deleted.
+    InUse,
+    /// The row belongs to another account, and moving it was not requested.
+    OtherAccount,
+    /// A caller ID or destination does not belong to the row's account.
+    ForeignReference,
+    /// The change removes a limit or a price, and was not confirmed.
+    ConfirmationRequired,
+    /// The `Idempotency-Key` was used for a different request.
+    IdempotencyKeyReused,
     /// `If-Match` does not match the resource.
     PreconditionFailed,
     /// The request exceeds a size limit.

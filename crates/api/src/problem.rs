@@ -4,6 +4,7 @@ use crate::Code;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use model::resource::Refusal;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -80,11 +81,39 @@ impl Problem {
     }
 }
 
+impl Problem {
+    /// Converts the reasons for refusing an edit of rows.
+    #[must_use]
+    pub fn of_refusals(refusals: &[Refusal]) -> Self {
+        use model::resource::Code as Why;
+        let mut problems = refusals.iter().map(|refusal| {
+            let (status, code) = match refusal.code {
+                Why::Invalid => (422, Code::Invalid),
+                Why::NotFound => (404, Code::NotFound),
+                Why::Exists => (409, Code::AlreadyExists),
+                Why::InUse => (409, Code::InUse),
+                Why::OtherAccount => (409, Code::OtherAccount),
+                Why::Foreign => (422, Code::ForeignReference),
+                Why::Forbidden => (403, Code::Forbidden),
+                Why::Stale => (412, Code::PreconditionFailed),
+                Why::Unconfirmed => (409, Code::ConfirmationRequired),
+                Why::KeyReused => (422, Code::IdempotencyKeyReused),
+            };
+            let problem = Self::new(status, &refusal.what).code(code).mend(&refusal.mend);
+            let problem = refusal.row.iter().fold(problem, Self::at);
+            refusal.field.iter().fold(problem, Self::field)
+        });
+        let first = problems.next().unwrap_or_else(|| Self::new(422, "the change is refused"));
+        Self { more: problems.collect(), ..first }
+    }
+}
+
 impl From<tables::Error> for Problem {
     fn from(error: tables::Error) -> Self {
         use tables::Error as E;
         let status = match &error {
             E::Refused(errors) => return Self::of_tables(errors),
+            E::Edit(refusals) => return Self::of_refusals(refusals),
             E::Overtaken(_) => {
                 let mend =
                     "export again and make your change in the new export, or overwrite those rows with `--overwrite`";

@@ -120,7 +120,7 @@ impl Advice {
     /// Compares the tables before and after a change.
     pub fn on(before: &Tables, after: &Tables, ledger: &Ledger, now: Wall) -> Self {
         let mut advice = Self::default();
-        for (name, was) in before.accounts() {
+        for (name, was) in before.accounts().iter() {
             let Some(book) = ledger.books().book(name) else { continue };
             let balance = amount(book.balance(), Some(was.currency));
             match after.accounts().get(name) {

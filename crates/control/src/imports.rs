@@ -5,6 +5,7 @@
 use crate::simulate::Past;
 use ::model::Country;
 use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, Profile, UserOptions};
+use ::model::resource::Permits;
 use api::Problem;
 use bytes::Bytes;
 use std::collections::VecDeque;
@@ -40,11 +41,11 @@ pub enum ImportOf {
         past: Option<Past>,
     },
     /// DIDs.
-    Numbers(NumberOptions),
+    Numbers(NumberOptions, Permits),
     /// Ported numbers and their LRNs, with the country for numbers written without one.
     Ported(Option<Country>),
     /// SIP users.
-    Users(UserOptions),
+    Users(UserOptions, Permits),
     /// All tables, from a backup.
     Backup,
 }
@@ -56,12 +57,18 @@ impl ImportOf {
         if let Self::Rates { past, .. } = self { past.as_ref() } else { None }
     }
 
+    /// The exceptions to ownership that were requested, if the rows belong to accounts.
+    #[must_use]
+    pub const fn permits(&self) -> Option<Permits> {
+        if let Self::Numbers(_, permits) | Self::Users(_, permits) = self { Some(*permits) } else { None }
+    }
+
     const fn as_str(&self) -> &'static str {
         match self {
             Self::Rates { .. } => "rates",
-            Self::Numbers(_) => "numbers",
+            Self::Numbers(..) => "numbers",
             Self::Ported(_) => "ported",
-            Self::Users(_) => "users",
+            Self::Users(..) => "users",
             Self::Backup => "backup",
         }
     }

@@ -73,6 +73,12 @@ const ADDITIONS: &[Addition] = &[
         since: 5,
         is_used: |row| matches!(row, Row::Account(account) if account.timezone.is_some()),
     },
+    Addition { column: "external_id", since: 9, is_used: |row| row.external_id().is_some() },
+    Addition {
+        column: "domain",
+        since: 9,
+        is_used: |row| matches!(row, Row::Account(account) if account.domain.is_some()),
+    },
     Addition { column: "srtp", since: 6, is_used: wants_encryption },
     Addition {
         column: "warn_below",

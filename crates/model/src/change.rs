@@ -47,7 +47,7 @@ impl Tables {
         self.unlisted(document, scope).iter().for_each(|key| after.delete(key));
         // Keys are in an order that has plans before routes and decks before rates.
         document.rows().for_each(|row| after.put(self.with_stored_secret(row)));
-        let faults = after.faults();
+        let faults = after.faults_since(self);
         if faults.is_empty() {
             return Ok(self.diff(&after));
         }

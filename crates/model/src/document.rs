@@ -6,6 +6,7 @@ mod accounts;
 mod fields;
 mod heading;
 mod hours;
+pub(crate) mod json;
 mod numbering;
 mod pieces;
 mod portable;

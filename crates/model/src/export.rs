@@ -159,8 +159,11 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
 
 fn account(to: &mut Section, row: &Account) {
     to.text("name", &row.name);
+    to.optional("external_id", row.external_id.as_ref());
     to.text("currency", row.currency);
     to.text("billing", row.billing);
+    to.optional("domain", row.domain.as_ref());
+    to.optional("realm", row.realm.as_ref());
     to.optional("balance", row.balance);
     to.optional("credit_limit", row.credit_limit);
     to.optional("daily_spend_limit", row.daily_spend_limit);
@@ -194,6 +197,7 @@ fn numbering(row: &Numbering) -> Section {
 
 fn deck(to: &mut Section, row: &Deck) {
     to.text("name", &row.name);
+    to.optional("external_id", row.external_id.as_ref());
     to.text("currency", row.currency);
 }
 
@@ -218,6 +222,7 @@ fn exchange(to: &mut Section, row: &Exchange) {
 
 fn plan(to: &mut Section, row: &PlanHead) {
     to.text("name", &row.name);
+    to.optional("external_id", row.external_id.as_ref());
     to.text("order", row.order);
     to.optional("margin", row.margin);
     to.optional("margin", row.margin_percent.map(|percent| format!("{percent}%")));
@@ -242,6 +247,7 @@ fn route_trunk(item: &RouteTrunk) -> String {
 
 fn number(to: &mut Section, row: &Number) {
     to.text("number", row.number);
+    to.optional("external_id", row.external_id.as_ref());
     to.optional("account", row.account.as_ref());
     to.text("to", &row.to);
     to.optional("on_failure", row.on_failure.as_ref().map(Destination::to_string));
@@ -256,7 +262,9 @@ fn number(to: &mut Section, row: &Number) {
 
 fn user(to: &mut Section, row: &User) {
     to.text("name", &row.name);
+    to.optional("external_id", row.external_id.as_ref());
     to.optional("account", row.account.as_ref());
+    to.optional("realm", row.realm.as_ref());
     to.hashes(&row.ha1, row.digest);
     to.optional("caller", row.caller);
     to.optional("plan", row.plan.as_ref());
@@ -267,6 +275,7 @@ fn user(to: &mut Section, row: &User) {
 
 fn screen(to: &mut Section, row: &Screen) {
     to.text("name", &row.name);
+    to.optional("external_id", row.external_id.as_ref());
     to.list("block_called", &row.block_called);
     to.list("block_caller", &row.block_caller);
     if !row.emergency.is_empty() {
@@ -294,6 +303,7 @@ fn emergency(entry: &Emergency) -> String {
 
 fn trunk(to: &mut Section, row: &Trunk) {
     to.text("name", &row.name);
+    to.optional("external_id", row.external_id.as_ref());
     to.optional("account", row.account.as_ref());
     to.unless("channels", row.channels, 0);
     to.unless("cps", row.cps, 0);
@@ -374,7 +384,7 @@ fn brace(keys: &Section, value: fn(&Entry) -> &String) -> String {
 }
 
 /// Quotes text as a TOML basic string.
-fn quote(text: &str) -> String {
+pub(crate) fn quote(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
     for sign in text.chars() {

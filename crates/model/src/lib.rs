@@ -10,6 +10,7 @@ pub mod block;
 mod breakout;
 pub mod change;
 pub mod country;
+mod cow_map;
 mod digest;
 pub mod digits;
 pub mod document;
@@ -19,6 +20,7 @@ mod export;
 pub mod hours;
 pub mod import;
 pub mod notation;
+pub mod resource;
 pub mod row;
 mod rows;
 mod runs;
@@ -30,6 +32,7 @@ pub use additions::Withheld;
 pub use breakout::Breakout;
 pub use change::{Change, Step};
 pub use country::Country;
+pub use cow_map::CowMap;
 pub use digits::{E164, Prefix};
 pub use document::{Document, Scope};
 pub use error::{Error, Place};
@@ -43,5 +46,5 @@ pub use rows::{
 };
 pub use tables::Tables;
 
-/// The realm of every digest challenge we send, and therefore of every stored HA1.
+/// The digest realm of trunks, and of SIP users whose names have no domain.
 pub const REALM: &str = "tandem";

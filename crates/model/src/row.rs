@@ -69,6 +69,36 @@ pub enum Row {
 }
 
 impl Row {
+    /// The account that the row belongs to. An account belongs to itself.
+    #[must_use]
+    #[allow(clippy::wildcard_enum_match_arm, reason = "rows of other tables belong to the provider")]
+    pub fn account(&self) -> Option<&Name> {
+        match self {
+            Self::Account(row) => Some(&row.name),
+            Self::Trunk(row) => row.account.as_ref(),
+            Self::Number(row) => row.account.as_ref(),
+            Self::User(row) => row.account.as_ref(),
+            Self::Webhook(row) => row.account.as_ref(),
+            _ => None,
+        }
+    }
+
+    /// The provider's own identifier for the row.
+    #[must_use]
+    #[allow(clippy::wildcard_enum_match_arm, reason = "other tables do not have the column")]
+    pub fn external_id(&self) -> Option<&Name> {
+        match self {
+            Self::Account(row) => row.external_id.as_ref(),
+            Self::Deck(row) => row.external_id.as_ref(),
+            Self::Plan(row) => row.external_id.as_ref(),
+            Self::Trunk(row) => row.external_id.as_ref(),
+            Self::Number(row) => row.external_id.as_ref(),
+            Self::User(row) => row.external_id.as_ref(),
+            Self::Screen(row) => row.external_id.as_ref(),
+            _ => None,
+        }
+    }
+
     /// The row's primary key.
     #[must_use]
     pub fn key(&self) -> RowKey {
@@ -244,7 +274,7 @@ const KINDS: [Kind; 12] = [
 ];
 
 /// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
-const fn tag(kind: Kind) -> u8 {
+pub(crate) const fn tag(kind: Kind) -> u8 {
     match kind {
         Kind::Account => b'A',
         Kind::Deck => b'D',

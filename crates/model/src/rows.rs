@@ -28,6 +28,7 @@ pub use trunk::{
     WithoutLeader,
 };
 pub use user::User;
+pub(crate) use user::{is_domain, is_domain_user, split_user};
 pub use webhook::{EventType, Webhook, WebhookSecret};
 pub(crate) use word::{check_words, is_name, words};
 

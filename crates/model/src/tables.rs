@@ -1,14 +1,16 @@
 //! The complete tables at one revision, as rows by key.
 //!
-//! A clone shares all data; a change copies only the affected maps.
+//! A clone shares all data; a change copies only the affected parts.
 
 mod bodies;
 mod deck;
+mod indexed;
 mod ported;
 
 pub use bodies::{Opening, PlanRows};
 pub use deck::DeckRows;
 pub(crate) use deck::Rates;
+pub use indexed::{Indexed, Table, Term};
 pub use ported::PortedRows;
 
 use crate::change::Change;
@@ -28,12 +30,12 @@ pub(crate) type ExchangeKey = (Currency, Currency, Option<Wall>);
 /// All rows.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tables {
-    accounts: Arc<BTreeMap<Name, Arc<Account>>>,
+    accounts: Table<Name, Account>,
     decks: BTreeMap<Name, Arc<DeckRows>>,
     plans: BTreeMap<Name, Arc<PlanRows>>,
-    trunks: Arc<BTreeMap<Name, Arc<Trunk>>>,
-    numbers: Arc<BTreeMap<E164, Arc<Number>>>,
-    users: Arc<BTreeMap<Name, Arc<User>>>,
+    trunks: Table<Name, Trunk>,
+    numbers: Table<E164, Number>,
+    users: Table<Name, User>,
     ported: Arc<PortedRows>,
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
     exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
@@ -43,7 +45,7 @@ pub struct Tables {
 impl Tables {
     /// The accounts by name.
     #[must_use]
-    pub fn accounts(&self) -> &BTreeMap<Name, Arc<Account>> {
+    pub const fn accounts(&self) -> &Table<Name, Account> {
         &self.accounts
     }
 
@@ -61,19 +63,19 @@ impl Tables {
 
     /// The trunks by name.
     #[must_use]
-    pub fn trunks(&self) -> &BTreeMap<Name, Arc<Trunk>> {
+    pub const fn trunks(&self) -> &Table<Name, Trunk> {
         &self.trunks
     }
 
     /// The DIDs.
     #[must_use]
-    pub fn numbers(&self) -> &BTreeMap<E164, Arc<Number>> {
+    pub const fn numbers(&self) -> &Table<E164, Number> {
         &self.numbers
     }
 
     /// The SIP users by name.
     #[must_use]
-    pub fn users(&self) -> &BTreeMap<Name, Arc<User>> {
+    pub const fn users(&self) -> &Table<Name, User> {
         &self.users
     }
 
@@ -162,6 +164,13 @@ impl Tables {
             .chain(self.webhooks.values().cloned().map(Row::Webhook))
     }
 
+    /// A copy without the tables that may be large.
+    pub(crate) fn small(&self) -> Self {
+        let (accounts, trunks, numbers, users) = Default::default();
+        let (decks, plans, ported) = Default::default();
+        Self { accounts, decks, plans, trunks, numbers, users, ported, ..self.clone() }
+    }
+
     /// Whether there are no rows.
     #[must_use]
     pub fn is_empty(&self) -> bool {
@@ -198,7 +207,7 @@ impl Tables {
     /// Inserts one row; used when loading from storage. A plan or deck must precede its routes or rates.
     pub fn put(&mut self, row: Row) {
         match row {
-            Row::Account(row) => drop(Arc::make_mut(&mut self.accounts).insert(row.name.clone(), row)),
+            Row::Account(row) => self.accounts.put(row.name.clone(), row),
             Row::Deck(head) => {
                 let name = head.name.clone();
                 match self.decks.get_mut(&name) {
@@ -223,9 +232,9 @@ impl Tables {
                     Arc::make_mut(plan).put(row);
                 }
             }
-            Row::Trunk(row) => drop(Arc::make_mut(&mut self.trunks).insert(row.name.clone(), row)),
-            Row::Number(row) => drop(Arc::make_mut(&mut self.numbers).insert(row.number, row)),
-            Row::User(row) => drop(Arc::make_mut(&mut self.users).insert(row.name.clone(), row)),
+            Row::Trunk(row) => self.trunks.put(row.name.clone(), row),
+            Row::Number(row) => self.numbers.put(row.number, row),
+            Row::User(row) => self.users.put(row.name.clone(), row),
             Row::Ported(row) => Arc::make_mut(&mut self.ported).put(row),
             Row::Screen(row) => drop(Arc::make_mut(&mut self.screens).insert(row.name.clone(), row)),
             Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
@@ -265,7 +274,7 @@ impl Tables {
     /// Deletes one row. Deleting a plan or deck also deletes its routes or rates.
     pub fn delete(&mut self, key: &RowKey) {
         match key {
-            RowKey::Account(name) => drop(Arc::make_mut(&mut self.accounts).remove(name)),
+            RowKey::Account(name) => self.accounts.delete(name),
             RowKey::Deck(name) => drop(self.decks.remove(name)),
             RowKey::Rate { deck, prefix, from } => {
                 if let Some(deck) = self.decks.get_mut(deck) {
@@ -278,9 +287,9 @@ impl Tables {
                     Arc::make_mut(plan).delete(*prefix, hours.as_deref());
                 }
             }
-            RowKey::Trunk(name) => drop(Arc::make_mut(&mut self.trunks).remove(name)),
-            RowKey::Number(number) => drop(Arc::make_mut(&mut self.numbers).remove(number)),
-            RowKey::User(name) => drop(Arc::make_mut(&mut self.users).remove(name)),
+            RowKey::Trunk(name) => self.trunks.delete(name),
+            RowKey::Number(number) => self.numbers.delete(number),
+            RowKey::User(name) => self.users.delete(name),
             RowKey::Ported(number) => Arc::make_mut(&mut self.ported).delete(*number),
             RowKey::Screen(name) => drop(Arc::make_mut(&mut self.screens).remove(name)),
             RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),

@@ -2,6 +2,8 @@
 
 mod ahead;
 mod destructive;
+mod domains;
+mod focus;
 mod numbering;
 mod numbers;
 mod routes;
@@ -11,8 +13,11 @@ mod warnings;
 use crate::document::{Document, nearest};
 use crate::error::Error;
 use crate::row::{Kind, RowKey};
-use crate::rows::{Account, Name, Screen, User, Webhook};
-use crate::tables::Tables;
+use crate::rows::{Account, Name, Screen, Trunk, User, Webhook};
+use crate::tables::{Table, Tables};
+use focus::Focus;
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Maximum number of names searched for a spelling suggestion.
 const LIKE: usize = 10_000;
@@ -30,11 +35,29 @@ impl Tables {
         if faults.is_empty() { Ok(()) } else { Err(faults.into_iter().map(|fault| fault.into_error(None)).collect()) }
     }
 
+    /// Like [`Tables::validate`], for tables derived from the valid tables `before`. Checks only the rows that the
+    /// difference can affect.
+    ///
+    /// # Errors
+    /// Returns the inconsistencies found.
+    pub fn validate_since(&self, before: &Self) -> Result<(), Vec<Error>> {
+        let faults = self.faults_since(before);
+        if faults.is_empty() { Ok(()) } else { Err(faults.into_iter().map(|fault| fault.into_error(None)).collect()) }
+    }
+
     /// Collects up to a hundred inconsistencies.
     pub(crate) fn faults(&self) -> Vec<Fault> {
-        let mut rules = Rules { tables: self, faults: Vec::new() };
-        self.accounts().values().for_each(|row| rules.account(row));
-        self.users().values().for_each(|row| rules.user(row));
+        self.faults_in(None)
+    }
+
+    pub(crate) fn faults_since(&self, before: &Self) -> Vec<Fault> {
+        self.faults_in(Focus::of(before, self).as_ref())
+    }
+
+    fn faults_in(&self, focus: Option<&Focus>) -> Vec<Fault> {
+        let mut rules = Rules { tables: self, focus, faults: Vec::new() };
+        rules.account_rows().for_each(|row| rules.account(row));
+        rules.user_rows().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
         rules.trunks();
@@ -84,7 +107,34 @@ impl Error {
 
 struct Rules<'t> {
     tables: &'t Tables,
+    /// The rows to check; `None` is all.
+    focus: Option<&'t Focus>,
     faults: Vec<Fault>,
+}
+
+type Rows<'t, R> = Box<dyn Iterator<Item = &'t Arc<R>> + 't>;
+
+impl<'t> Rules<'t> {
+    /// The rows of a large table that are in focus.
+    fn rows<K: Ord + Clone, R>(&self, table: &'t Table<K, R>, keys: fn(&Focus) -> &BTreeSet<K>) -> Rows<'t, R> {
+        match self.focus {
+            Some(focus) => Box::new(keys(focus).iter().filter_map(|key| table.get(key))),
+            None => Box::new(table.values()),
+        }
+    }
+
+    fn account_rows(&self) -> Rows<'t, Account> {
+        self.rows(self.tables.accounts(), |focus| &focus.accounts)
+    }
+
+    fn user_rows(&self) -> Rows<'t, User> {
+        self.rows(self.tables.users(), |focus| &focus.users)
+    }
+
+    fn trunk_rows(&self) -> Rows<'t, Trunk> {
+        let is_in_focus = self.focus.is_none_or(|focus| focus.trunks);
+        Box::new(self.tables.trunks().values().take_while(move |_| is_in_focus))
+    }
 }
 
 impl Rules<'_> {
@@ -159,6 +209,7 @@ impl Rules<'_> {
 
     fn account(&mut self, row: &Account) {
         let key = RowKey::Account(row.name.clone());
+        self.account_domain(&key, row);
         self.refer(&key, "sell_deck", Kind::Deck, row.sell_deck.as_ref());
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
     }
@@ -166,6 +217,7 @@ impl Rules<'_> {
     fn user(&mut self, row: &User) {
         let key = RowKey::User(row.name.clone());
         self.refer(&key, "account", Kind::Account, row.account.as_ref());
+        self.user_domain(&key, row);
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
     }
 

@@ -190,9 +190,9 @@ impl Aor {
         Ok(aor)
     }
 
-    /// The user allowed to register this AoR: the URI's user part, or the name itself.
+    /// The user allowed to register this AoR.
     fn owner(&self) -> &str {
-        Uri::parse(&self.name).and_then(|uri| uri.user).unwrap_or(&self.name)
+        owner_of(&self.name)
     }
 
     fn remove_all(&mut self, request: &Register<'_>) -> Result<(), Reject> {
@@ -303,6 +303,12 @@ const fn out_of_order() -> Reject {
 
 const fn too_many() -> Reject {
     Reject::new(403, "too many contacts")
+}
+
+/// The user part of an AoR, which may itself include a SIP domain; or the whole name if it is not a URI.
+#[must_use]
+pub fn owner_of(aor: &str) -> &str {
+    aor.strip_prefix("sip:").and_then(|address| address.rsplit_once('@')).map_or(aor, |(user, _)| user)
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ mod row;
 mod same;
 mod wheel;
 
+pub use aor::owner_of;
 pub use aor::{Aor, Effect};
 pub use binding::Binding;
 pub use registrar::Registrar;

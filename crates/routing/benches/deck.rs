@@ -78,7 +78,9 @@ fn file(prices: &[Price]) -> String {
 
 fn head() -> Tables {
     let mut tables = Tables::default();
-    tables.put(Row::Deck(Deck { name: "d".into(), currency: "EUR".parse().expect("it reads") }.into()));
+    tables.put(Row::Deck(
+        Deck { name: "d".into(), external_id: None, currency: "EUR".parse().expect("it reads") }.into(),
+    ));
     tables
 }
 

@@ -96,7 +96,14 @@ fn load(stored: &[Vec<u8>]) -> Tables {
         tables.put(Row::Trunk(Trunk { egress, ..Trunk::named(&format!("t{at}")) }.into()));
     }
     tables.put(Row::Plan(
-        PlanHead { name: "world".into(), order: Order::Priority, margin: None, margin_percent: None }.into(),
+        PlanHead {
+            name: "world".into(),
+            external_id: None,
+            order: Order::Priority,
+            margin: None,
+            margin_percent: None,
+        }
+        .into(),
     ));
     for bytes in stored {
         tables.put(postcard::from_bytes(bytes).expect("a row"));

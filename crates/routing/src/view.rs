@@ -1,16 +1,18 @@
 //! The configuration as calls read it: the tables with their indexes, immutable and shared.
 
 mod deals;
-mod extensions;
+mod domains;
 mod market;
+mod members;
 mod plans;
 mod screening;
 mod sources;
 
 pub use deals::Sale;
-pub use extensions::Colleague;
-use extensions::Extensions;
+pub use domains::AuthDomain;
 pub(crate) use market::{Cost, Market};
+use members::Accounts;
+pub use members::Colleague;
 pub(crate) use plans::{Margin, PlanIndex};
 pub(crate) use screening::Screening;
 
@@ -44,10 +46,8 @@ pub struct View {
     /// Whether any plan routes by quality.
     by_quality: bool,
     trunks: Arc<TrunkIndex>,
-    users: Arc<FxHashMap<Name, Vec<Arc<User>>>>,
+    accounts: Accounts,
     screening: Arc<Screening>,
-    extensions: Arc<Extensions>,
-    pools: Arc<FxHashMap<Name, Arc<Trunk>>>,
 }
 
 /// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
@@ -86,10 +86,8 @@ impl View {
             has_closed: tables.decks().values().any(|deck| deck.has_closed()),
             by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
             trunks: Arc::new(TrunkIndex::build(tables)),
-            users: Arc::new(users_by_account(tables)),
+            accounts: Accounts::default().updated(&Tables::default(), tables),
             screening: Arc::new(Screening::build(tables)),
-            extensions: Arc::new(Extensions::build(tables)),
-            pools: Arc::new(pools(tables)),
         }
     }
 
@@ -110,13 +108,8 @@ impl View {
             has_closed: tables.decks().values().any(|deck| deck.has_closed()),
             by_quality: tables.plans().values().any(|plan| plan.head().order == Order::Quality),
             trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
-            users: touched.keep(Kind::User, &previous.users, || users_by_account(tables)),
+            accounts: previous.accounts.updated(&previous.tables, tables),
             screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
-            pools: touched.keep(Kind::Account, &previous.pools, || pools(tables)),
-            extensions: match touched.kinds.iter().any(|kind| matches!(kind, Kind::User | Kind::Trunk)) {
-                true => Arc::new(Extensions::build(tables)),
-                false => previous.extensions.clone(),
-            },
         }
     }
 
@@ -141,12 +134,12 @@ impl View {
     /// has no limits.
     #[must_use]
     pub fn pool(&self, account: &str) -> Option<&Arc<Trunk>> {
-        self.pools.get(account)
+        self.accounts.pools.get(account)
     }
 
     /// The pseudo-trunks of all accounts with limits.
     pub fn pools(&self) -> impl Iterator<Item = &Arc<Trunk>> {
-        self.pools.values()
+        self.accounts.pools.values()
     }
 
     /// The trunk or account pseudo-trunk with this name.
@@ -191,7 +184,7 @@ impl View {
     /// An account's SIP users, ordered by name.
     #[must_use]
     pub fn users_of_account(&self, account: &str) -> &[Arc<User>] {
-        self.users.get(account).map_or(&[], Vec::as_slice)
+        self.accounts.members.get(account).map_or(&[], |members| &members.users)
     }
 
     /// The account with this name.
@@ -258,7 +251,7 @@ impl View {
     /// The owner of the extension `dialled` within the caller's account.
     #[must_use]
     pub fn colleague(&self, of: Origin<'_>, dialled: &str) -> Option<Colleague<'_>> {
-        self.extensions.find(of.account()?, dialled)
+        self.accounts.members.get(of.account()?)?.find(dialled)
     }
 
     /// Recognises `dialled` as an emergency number, or as a SIP user or extension of the caller's account, which need
@@ -268,8 +261,7 @@ impl View {
         if let Some(emergency) = self.screening.emergency(dialled, self.notation(of).country) {
             return Some(Cow::Owned(emergency.number.to_string()));
         }
-        let is_line =
-            || self.user(dialled).is_some_and(|user| user.account.is_some() && user.account.as_ref() == of.account());
+        let is_line = || self.user_in(of.account().map(|name| &**name), dialled).is_some();
         (self.colleague(of, dialled).is_some() || is_line()).then_some(Cow::Borrowed(dialled))
     }
 
@@ -355,27 +347,6 @@ impl TrunkIndex {
             by_source: Sources::build(trunks.values()),
         }
     }
-}
-
-fn pools(tables: &Tables) -> FxHashMap<Name, Arc<Trunk>> {
-    let limited = tables.accounts().values().filter(|account| account.channels > 0 || account.cps > 0);
-    let pool = |account: &Arc<Account>| Trunk {
-        account: Some(account.name.clone()),
-        channels: account.channels,
-        cps: account.cps,
-        ..Trunk::named(&pool_name(&account.name))
-    };
-    limited.map(|account| (account.name.clone(), Arc::new(pool(account)))).collect()
-}
-
-fn users_by_account(tables: &Tables) -> FxHashMap<Name, Vec<Arc<User>>> {
-    let mut accounts: FxHashMap<Name, Vec<Arc<User>>> = FxHashMap::default();
-    for user in tables.users().values() {
-        if let Some(account) = &user.account {
-            accounts.entry(account.clone()).or_default().push(user.clone());
-        }
-    }
-    accounts
 }
 
 /// The tables and plans affected by changes, which determine the indexes to rebuild.

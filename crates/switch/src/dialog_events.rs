@@ -15,7 +15,7 @@ use crate::{chance, counters};
 use ::call::Engaged;
 use bytes::Bytes;
 use doing::Doing;
-use model::{Destination, REALM, User};
+use model::{Destination, User};
 use one_thread::OneThread;
 use parking_lot::Mutex;
 use routing::view::Colleague;
@@ -172,18 +172,21 @@ impl DialogEvents {
 
     /// Authenticates the subscriber by digest. An unknown username is treated like a wrong password.
     fn identify(&self, view: &View, request: &Message, tag: &str, flow: &Flow) -> Result<Arc<User>, Refusal> {
-        let challenger = &self.calls.contexts.settings().challenger;
+        let uris = [request.from().and_then(|from| from.parsed_uri()), Uri::parse(request.uri())];
+        let from = uris[0].as_ref().and_then(Uri::number).unwrap_or_default();
+        let domain = view.auth_domain(&from, uris.iter().flatten().map(|uri| uri.host));
+        let challenger = self.calls.contexts.settings().challenger.in_realm(domain.realm());
         let wall = supervise::now().wall;
         let ask = |algorithm: Algorithm, stale: bool| {
             let challenge = challenger.challenge(wall, algorithm, stale);
             Some(Builder::response(request, 401, None, tag).header(Name::WwwAuthenticate, challenge).finish())
         };
         let refuse = |code| Some(Builder::response(request, code, None, tag).finish());
-        let Some(credentials) = Credentials::of(request, REALM, false) else {
-            let from = request.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.number());
-            return Err(ask(from.and_then(|from| view.digest_of(&from)).unwrap_or_default(), false));
+        let Some(credentials) = Credentials::of(request, domain.realm(), false) else {
+            return Err(ask(view.digest_of(&domain.qualify(&from)).unwrap_or_default(), false));
         };
-        let name = credentials.username();
+        let login = credentials.username();
+        let name = domain.qualify(&login);
         let (user, least) = (view.user(&name), view.digest_of(&name).unwrap_or_default());
         let nobody = Ha1 { md5: String::new(), sha256: Some(String::new()) };
         let ha1 = user.map_or(&nobody, |user| &user.ha1);
@@ -237,6 +240,6 @@ fn line_of(view: &View, of: &User, called: &str) -> Option<Arc<str>> {
         view.user(name)
     };
     let is_colleague = |user: &&Arc<User>| user.account.is_some() && user.account == of.account;
-    let meant = [view.user(called), by_short_number(), by_number()];
+    let meant = [view.user_in(of.account.as_deref(), called), by_short_number(), by_number()];
     meant.into_iter().flatten().find(is_colleague).map(|user| user.name.clone())
 }

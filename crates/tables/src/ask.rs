@@ -32,6 +32,8 @@ pub(crate) enum Ask {
         #[serde(default)]
         expect: Option<Revision>,
     },
+    /// Since protocol 9.
+    Edit(crate::EditRequest),
     Cluster(ClusterChange),
     /// A ledger change. Since protocol 6.
     Money(Box<ledger::Change>),
@@ -64,7 +66,10 @@ pub(crate) enum Ask {
 impl Ask {
     /// Whether the request changes rows and must therefore be queued.
     pub(crate) const fn is_revision(&self) -> bool {
-        matches!(self, Self::Propose { .. } | Self::Apply { .. } | Self::Rollback { .. } | Self::Commit { .. })
+        matches!(
+            self,
+            Self::Edit(_) | Self::Propose { .. } | Self::Apply { .. } | Self::Rollback { .. } | Self::Commit { .. }
+        )
     }
 
     /// Whether the request depends on stored state and must therefore be first in its batch.
@@ -79,6 +84,7 @@ impl Ask {
                 limits::check_signature(by)
             }
             Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
+            Self::Edit(request) => limits::check_signature(&request.by),
             Self::Money(change) => limits::check_ledger(change),
             Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
         }

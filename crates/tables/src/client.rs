@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::outcome::{Answer, Outcome, Reply};
 use crate::raft::{read_frame, write_frame};
 use crate::shared::{Shared, blocking};
-use crate::{RaftCall, leader};
+use crate::{IdempotencyKey, RaftCall, leader};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use placement::NodeId;
@@ -41,11 +41,22 @@ struct Question {
 
 /// Retries a request until it is answered, then waits until the local tables reflect it.
 pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>) -> BoxFuture<'_, Answer> {
+    ask_as(shared, None, ask, place)
+}
+
+/// Like [`ask`], under a client's idempotency key if there is one.
+pub(crate) fn ask_as(
+    shared: &Shared,
+    key: Option<IdempotencyKey>,
+    ask: Ask,
+    place: Option<OwnedSemaphorePermit>,
+) -> BoxFuture<'_, Answer> {
     Box::pin(async move {
+        let id = key.map_or_else(|| shared.next_id(), |key| key.0);
         ask.check()?;
         let began = Instant::now();
         let mut hope = began + PATIENCE;
-        let mut question = Question { id: shared.next_id(), ask: Arc::new(ask), place, letter: None, pending: false };
+        let mut question = Question { id, ask: Arc::new(ask), place, letter: None, pending: false };
         loop {
             let answer = try_once(shared, &mut question).await;
             question.pending = matches!(answer, Err(Error::Pending));

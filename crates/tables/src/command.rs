@@ -16,6 +16,21 @@ pub(crate) struct RequestId {
     pub(crate) number: u64,
 }
 
+impl RequestId {
+    /// The bit of `number` that marks an [`IdempotencyKey`](crate::IdempotencyKey). `process` is then a hash of the key,
+    /// and the rest of `number` a hash of the request.
+    pub(crate) const KEYED: u64 = 1 << 63;
+
+    pub(crate) const fn is_keyed(self) -> bool {
+        self.number & Self::KEYED != 0
+    }
+
+    /// Whether both have the same idempotency key, whatever their requests.
+    pub(crate) const fn shares_key(self, other: Self) -> bool {
+        self.is_keyed() && other.is_keyed() && self.process == other.process
+    }
+}
+
 /// One log entry. It must be readable by members of every release, and by any node that has it in its log.
 ///
 /// Rows come in chunks, and an entry commits them: [`Command::Change`] contains one chunk per revision, while those of

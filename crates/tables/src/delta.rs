@@ -82,6 +82,7 @@ impl Delta {
     }
 
     /// The inverse change.
+    #[cfg(test)]
     pub(crate) fn into_inverse(self) -> Change {
         change(self.back)
     }

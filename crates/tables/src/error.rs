@@ -71,6 +71,9 @@ pub enum Error {
     /// The change would make the tables invalid. Lists every error, with file and line if known.
     #[error("{}", lines(.0))]
     Refused(Vec<model::Error>),
+    /// An edit is refused, or an idempotency key is reused. Since protocol 9.
+    #[error("{}", .0.iter().map(|refusal| refusal.what.as_str()).collect::<Vec<_>>().join("\n"))]
+    Edit(Vec<model::resource::Refusal>),
     /// The tables have changed since the revision that the proposal expected.
     #[error("the tables are at revision {found}, not {expected}; review the diff again")]
     Moved {
@@ -184,7 +187,9 @@ impl Error {
     /// Converts the error for the leader's reply. If the leader cannot serve, the requester retries with the next one.
     pub(crate) fn told(self) -> Self {
         match self {
-            Self::Refused(_) | Self::Moved { .. } | Self::NoRevision { .. } | Self::Membership(_) => self,
+            Self::Edit(_) | Self::Refused(_) | Self::Moved { .. } | Self::NoRevision { .. } | Self::Membership(_) => {
+                self
+            }
             Self::Busy | Self::Pending | Self::NoQuorum(_) | Self::Write(_) | Self::Fault(_) => self,
             Self::Stopped | Self::NotFounded | Self::Astray(_) | Self::Behind => Self::NoQuorum(self.to_string()),
             Self::Database { .. } | Self::File { .. } | Self::Broken { .. } => Self::Write(self.to_string()),

@@ -13,7 +13,8 @@ use crate::proposal::{Applied, Apply, Proposal, Signature};
 use crate::replica::Replica;
 use crate::shared::{Shared, blocking};
 use crate::store::Engine;
-use crate::{Error, Options, Transport, client, identity, limits, overtaken};
+use crate::{EditReply, EditRequest, IdempotencyKey};
+use crate::{Error, Options, Transport, client, identity, limits, older, overtaken};
 use arc_swap::Guard;
 use futures_util::future::BoxFuture;
 use model::{Document, Row, Withheld};
@@ -128,11 +129,36 @@ impl Handle {
         self.ask(Ask::Propose { change, by, expect }).await?.applied().map(|applied| applied.revision)
     }
 
+    /// Edits single rows as one revision, or reports the result in a dry run. Repeating a request with its `key`, on any
+    /// node, returns the first result.
+    ///
+    /// # Errors
+    /// [`Error::Edit`] with the reasons, [`Error::Older`] during an upgrade, or as [`Handle::propose`].
+    pub async fn edit(&self, request: EditRequest, key: Option<IdempotencyKey>) -> Result<EditReply, Error> {
+        older::all_know_edits(&self.cluster())?;
+        let key = key.filter(|_| !request.dry_run);
+        client::ask_as(&self.shared, key, Ask::Edit(request), Some(self.place()?)).await?.edited()
+    }
+
     /// Applies a document as one revision, or reports the diff in a dry run.
     ///
     /// # Errors
     /// As [`Handle::propose`].
     pub async fn apply(&self, document: Document, apply: Apply) -> Result<Applied, Error> {
+        self.apply_once(document, apply, None).await
+    }
+
+    /// Like [`Handle::apply`]. Repeating a request with its `key`, on any node, returns the first result.
+    ///
+    /// # Errors
+    /// As [`Handle::edit`].
+    pub async fn apply_once(
+        &self,
+        document: Document,
+        apply: Apply,
+        key: Option<IdempotencyKey>,
+    ) -> Result<Applied, Error> {
+        key.map_or(Ok(()), |_| older::all_know_edits(&self.cluster()))?;
         let Apply { prune, dry_run, by, expect, since } = apply;
         let (mut document, since, replica) = (document, Arc::new(since), &self.shared.core.replica);
         loop {
@@ -155,11 +181,11 @@ impl Handle {
             }
             if since.is_empty() {
                 let ask = Ask::Apply { document: looked_at, prune, by, expect };
-                return client::ask(&self.shared, ask, place).await?.applied();
+                return client::ask_as(&self.shared, key, ask, place).await?.applied();
             }
             // The change must apply to the revision that was checked.
             let ask = Ask::Apply { document: looked_at.clone(), prune, by: by.clone(), expect: expect.or(Some(seen)) };
-            match client::ask(&self.shared, ask, place).await {
+            match client::ask_as(&self.shared, key, ask, place).await {
                 Err(Error::Moved { found, .. }) if expect.is_none() => {
                     document = looked_at;
                     self.reach(found).await?;

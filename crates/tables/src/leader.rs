@@ -119,7 +119,7 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
         Ask::AddLearner { node, address } => running.add_learner(*node, address.clone()).await?,
         Ask::SetVoters(voters) => running.set_voters(voters.clone()).await?,
         Ask::RemoveLearner(node) => running.remove_learner(*node).await?,
-        Ask::Propose { .. } | Ask::Apply { .. } | Ask::Rollback { .. } | Ask::Commit { .. } => {
+        Ask::Edit(_) | Ask::Propose { .. } | Ask::Apply { .. } | Ask::Rollback { .. } | Ask::Commit { .. } => {
             return Err(Error::Fault("a revision must go through the proposal queue".into()));
         }
     };

@@ -12,6 +12,7 @@ mod client;
 mod command;
 mod content;
 mod delta;
+mod edit;
 mod envelope;
 mod error;
 mod handle;
@@ -41,6 +42,7 @@ mod transport;
 
 pub use actor::Tables;
 pub use content::Content;
+pub use edit::{EditReply, EditRequest, IdempotencyKey};
 pub use error::Error;
 pub use handle::Handle;
 pub use history::{Revision, RevisionInfo};

@@ -14,6 +14,8 @@ pub(crate) enum Outcome {
     Nothing,
     /// Sent only in reply to a ledger change.
     Money(ledger::Outcome),
+    /// Sent only in reply to an edit.
+    Edited(Box<crate::EditReply>),
 }
 
 /// An outcome or an error.
@@ -36,21 +38,25 @@ impl Outcome {
     pub(crate) fn applied(self) -> Result<Applied, Error> {
         match self {
             Self::Revision(applied) => Ok(applied),
-            Self::Cluster(_) | Self::Nothing | Self::Money(_) => Err(misplaced()),
+            Self::Cluster(_) | Self::Nothing | Self::Money(_) | Self::Edited(_) => Err(misplaced()),
         }
+    }
+
+    pub(crate) fn edited(self) -> Result<crate::EditReply, Error> {
+        if let Self::Edited(reply) = self { Ok(*reply) } else { Err(misplaced()) }
     }
 
     pub(crate) fn of_cluster(self) -> Result<ClusterOutcome, Error> {
         match self {
             Self::Cluster(outcome) => Ok(outcome),
-            Self::Revision(_) | Self::Nothing | Self::Money(_) => Err(misplaced()),
+            Self::Revision(_) | Self::Nothing | Self::Money(_) | Self::Edited(_) => Err(misplaced()),
         }
     }
 
     pub(crate) fn of_ledger(self) -> Result<ledger::Outcome, Error> {
         match self {
             Self::Money(outcome) => Ok(outcome),
-            Self::Revision(_) | Self::Cluster(_) | Self::Nothing => Err(misplaced()),
+            Self::Revision(_) | Self::Cluster(_) | Self::Nothing | Self::Edited(_) => Err(misplaced()),
         }
     }
 }

@@ -4,6 +4,7 @@
 use crate::ask::Ask;
 use crate::command::RequestId;
 use crate::delta::{self, Counts, Delta, owner};
+use crate::edit::{EditReply, EditRequest, balance_losses};
 use crate::error::Error;
 use crate::history::{Revision, RevisionInfo};
 use crate::limits;
@@ -12,6 +13,7 @@ use crate::priority::give_way;
 use crate::proposal::{Applied, Signature};
 use crate::replica::{Replica, filled, heads};
 use clock::Wall;
+use model::resource::{Code, Edited, Refusal};
 use model::{Change, Document, Row, RowKey, Scope, Tables, Withheld};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,6 +48,8 @@ pub(crate) struct NewRevision {
     pub(crate) is_apart: bool,
     /// The diff for the reply.
     lines: Vec<String>,
+    /// The reply, if the proposal is an edit.
+    edited: Option<Box<EditReply>>,
 }
 
 impl Planned {
@@ -53,7 +57,10 @@ impl Planned {
     pub(crate) fn answer(self) -> Answer {
         match self {
             Self::Answered(answer) => answer,
-            Self::Revision(made) => Ok(Outcome::Revision(Applied { revision: made.info.revision, lines: made.lines })),
+            Self::Revision(made) => Ok(match made.edited {
+                Some(reply) => Outcome::Edited(reply),
+                None => Outcome::Revision(Applied { revision: made.info.revision, lines: made.lines }),
+            }),
         }
     }
 }
@@ -82,7 +89,9 @@ struct Draft<'r> {
 pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<Plan, Error> {
     let (mut draft, applied, known) = {
         let state = replica.state();
-        let known: Vec<Option<Outcome>> = asks.iter().map(|(id, _)| state.answers.get(*id)).collect();
+        let answer =
+            |id| if state.answers.is_reused(id) { Some(Err(key_reused())) } else { state.answers.get(id).map(Ok) };
+        let known: Vec<Option<Answer>> = asks.iter().map(|(id, _)| answer(*id)).collect();
         let withheld = Withheld::from(&state.cluster);
         let draft = Draft { replica, tables: state.tables.clone(), revision: state.revision, withheld };
         (draft, state.applied.map_or(0, |id| id.index), known)
@@ -91,11 +100,13 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<
     let mut planned = Vec::new();
     let (mut rows, mut bytes) = (0, 0);
     for ((id, ask), known) in asks.iter().zip(known) {
-        if let Some(outcome) = known {
-            planned.push(Planned::Answered(draft.again(ask, outcome)));
+        if let Some(answer) = known {
+            planned.push(Planned::Answered(answer.and_then(|outcome| draft.again(ask, outcome))));
             continue;
         }
-        if ask.stands_alone() && !planned.is_empty() {
+        // The reuse of an idempotency key can be detected only once its first use is committed.
+        let follows_its_key = asks[..planned.len()].iter().any(|(earlier, _)| earlier.shares_key(*id));
+        if follows_its_key || (ask.stands_alone() && !planned.is_empty()) {
             break;
         }
         let next = draft.one(*id, ask).unwrap_or_else(|error| Planned::Answered(Err(error)));
@@ -123,6 +134,13 @@ impl Draft<'_> {
     /// Answers a retry of a completed request.
     fn again(&self, ask: &Ask, outcome: Outcome) -> Answer {
         let applied = outcome.applied()?;
+        if let Ask::Edit(request) = ask {
+            let (revision, view) = (applied.revision, self.replica.publisher.view());
+            // Beyond the history, the current rows have to do.
+            let then = self.replica.tables_at(view.tables(), view.revision, revision);
+            let rows = request.edits.shown(then.as_ref().unwrap_or(view.tables()));
+            return Ok(Outcome::Edited(EditReply { revision, rows, is_replayed: true, ..EditReply::default() }.into()));
+        }
         if !matches!(ask, Ask::Apply { .. } | Ask::Rollback { .. }) {
             return Ok(Outcome::Revision(applied));
         }
@@ -141,6 +159,7 @@ impl Draft<'_> {
                 self.expect(*expect)?;
                 self.make(id, change, by, None, Vec::new())
             }
+            Ask::Edit(request) => self.edit(id, request),
             Ask::Apply { document, prune, by, expect } => {
                 self.expect(*expect)?;
                 let change = change_of(&self.tables, document, *prune)?;
@@ -161,6 +180,24 @@ impl Draft<'_> {
             Ask::Cluster(_) | Ask::Stage { .. } | Ask::Discard { .. } | Ask::ReadIndex => Err(misplaced()),
             Ask::AddLearner { .. } | Ask::SetVoters(_) | Ask::RemoveLearner(_) | Ask::Money(_) => Err(misplaced()),
         }
+    }
+
+    fn edit(&mut self, id: RequestId, request: &EditRequest) -> Result<Planned, Error> {
+        let EditRequest { edits, dry_run, by } = request;
+        let Edited { change, after, mut losses } = edits.apply(&self.tables).map_err(Error::Edit)?;
+        losses.extend(balance_losses(&self.tables, &after, &self.replica.money.read()));
+        if !losses.is_empty() && !edits.permits.losses {
+            let refusal = |loss| Refusal::new(Code::Unconfirmed, loss, "if that is intended, add `confirm=true`");
+            return Err(Error::Edit(losses.into_iter().map(refusal).collect()));
+        }
+        let (rows, lines) = (edits.shown(&after), lines(&change, &self.tables));
+        let mut reply = Box::new(EditReply { revision: self.revision, rows, lines, losses, is_replayed: false });
+        if !dry_run && let Planned::Revision(mut made) = self.make(id, &change, by, None, Vec::new())? {
+            reply.revision = made.info.revision;
+            made.edited = Some(reply);
+            return Ok(Planned::Revision(made));
+        }
+        Ok(Planned::Answered(Ok(Outcome::Edited(reply))))
     }
 
     fn expect(&self, expected: Option<Revision>) -> Result<(), Error> {
@@ -186,15 +223,17 @@ impl Draft<'_> {
         let info = describe(self.revision, delta.counts(), by, rollback_to);
         let rows = delta.into_change();
         let is_apart = size(&rows) > LARGE || limits::length(&rows) > LARGE_BYTES;
-        Ok(Planned::Revision(Box::new(NewRevision { id, info, staged: None, rows, is_apart, lines })))
+        Ok(Planned::Revision(Box::new(NewRevision { id, info, staged: None, rows, is_apart, lines, edited: None })))
     }
 
     /// Applies a change to the draft if the result is valid.
     fn checked(&mut self, change: &Change) -> Result<Delta, Error> {
         limits::check_rows(&change.put, None)?;
+        let before = self.tables.clone();
         let delta = delta::make(&mut self.tables, change);
-        if let Err(errors) = self.withheld.check(delta.rows(), None).and_then(|()| self.tables.validate()) {
-            self.tables.apply_unchecked(&delta.into_inverse());
+        if let Err(errors) = self.withheld.check(delta.rows(), None).and_then(|()| self.tables.validate_since(&before))
+        {
+            self.tables = before;
             return Err(Error::Refused(errors));
         }
         Ok(delta)
@@ -237,7 +276,15 @@ impl Draft<'_> {
         self.revision += 1;
         let info = describe(self.revision, counts, by, None);
         let staged = Some((import, pieces));
-        Ok(Planned::Revision(Box::new(NewRevision { id, info, staged, rows, is_apart: true, lines: Vec::new() })))
+        Ok(Planned::Revision(Box::new(NewRevision {
+            id,
+            info,
+            staged,
+            rows,
+            is_apart: true,
+            lines: Vec::new(),
+            edited: None,
+        })))
     }
 
     /// The change that replaces decks and plans: deletes them, and restores their header rows along with the import.
@@ -312,6 +359,11 @@ fn describe(revision: Revision, counts: Counts, by: &Signature, rollback_to: Opt
 fn now() -> Wall {
     let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     Wall(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+fn key_reused() -> Error {
+    let what = "this idempotency key was used for a different request";
+    Error::Edit(vec![Refusal::new(Code::KeyReused, what, "use a new key for each request")])
 }
 
 fn misplaced() -> Error {

@@ -95,7 +95,7 @@ pub fn of_origin(view: &View, origin: Origin<'_>, presented: &Presented<'_>) -> 
         // A SIP user presents its own number or another of its account's, or else its user name.
         Origin::User(user) => {
             if identity.from.is_none() && !identity.privacy && identity.asserted.is_none() {
-                identity.from = Some(user.name.to_string());
+                identity.from = Some(user.login().to_owned());
             }
             user.extension.as_ref().map(Extension::as_str)
         }

@@ -47,8 +47,7 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
                 core.out.push_back(Effect::Event(Count::Guessed { source: flow.remote.ip() }));
                 return refuse(core, env, &message, flow, 403);
             }
-            Verdicted::Challenge { algorithm, stale } => {
-                let value = env.settings.challenger.challenge(env.now.wall, algorithm, stale);
+            Verdicted::Challenge(value) => {
                 let server = core.serve(env, side, flow, &message);
                 let mut reply = core.reply(server, 401, "")?;
                 reply.add(Name::WwwAuthenticate, value);

@@ -9,7 +9,9 @@ use crate::identity::source::Source;
 use crate::note::By;
 use model::Trunk;
 use routing::View;
+use routing::view::AuthDomain;
 use sip::digest::{Algorithm, Credentials, Ha1, Verdict};
+use sip::uri::Uri;
 use sip::{Flow, Message, Transport};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -20,13 +22,8 @@ use trunk::translate;
 pub(crate) enum Verdicted {
     /// Authenticated: the source, and how it was identified.
     Known(Source, By),
-    /// A digest challenge is required.
-    Challenge {
-        /// The algorithm to challenge with.
-        algorithm: Algorithm,
-        /// The previous response was correct, but had an old nonce or a weaker algorithm.
-        stale: bool,
-    },
+    /// A digest challenge is required, with this WWW-Authenticate value.
+    Challenge(String),
     /// Rejected with this status, for example for a malformed digest or a missing tech prefix.
     Refused(u16),
     /// A wrong password or an unknown user name.
@@ -58,15 +55,33 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
         };
         return Verdicted::Known(Source::Trunk(trunk.clone()), by);
     }
-    match Credentials::of(invite, env.settings.challenger.realm(), false) {
-        Some(credentials) => by_digest(env, invite, flow, &credentials),
-        None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, invite, &trunks),
-        None if !trunks.is_empty() && !claims_known_name(env, invite) => Verdicted::Refused(403),
+    let domain = domain_of(env.view, invite, &trunks);
+    match Credentials::of(invite, domain.realm(), false) {
+        Some(credentials) => by_digest(env, invite, flow, &credentials, domain),
+        None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, invite, &trunks, domain),
+        None if !trunks.is_empty() && !claims_known_name(env, invite, domain) => Verdicted::Refused(403),
         // A caller from an unknown address is identified only by its credentials: From may hold a number, and the
         // response must not reveal whether a name exists.
-        None if knows_roamers(env) => asked(env, invite, &[]),
+        None if knows_roamers(env) => asked(env, invite, &[], domain),
         None => Verdicted::Stranger,
     }
+}
+
+/// The sender's SIP domain, from From or else the Request-URI, because From may be anonymous. A trunk may pass on a
+/// call with any From, so at a trunk's address only an existing user is in a domain.
+fn domain_of<'v>(view: &'v View, invite: &Message, trunks: &[Arc<Trunk>]) -> AuthDomain<'v> {
+    let uris = [invite.from().and_then(|from| from.parsed_uri()), Uri::parse(invite.uri())];
+    let domain = view.auth_domain(from_user(invite), uris.iter().flatten().map(|uri| uri.host));
+    let is_user = || view.user(&domain.qualify(from_user(invite))).is_some();
+    if trunks.is_empty() || is_user() { domain } else { AuthDomain::default() }
+}
+
+fn from_user(invite: &Message) -> &str {
+    invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.user).unwrap_or("")
+}
+
+fn challenge(env: &Env<'_>, domain: AuthDomain<'_>, algorithm: Algorithm, stale: bool) -> Verdicted {
+    Verdicted::Challenge(env.settings.challenger.in_realm(domain.realm()).challenge(env.now.wall, algorithm, stale))
 }
 
 /// The candidate trunks for a connection: those named by its certificate, or else those with its address that require
@@ -117,11 +132,11 @@ fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
 
 /// The first challenge. Its algorithm comes from the user name in From, if known, or else from the trunks with this
 /// address. A sender that turns out to need a stronger algorithm is challenged again.
-fn asked(env: &Env<'_>, invite: &Message, trunks: &[Arc<Trunk>]) -> Verdicted {
-    let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.user).unwrap_or("");
+fn asked(env: &Env<'_>, invite: &Message, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> Verdicted {
+    let from = &*domain.qualify(from_user(invite));
     let by_address = || trunks.iter().filter_map(|trunk| trunk.ingress.as_ref()).map(|ingress| ingress.digest).max();
     let algorithm = env.view.digest_of(from).or_else(by_address).unwrap_or_default();
-    Verdicted::Challenge { algorithm, stale: false }
+    challenge(env, domain, algorithm, false)
 }
 
 /// Whether calls from any address are possible: there is a SIP user, or a trunk authenticated only by password.
@@ -133,13 +148,20 @@ fn knows_roamers(env: &Env<'_>) -> bool {
 }
 
 /// Whether the name in From authenticates by digest, as for a phone at the same address as a trunk's gateway.
-fn claims_known_name(env: &Env<'_>, invite: &Message) -> bool {
-    let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.user).unwrap_or("");
+fn claims_known_name(env: &Env<'_>, invite: &Message, domain: AuthDomain<'_>) -> bool {
+    let from = &*domain.qualify(from_user(invite));
     env.view.user(from).is_some() || env.view.trunk_by_username(from).is_some()
 }
 
-fn by_digest(env: &Env<'_>, invite: &Message, flow: &Flow, credentials: &Credentials<'_>) -> Verdicted {
-    let name = credentials.username();
+fn by_digest(
+    env: &Env<'_>,
+    invite: &Message,
+    flow: &Flow,
+    credentials: &Credentials<'_>,
+    domain: AuthDomain<'_>,
+) -> Verdicted {
+    let login = credentials.username();
+    let name = domain.qualify(&login);
     let least = env.view.digest_of(&name).unwrap_or_default();
     let (source, ha1) = match (env.view.user(&name), env.view.trunk_by_username(&name)) {
         (_, Some(trunk)) => {
@@ -151,11 +173,12 @@ fn by_digest(env: &Env<'_>, invite: &Message, flow: &Flow, credentials: &Credent
     };
     // Treat an unknown name like a wrong password, to prevent user enumeration.
     let nobody = Ha1 { md5: String::new(), sha256: Some(String::new()) };
-    match (verify(env, invite, credentials, ha1.unwrap_or(&nobody), least), source) {
+    let (challenger, secret) = (env.settings.challenger.in_realm(domain.realm()), ha1.unwrap_or(&nobody));
+    match (challenger.verify(env.now.wall, credentials, invite.method_text(), invite.uri(), secret, least), source) {
         (Verdict::Malformed, _) => Verdicted::Refused(400),
         (Verdict::Wrong, _) | (_, None) => Verdicted::Wrong,
         (_, Some(_)) if ha1.is_none() => Verdicted::Refused(403),
-        (Verdict::Stale, Some(_)) => Verdicted::Challenge { algorithm: least, stale: true },
+        (Verdict::Stale, Some(_)) => challenge(env, domain, least, true),
         (Verdict::Valid { .. }, Some(Source::Trunk(trunk)))
             if !allows_address(&trunk, flow) || !has_certificate(&trunk, invite.proven()) =>
         {
@@ -163,10 +186,6 @@ fn by_digest(env: &Env<'_>, invite: &Message, flow: &Flow, credentials: &Credent
         }
         (Verdict::Valid { .. }, Some(source)) => Verdicted::Known(source, By::Digest),
     }
-}
-
-fn verify(env: &Env<'_>, invite: &Message, credentials: &Credentials<'_>, ha1: &Ha1, least: Algorithm) -> Verdict {
-    env.settings.challenger.verify(env.now.wall, credentials, invite.method_text(), invite.uri(), ha1, least)
 }
 
 /// Whether the source address is allowed. A trunk with both addresses and a password requires both.

@@ -81,7 +81,7 @@ pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Id
         .as_ref()
         .and_then(|number| number.parse().ok())
         .is_some_and(|number| env.view.owns(&source.account(), number));
-    let is_line = matches!(source, Source::User(user) if *user.name == *number);
+    let is_line = matches!(source, Source::User(user) if *user.login() == *number);
     (is_owned || is_line).then(|| Identity { asserted: shown, names: Names::WithoutNumbers, ..Identity::default() })
 }
 

@@ -57,8 +57,7 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
             core.out.push_back(Effect::Event(Count::Guessed { source: flow.remote.ip() }));
             return turn_away(core, env, invite, flow, 403);
         }
-        Verdicted::Challenge { algorithm, stale } => {
-            let value = env.settings.challenger.challenge(env.now.wall, algorithm, stale);
+        Verdicted::Challenge(value) => {
             return challenge(core, env, invite, flow, value);
         }
     };

@@ -84,6 +84,9 @@ pub(crate) enum Import {
         /// Country of numbers without a country code, such as GB.
         #[arg(long, value_name = "CODE")]
         country: Option<String>,
+        /// Exceptions to ownership.
+        #[command(flatten)]
+        ownership: Ownership,
         /// The file.
         #[command(flatten)]
         file: Source,
@@ -105,10 +108,32 @@ pub(crate) enum Import {
         /// Country of caller IDs without a country code, such as GB.
         #[arg(long, value_name = "CODE")]
         country: Option<String>,
+        /// Exceptions to ownership.
+        #[command(flatten)]
+        ownership: Ownership,
         /// The file.
         #[command(flatten)]
         file: Source,
     },
+}
+
+/// The arguments of an import of rows that belong to accounts.
+#[derive(Args)]
+pub(crate) struct Ownership {
+    /// Allow rows to move from one account to another.
+    #[arg(long = "move")]
+    moves: bool,
+    /// Allow caller IDs and destinations of other accounts.
+    #[arg(long)]
+    allow_foreign: bool,
+}
+
+impl Ownership {
+    /// Omits the defaults, because older nodes do not know the parameters.
+    fn query(&self) -> String {
+        let flags = [(self.moves, "move=true&"), (self.allow_foreign, "allow_foreign=true&")];
+        flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, pair)| pair).collect()
+    }
 }
 
 /// The arguments of every import.
@@ -180,16 +205,16 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
             let answers = repeated("remark", remark) + &repeated("ignore_note", ignore_note);
             (format!("import/rates?{}{answers}", said_beside(&own)), file)
         }
-        Import::Numbers { account, to, country, file } => {
+        Import::Numbers { account, to, country, ownership, file } => {
             let own = [("account", account.as_ref()), ("to", to.as_ref()), ("country", country.as_ref())];
-            (format!("import/numbers?{}", said_beside(&own)), file)
+            (format!("import/numbers?{}{}", said_beside(&own), ownership.query()), file)
         }
         Import::Ported { country, file } => {
             (format!("import/ported?{}", said_beside(&[("country", country.as_ref())])), file)
         }
-        Import::Users { account, country, file } => {
+        Import::Users { account, country, ownership, file } => {
             let own = [("account", account.as_ref()), ("country", country.as_ref())];
-            (format!("import/users?{}", said_beside(&own)), file)
+            (format!("import/users?{}{}", said_beside(&own), ownership.query()), file)
         }
     };
     let (client, mut expect) = (source.reach.client(), source.expect);

@@ -44,7 +44,8 @@ pub(super) async fn run(tables: Handle, import: Import) -> Result<api::Imported,
     let has_names = !Withheld::from(&tables.cluster()).has("destination");
     let job = move || {
         let _low = tables::LowPriority::begin();
-        let weigher = Weigher { view: &view, progress: &reading, replace, dry_run, has_names, past: what.past() };
+        let (past, permits) = (what.past(), what.permits());
+        let weigher = Weigher { view: &view, progress: &reading, replace, dry_run, has_names, past, permits };
         let memory = crate::upload_memory();
         let parse = move |bytes| crate::workbook::parse(bytes, memory);
         let how = Reading { sheet, profile, memory: Some(memory), workbook: Some(Box::new(parse)) };
@@ -111,7 +112,7 @@ fn read(
             let list = reader.finish().map(|list| if weigher.has_names { list } else { list.without_names() });
             weigher.weigh(list, |list| Rows::Rates(list.into_staged(weigher.view.tables()).into()), true)
         }
-        ImportOf::Numbers(options) => {
+        ImportOf::Numbers(options, _) => {
             let mut reader = Numbers::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
@@ -127,7 +128,7 @@ fn read(
             })?;
             weigher.weigh(reader.finish(), Rows::Ported, false)
         }
-        ImportOf::Users(options) => {
+        ImportOf::Users(options, _) => {
             let mut reader = Users::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
@@ -160,6 +161,8 @@ struct Weigher<'a> {
     has_names: bool,
     /// Past calls for the simulation.
     past: Option<&'a Past>,
+    /// `None` if the rows belong to no account.
+    permits: Option<model::resource::Permits>,
 }
 
 impl Weigher<'_> {
@@ -179,6 +182,12 @@ impl Weigher<'_> {
         if self.replace && list.rows().next().is_none() {
             let mend = "check the file; to delete all rows, apply tables without them";
             return Err(Problem::new(422, "the file has no rows, so --replace would delete everything").mend(mend));
+        }
+        if let Some(permits) = self.permits {
+            let mut after = tables.clone();
+            list.put_into(&mut after);
+            // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
+            tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
         }
         let (led_to, simulated) = self.foresee(&list, &summary);
         let count = |rows: usize| rows as u64;

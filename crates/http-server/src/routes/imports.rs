@@ -8,6 +8,7 @@ use crate::request::{Parameters, negotiate, split_parameters};
 use crate::route::{Content, FILE};
 use crate::upload::upload;
 use ::model::import::{DateOrder, DecimalSign, Deleted, NumberOptions, Profile, UserOptions};
+use ::model::resource::Permits;
 use api::Problem;
 use api::show_time;
 use api::{Imported, Imports};
@@ -120,7 +121,8 @@ async fn numbers(state: State<AppState>, request: Request) -> Answered {
     let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
     let (to, country) = (given("to", to)?, given("country", asked.country)?);
     let options = NumberOptions { replace: how.replace, account: asked.account.map(Into::into), to, country };
-    import(state, ImportOf::Numbers(options), how, request).await
+    let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
+    import(state, ImportOf::Numbers(options, permits), how, request).await
 }
 
 async fn ported(state: State<AppState>, request: Request) -> Answered {
@@ -134,7 +136,8 @@ async fn users(state: State<AppState>, request: Request) -> Answered {
     let how = asked.how(profile);
     let country = given("country", asked.country)?;
     let options = UserOptions { replace: how.replace, account: asked.account.map(Into::into), country };
-    import(state, ImportOf::Users(options), how, request).await
+    let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
+    import(state, ImportOf::Users(options, permits), how, request).await
 }
 
 /// Parses a parameter with `FromStr`, using the type's error message as the hint.

@@ -5,7 +5,7 @@ use crate::digits::Prefix;
 use crate::hours::Hours;
 use crate::row::{Row, RowKey};
 use crate::rows::Name;
-use crate::tables::{DeckRows, Opening, PlanRows, Rates, Tables};
+use crate::tables::{DeckRows, Opening, PlanRows, Rates, Table, Tables};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,12 +52,12 @@ impl Tables {
     /// plan or deck comes before its routes or rates; otherwise the steps are independent.
     pub fn steps(&self, after: &Self, mut take: impl FnMut(Step)) {
         let take: Take<'_> = &mut take;
-        walk(self.accounts(), after.accounts(), |was, new| step(take, was, new, Row::Account, RowKey::Account));
+        diff_table(self.accounts(), after.accounts(), take, Row::Account, RowKey::Account);
         diff_decks(self, after, take);
         diff_plans(self, after, take);
-        walk(self.trunks(), after.trunks(), |was, new| step(take, was, new, Row::Trunk, RowKey::Trunk));
-        walk(self.numbers(), after.numbers(), |was, new| step(take, was, new, Row::Number, RowKey::Number));
-        walk(self.users(), after.users(), |was, new| step(take, was, new, Row::User, RowKey::User));
+        diff_table(self.trunks(), after.trunks(), take, Row::Trunk, RowKey::Trunk);
+        diff_table(self.numbers(), after.numbers(), take, Row::Number, RowKey::Number);
+        diff_table(self.users(), after.users(), take, Row::User, RowKey::User);
         self.ported().differences(after.ported(), |was, new| match (was, new) {
             (None, Some(row)) => take(Step::Added(Row::Ported(row))),
             (Some(_), Some(row)) => take(Step::Changed(Row::Ported(row))),
@@ -89,6 +89,16 @@ fn step<K: Clone, V>(
         Ok((_, value)) => put(was.is_some(), row(value.clone())),
         Err(gone) => Step::Gone(key(gone.clone()), 0),
     });
+}
+
+fn diff_table<K: Ord + Clone, V: PartialEq>(
+    before: &Table<K, V>,
+    after: &Table<K, V>,
+    take: Take<'_>,
+    row: fn(Arc<V>) -> Row,
+    key: fn(K) -> RowKey,
+) {
+    before.differences(after, |at, was, now| step(take, was, now.map(|now| (at, now)).ok_or(at), row, key));
 }
 
 const fn put(was_there: bool, row: Row) -> Step {

@@ -12,6 +12,7 @@ use crate::row::Row;
 use crate::rows::{
     Account, Billing, ByReason, Emergency, Extension, Name, Number, Ported, Screen, Srtp, User, WithoutLedger,
 };
+use crate::rows::{is_domain, is_domain_user, split_user};
 use secret::{Algorithm, Ha1};
 
 pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
@@ -39,7 +40,13 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
         fields.wrong("warn_url", "`warn_url` needs a threshold", "write `warn_below = \"20.00\"` too");
     }
     // Read every key before returning on the first error, or the rest would be reported as unknown.
+    if fields.has("realm") && !fields.has("domain") {
+        fields.wrong("realm", "`realm` needs a SIP domain", "write `domain` too");
+    }
     let row = Account {
+        external_id: fields.get("external_id", words),
+        domain: fields.get("domain", domain),
+        realm: fields.get("realm", realm),
         billing,
         balance,
         daily_spend_limit: fields.get("daily_spend_limit", price),
@@ -59,6 +66,30 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
         currency: currency?,
     };
     Some(Row::Account(row.into()))
+}
+
+fn domain(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?.to_ascii_lowercase();
+    if is_domain(&text) {
+        return Ok(text.into());
+    }
+    let mend = "write a host name without a port, for example \"acme.sip.example\"".into();
+    Err(Problem { span: value.span(), what: format!("{text:?} is not a valid SIP domain"), mend })
+}
+
+/// A realm is sent in a quoted string, where many phones do not handle escapes.
+fn realm(value: &Value<'_>) -> Read<Name> {
+    let text = words(value)?;
+    if !text.contains(['"', '\\']) {
+        return Ok(text);
+    }
+    Err(Problem { span: value.span(), what: "it contains a quote or backslash".into(), mend: "remove it".into() })
+}
+
+/// A user's name, with or without a SIP domain.
+fn user_name(value: &Value<'_>) -> Read<Name> {
+    let text = text(value)?;
+    if is_domain_user(text) { Ok(text.into()) } else { name(value) }
 }
 
 fn timezone(value: &Value<'_>) -> Read<Name> {
@@ -85,12 +116,20 @@ pub(super) fn url(value: &Value<'_>) -> Read<Name> {
 }
 
 pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
-    let name = fields.need("name", name);
-    let ha1 = secret(fields, name.as_deref());
+    let name = fields.need("name", user_name);
+    let (login, domain) = name.as_deref().map(split_user).unzip();
+    let (written, domain) = (fields.get("realm", realm), domain.flatten());
+    if written.is_some() && name.is_some() && domain.is_none() {
+        fields.wrong("realm", "`realm` is for users in a SIP domain", "write `name` as \"NAME@DOMAIN\"");
+    }
+    let realm = written.or_else(|| domain.filter(|_| fields.has("password")).map(Name::from));
+    let ha1 = secret(fields, login, realm.as_deref().unwrap_or(REALM));
     if ha1.is_none() && !fields.has("password") && !fields.has("ha1") {
-        fields.wrong("name", "it has neither `password` nor `ha1`", "write `password = \"…\"`");
+        fields.wrong("password", "it has neither `password` nor `ha1`", "write `password = \"…\"`");
     }
     let row = User {
+        external_id: fields.get("external_id", words),
+        realm,
         account: fields.get("account", super::value::name),
         digest: digest(fields, ha1.as_ref()),
         caller: fields.get("caller", e164),
@@ -116,7 +155,7 @@ fn extension(value: &Value<'_>) -> Read<Extension> {
 }
 
 /// Reads a password or its hashes. A password is returned only as hashes.
-pub(super) fn secret(fields: &mut Fields<'_, '_>, username: Option<&str>) -> Option<Ha1> {
+pub(super) fn secret(fields: &mut Fields<'_, '_>, username: Option<&str>, realm: &str) -> Option<Ha1> {
     let password = fields.get("password", words);
     let md5 = fields.get("ha1", |value| hash(value, 32));
     let sha256 = fields.get("ha1_sha256", |value| hash(value, 64));
@@ -125,7 +164,7 @@ pub(super) fn secret(fields: &mut Fields<'_, '_>, username: Option<&str>) -> Opt
             fields.wrong("ha1", "it has both `password` and `ha1`", "keep one of them");
             None
         }
-        (Some(password), None, None) => Some(Ha1::of_password(username?, REALM, &password)),
+        (Some(password), None, None) => Some(Ha1::of_password(username?, realm, &password)),
         (None, Some(md5), sha256) => Some(Ha1 { md5, sha256 }),
         (None, None, Some(_)) => {
             fields.wrong("ha1_sha256", "it has `ha1_sha256` without `ha1`", "write `ha1` too, or `password` instead");
@@ -160,6 +199,7 @@ pub(super) fn number(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let number = fields.need("number", e164);
     let to = fields.need("to", destination);
     let row = Number {
+        external_id: fields.get("external_id", words),
         account: fields.get("account", name),
         on_failure: fields.get("on_failure", destination),
         ring_seconds: fields.get("ring_seconds", |value| whole(value, 1..=3600)),
@@ -188,6 +228,7 @@ pub(super) fn ported(fields: &mut Fields<'_, '_>) -> Option<Row> {
 
 pub(super) fn screen(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let name = fields.need("name", name);
+    let external_id = fields.get("external_id", words);
     let block_called = fields.get("block_called", |value| set(value, prefix)).unwrap_or_default();
     let block_caller = fields.get("block_caller", |value| set(value, prefix)).unwrap_or_default();
     let emergency = fields.tables("emergency").unwrap_or_default();
@@ -198,7 +239,7 @@ pub(super) fn screen(fields: &mut Fields<'_, '_>) -> Option<Row> {
         read
     });
     let emergency = emergency.collect();
-    Some(Row::Screen(Screen { name: name?, block_called, block_caller, emergency }.into()))
+    Some(Row::Screen(Screen { name: name?, external_id, block_called, block_caller, emergency }.into()))
 }
 
 fn read_emergency(fields: &mut Fields<'_, '_>) -> Option<Emergency> {

@@ -19,7 +19,7 @@ pub(super) fn plan(fields: &mut Fields<'_, '_>) -> Option<PlanHead> {
         Some(Margin::Percent(percent)) => (None, Some(percent)),
         None => (None, None),
     };
-    Some(PlanHead { name: name?, order, margin, margin_percent })
+    Some(PlanHead { external_id: fields.get("external_id", words), name: name?, order, margin, margin_percent })
 }
 
 /// The minimum margin of a route.
@@ -92,7 +92,7 @@ fn route_trunk<'t, 'i>(fields: &mut Fields<'t, 'i>, value: &'t Value<'i>) -> Opt
 pub(super) fn deck(fields: &mut Fields<'_, '_>) -> Option<Deck> {
     let name = fields.need("name", name);
     let currency = fields.need("currency", currency);
-    Some(Deck { name: name?, currency: currency? })
+    Some(Deck { external_id: fields.get("external_id", words), name: name?, currency: currency? })
 }
 
 pub(super) fn rate(fields: &mut Fields<'_, '_>, deck: Option<&Name>) -> Option<Row> {

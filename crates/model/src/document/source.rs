@@ -71,6 +71,8 @@ pub(super) struct Source {
     /// The number of lines in the file before this chunk.
     above: u32,
     found: RefCell<Found>,
+    /// The errors about a key that is not written, by their position in `found`.
+    missing: RefCell<Vec<(usize, String)>>,
 }
 
 impl Source {
@@ -78,7 +80,7 @@ impl Source {
     pub(super) fn new(file: &Arc<Path>, text: &str, line: u32) -> Self {
         let begins = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at + 1);
         let lines = std::iter::once(0).chain(begins).collect();
-        Self { file: file.clone(), lines, above: line - 1, found: RefCell::default() }
+        Self { file: file.clone(), lines, above: line - 1, found: RefCell::default(), missing: RefCell::default() }
     }
 
     /// The line of a byte.
@@ -93,6 +95,18 @@ impl Source {
 
     pub(super) fn report(&self, span: Range<usize>, what: String, mend: String) {
         self.found.borrow_mut().push(Error::Written { place: self.place(span.start), what, mend });
+    }
+
+    /// Notes that the next error is about `key`, which is not written and so has no line.
+    pub(super) fn misses(&self, key: &str) {
+        let found = self.found.borrow();
+        if !found.is_full() && !key.is_empty() {
+            self.missing.borrow_mut().push((found.errors.len(), key.to_owned()));
+        }
+    }
+
+    pub(super) fn take_missing(&self) -> Vec<(usize, String)> {
+        self.missing.take()
     }
 
     /// Reports the TOML parser's errors.

@@ -20,6 +20,7 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let account = fields.get("account", super::value::name);
     let any = |value: &Value<'_>| whole(value, 0..=u32::MAX);
     let row = Trunk {
+        external_id: fields.get("external_id", words),
         account,
         channels: fields.get("channels", any).unwrap_or_default(),
         cps: fields.get("cps", any).unwrap_or_default(),
@@ -99,7 +100,7 @@ fn codec(value: &Value<'_>) -> Read<String> {
 
 fn ingress(fields: &mut Fields<'_, '_>) -> Option<Ingress> {
     let user = fields.get("username", username);
-    let ha1 = secret(fields, user.as_deref());
+    let ha1 = secret(fields, user.as_deref(), crate::REALM);
     let row = Ingress {
         from: fields.get("from", |value| set(value, parsed)).unwrap_or_default(),
         certificate: fields.get("certificate", certificate),

@@ -2,6 +2,7 @@
 
 use super::list::Summary;
 use crate::change::Change;
+use crate::cow_map::CowMap;
 use crate::digits::E164;
 use crate::error::{Error, Place};
 use crate::row::{Row, RowKey};
@@ -18,7 +19,7 @@ pub(super) trait Keyed: PartialEq + Sized {
     type Key: Ord + Clone + Display + Debug;
 
     /// All rows of this type in the tables.
-    fn there(tables: &Tables) -> &BTreeMap<Self::Key, Arc<Self>>;
+    fn there(tables: &Tables) -> &CowMap<Self::Key, Arc<Self>>;
 
     fn row(row: Arc<Self>) -> Row;
 
@@ -31,7 +32,7 @@ pub(super) trait Keyed: PartialEq + Sized {
 impl Keyed for Number {
     type Key = E164;
 
-    fn there(tables: &Tables) -> &BTreeMap<E164, Arc<Self>> {
+    fn there(tables: &Tables) -> &CowMap<E164, Arc<Self>> {
         tables.numbers()
     }
 
@@ -51,7 +52,7 @@ impl Keyed for Number {
 impl Keyed for User {
     type Key = Name;
 
-    fn there(tables: &Tables) -> &BTreeMap<Name, Arc<Self>> {
+    fn there(tables: &Tables) -> &CowMap<Name, Arc<Self>> {
         tables.users()
     }
 
@@ -124,7 +125,7 @@ impl<T: Keyed> ByKey<T> {
                 None => Error::Row { key, what, mend },
             }
         };
-        match after.validate() {
+        match after.validate_since(tables) {
             Ok(()) => Ok(tables.diff(&after)),
             Err(errors) => Err(errors.into_iter().map(placed).collect()),
         }

@@ -103,12 +103,10 @@ impl List for NumberList {
     }
 
     fn complete(&mut self, tables: &Tables) {
-        if self.silent.is_empty() {
-            return;
-        }
         for (number, row) in &mut self.numbers.rows {
             let Some(was) = tables.numbers().get(number) else { continue };
             let row = Arc::make_mut(row);
+            row.external_id.clone_from(&was.external_id);
             for column in &self.silent {
                 match *column {
                     ACCOUNT => row.account.clone_from(&was.account),
@@ -252,6 +250,7 @@ impl NumberForm {
         let by_reason = ByReason { busy: busy?, no_answer: no_answer?, unreachable: unreachable? };
         Ok(Number {
             number: number?,
+            external_id: None,
             account: account?,
             to: to?,
             on_failure: on_failure?,

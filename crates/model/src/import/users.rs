@@ -13,7 +13,7 @@ use crate::change::Change;
 use crate::country::Country;
 use crate::error::{Error, Place};
 use crate::row::Row;
-use crate::rows::{Extension, Name, Srtp, User, check_words};
+use crate::rows::{Extension, Name, Srtp, User, check_words, is_domain_user, split_user};
 use crate::tables::Tables;
 use secret::{Algorithm, Ha1};
 use std::collections::BTreeMap;
@@ -105,7 +105,9 @@ impl List for UserList {
             let user = Arc::make_mut(user);
             if self.written.get(name).is_some_and(|written| !written.has_secret) {
                 user.ha1.clone_from(&was.ha1);
+                user.realm.clone_from(&was.realm);
             }
+            user.external_id.clone_from(&was.external_id);
             // The digest algorithm, numbering and SRTP settings have no columns, so they are kept.
             user.digest = was.digest;
             user.numbering.clone_from(&was.numbering);
@@ -222,7 +224,7 @@ impl UserForm {
 
     /// Returns the user and whether the row has a password.
     fn read(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes) -> Result<(User, bool), Told> {
-        let user = cells.need(NAME, mistakes, name);
+        let user = cells.need(NAME, mistakes, |text| if is_domain_user(text) { Ok(text.into()) } else { name(text) });
         let password = cells.get(PASSWORD, mistakes, password);
         let account = cells.get(ACCOUNT, mistakes, name).map(|account| account.or_else(|| self.account.clone()));
         let caller = cells.get(CALLER, mistakes, |text| self.phones.read(text, cells.line()));
@@ -230,8 +232,11 @@ impl UserForm {
         let extension = cells.get(EXTENSION, mistakes, extension);
         let channels = cells.get(CHANNELS, mistakes, channels);
         let (user, password) = (user?, password?);
-        let ha1 = Ha1::of_password(&user, REALM, password.as_deref().unwrap_or_default());
+        let (login, domain) = split_user(&user);
+        let ha1 = Ha1::of_password(login, domain.unwrap_or(REALM), password.as_deref().unwrap_or_default());
         let user = User {
+            external_id: None,
+            realm: domain.map(Name::from),
             name: user,
             account: account?,
             ha1,

@@ -72,6 +72,15 @@ serde_by_text!(Currency, "a currency of three letters");
 pub struct Account {
     /// The name, unique among accounts.
     pub name: Name,
+    /// The provider's own identifier for this row.
+    #[serde(default)]
+    pub external_id: Option<Name>,
+    /// The lowercase SIP domain of its users named `NAME@DOMAIN`.
+    #[serde(default)]
+    pub domain: Option<Name>,
+    /// The digest realm of `domain`; `None` is the domain itself.
+    #[serde(default)]
+    pub realm: Option<Name>,
     /// The currency of the balance and limits.
     pub currency: Currency,
     /// How it pays.
@@ -111,6 +120,12 @@ pub struct Account {
 }
 
 impl Account {
+    /// The digest realm of the users in its SIP domain.
+    #[must_use]
+    pub fn digest_realm(&self) -> &str {
+        self.realm.as_deref().or(self.domain.as_deref()).unwrap_or(crate::REALM)
+    }
+
     /// Whether its spending is capped: it is prepaid, or has a credit limit or a daily limit.
     #[must_use]
     pub fn is_limited(&self) -> bool {

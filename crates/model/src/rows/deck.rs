@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 pub struct Deck {
     /// The name, unique among decks.
     pub name: Name,
+    /// The provider's own identifier for this row.
+    #[serde(default)]
+    pub external_id: Option<Name>,
     /// The currency of all its rates.
     pub currency: Currency,
 }

@@ -60,6 +60,9 @@ serde_by_text!(Destination, "a destination");
 pub struct Number {
     /// The primary key.
     pub number: E164,
+    /// The provider's own identifier for this row.
+    #[serde(default)]
+    pub external_id: Option<Name>,
     /// The owning account.
     pub account: Option<Name>,
     /// Where calls to it go.
@@ -74,6 +77,21 @@ pub struct Number {
     pub ring_seconds: Option<u32>,
     /// The caller's location, for emergency services.
     pub emergency_address: Option<String>,
+}
+
+impl Number {
+    /// `to` and the fallbacks, each with its key.
+    pub fn destinations(&self) -> impl Iterator<Item = (&'static str, &Destination)> {
+        let by_reason = self.by_reason.as_deref();
+        let all = [
+            ("to", Some(&self.to)),
+            ("on_failure", self.on_failure.as_ref()),
+            ("on_busy", by_reason.and_then(|by| by.busy.as_ref())),
+            ("on_no_answer", by_reason.and_then(|by| by.no_answer.as_ref())),
+            ("on_unreachable", by_reason.and_then(|by| by.unreachable.as_ref())),
+        ];
+        all.into_iter().filter_map(|(key, to)| Some((key, to?)))
+    }
 }
 
 /// Fallback destinations by the reason that `to` failed. Few DIDs have any.

@@ -26,6 +26,9 @@ words! {
 pub struct PlanHead {
     /// The name, unique among plans.
     pub name: Name,
+    /// The provider's own identifier for this row.
+    #[serde(default)]
+    pub external_id: Option<Name>,
     /// How the trunks of a route are ordered.
     pub order: Order,
     /// Minimum margin per minute; a route that earns less is dropped. `None` disables the check.

@@ -11,6 +11,9 @@ use serde::{Deserialize, Serialize};
 pub struct Screen {
     /// The name, unique among screens.
     pub name: Name,
+    /// The provider's own identifier for this row.
+    #[serde(default)]
+    pub external_id: Option<Name>,
     /// Blocked prefixes of called numbers.
     pub block_called: Vec<Prefix>,
     /// Blocked prefixes of calling numbers.

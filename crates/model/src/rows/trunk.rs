@@ -91,6 +91,9 @@ words! {
 pub struct Trunk {
     /// The name, unique among trunks.
     pub name: Name,
+    /// The provider's own identifier for this row.
+    #[serde(default)]
+    pub external_id: Option<Name>,
     /// The account that its calls are charged to.
     pub account: Option<Name>,
     /// Cluster-wide limit on concurrent calls, in both directions combined; 0 is unlimited.
@@ -135,6 +138,7 @@ impl Trunk {
     pub fn named(name: &str) -> Self {
         Self {
             name: name.into(),
+            external_id: None,
             account: None,
             channels: 0,
             cps: 0,

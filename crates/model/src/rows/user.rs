@@ -8,11 +8,17 @@ use serde::{Deserialize, Serialize};
 /// A SIP user.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct User {
-    /// The name, unique among users. It is also the digest username and the user part of the AoR.
+    /// Unique among users: the [login](User::login), followed by `@DOMAIN` in its account's SIP domain.
     pub name: Name,
+    /// The provider's own identifier for this row.
+    #[serde(default)]
+    pub external_id: Option<Name>,
+    /// The realm that a user in a SIP domain had its password hashed for; `None` if it was given as a hash.
+    #[serde(default)]
+    pub realm: Option<Name>,
     /// The owning account.
     pub account: Option<Name>,
-    /// The password, hashed with [`crate::REALM`].
+    /// The password, hashed with the realm of its domain, or else [`crate::REALM`].
     pub ha1: Ha1,
     /// The digest algorithm used in challenges, and the weakest one accepted.
     #[serde(default)]
@@ -38,9 +44,38 @@ pub struct User {
 impl User {
     /// The default limit: more than one phone needs, but low enough to limit fraud with a stolen password.
     pub const CHANNELS: u32 = 10;
+
+    /// The digest user name and the user part of the SIP address.
+    #[must_use]
+    pub fn login(&self) -> &str {
+        split_user(&self.name).0
+    }
+
+    /// The SIP domain, if the name has one.
+    #[must_use]
+    pub fn domain(&self) -> Option<&str> {
+        split_user(&self.name).1
+    }
 }
 
 /// The default for rows stored before this column existed.
 const fn channels() -> u32 {
     User::CHANNELS
+}
+
+/// Splits a user's name into login and SIP domain.
+pub(crate) fn split_user(name: &str) -> (&str, Option<&str>) {
+    name.split_once('@').map_or((name, None), |(login, domain)| (login, Some(domain)))
+}
+
+/// Whether `text` is a lowercase host name that can be a SIP domain.
+pub(crate) fn is_domain(text: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
+    let has_labels = text.split('.').all(|label| !label.is_empty() && label.bytes().all(is_plain));
+    has_labels && text.len() <= 128 && text.contains(char::is_alphabetic)
+}
+
+/// Whether `text` is a valid user name with a SIP domain.
+pub(crate) fn is_domain_user(text: &str) -> bool {
+    matches!(split_user(text), (login, Some(domain)) if super::is_name(login) && is_domain(domain))
 }

@@ -67,6 +67,14 @@ impl PlanRows {
         self.routes.iter().flat_map(|(prefix, openings)| openings.iter().map(|opening| self.as_route(*prefix, opening)))
     }
 
+    /// The routes of the prefixes >= `prefix`, in key order: a prefix's route without hours comes first.
+    pub(crate) fn iter_from(&self, prefix: Prefix) -> impl Iterator<Item = Route> + '_ {
+        self.routes.range(prefix..).flat_map(|(prefix, openings)| {
+            let (with_hours, without) = openings.split_at(openings.partition_point(|opening| opening.hours.is_some()));
+            without.iter().chain(with_hours).map(|opening| self.as_route(*prefix, opening))
+        })
+    }
+
     fn as_route(&self, prefix: Prefix, opening: &Opening) -> Route {
         let Opening { hours, trunks } = opening.clone();
         Route { plan: self.head.name.clone(), prefix, trunks, hours }

@@ -45,6 +45,11 @@ impl DeckRows {
         self.prices().map(|price| price.of_deck(&self.head.name))
     }
 
+    /// The rates of the prefixes >= `prefix`, in order.
+    pub(crate) fn rates_from(&self, prefix: Prefix) -> impl Iterator<Item = Rate> + '_ {
+        self.rates.packed.iter_from((prefix.word(), 0)).map(|packed| self.rates.unpack(packed).of_deck(&self.head.name))
+    }
+
     /// Like [`DeckRows::rates`], without the deck name.
     pub fn prices(&self) -> impl Iterator<Item = Price> + '_ {
         self.rates.iter()

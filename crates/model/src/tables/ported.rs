@@ -54,6 +54,12 @@ impl PortedRows {
         self.rows.iter().copied()
     }
 
+    /// The entries with numbers >= `from`, or all of them.
+    pub(crate) fn iter_from(&self, from: Option<E164>) -> impl Iterator<Item = Ported> + '_ {
+        let first = from.or_else(|| self.iter().next().map(|row| row.number));
+        first.into_iter().flat_map(|first| self.rows.iter_from(first)).copied()
+    }
+
     pub(crate) fn put(&mut self, row: Ported) {
         self.rows.put(row);
     }

@@ -4,8 +4,9 @@
 use crate::digits::Prefix;
 use crate::row::Kind;
 use crate::rows::{Account, Billing, Number, Screen, Trunk, User};
-use crate::tables::Tables;
+use crate::tables::{Table, Tables};
 use std::fmt::Display;
+use std::sync::Arc;
 
 /// Maximum number of lines reported.
 const MOST: usize = 20;
@@ -16,30 +17,23 @@ impl Tables {
     pub fn losses(&self, after: &Self) -> Vec<String> {
         let mut lines = Vec::new();
         self.emptied(after, &mut lines);
-        self.bodies(after, &mut lines);
-        let (accounts, trunks, users) = (after.accounts(), after.trunks(), after.users());
-        let changed = |lines: &mut Vec<String>, of: &dyn Display, what: Vec<&str>| {
-            if !what.is_empty() {
-                lines.push(format!("{of}: {}", what.join(", ")));
-            }
-        };
-        for was in self.accounts().values() {
-            let Some(now) = accounts.get(&was.name).filter(|now| *now != was) else { continue };
-            changed(&mut lines, &format_args!("account {}", was.name), of_account(was, now));
+        self.row_losses(
+            after,
+            lines,
+            " (a deck that lists any rate replaces all of its rates; `tandem import rates` changes single ones)",
+        )
+    }
+
+    /// Appends the losses within rows to `lines`. `rates_hint` explains why rates are deleted.
+    pub(crate) fn row_losses(&self, after: &Self, mut lines: Vec<String>, rates_hint: &str) -> Vec<String> {
+        self.bodies(after, &mut lines, rates_hint);
+        changed(Kind::Account, (self.accounts(), after.accounts()), of_account, &mut lines);
+        changed(Kind::Trunk, (self.trunks(), after.trunks()), of_trunk, &mut lines);
+        changed(Kind::User, (self.users(), after.users()), of_user, &mut lines);
+        changed(Kind::Number, (self.numbers(), after.numbers()), of_number, &mut lines);
+        if !std::ptr::eq(self.screens(), after.screens()) {
+            screens(self.screens().values().map(|row| &**row), after.screens().values().map(|row| &**row), &mut lines);
         }
-        for was in self.trunks().values() {
-            let Some(now) = trunks.get(&was.name).filter(|now| *now != was) else { continue };
-            changed(&mut lines, &format_args!("trunk {}", was.name), of_trunk(was, now));
-        }
-        for was in self.users().values() {
-            let Some(now) = users.get(&was.name).filter(|now| *now != was) else { continue };
-            changed(&mut lines, &format_args!("user {}", was.name), of_user(was, now));
-        }
-        for was in self.numbers().values() {
-            let Some(now) = after.numbers().get(&was.number).filter(|now| *now != was) else { continue };
-            changed(&mut lines, &format_args!("number {}", was.number), of_number(was, now));
-        }
-        screens(self.screens().values().map(|row| &**row), after.screens().values().map(|row| &**row), &mut lines);
         if lines.len() > MOST {
             let more = lines.len() - MOST;
             lines.truncate(MOST);
@@ -71,9 +65,9 @@ impl Tables {
     }
 
     /// Reports plans that lose all routes, and decks that lose all rates or change currency.
-    fn bodies(&self, after: &Self, lines: &mut Vec<String>) {
+    fn bodies(&self, after: &Self, lines: &mut Vec<String>, hint: &str) {
         for (name, was) in self.plans() {
-            let Some(now) = after.plans().get(name) else { continue };
+            let Some(now) = after.plans().get(name).filter(|now| !Arc::ptr_eq(was, now)) else { continue };
             let count = was.iter().count();
             if count > 0 && now.iter().next().is_none() {
                 lines.push(format!("plan {name}: all routes are deleted ({count}), so all its calls are rejected"));
@@ -85,7 +79,7 @@ impl Tables {
             }
         }
         for (name, was) in self.decks().iter().filter(|(_, deck)| !deck.is_empty()) {
-            let Some(now) = after.decks().get(name) else { continue };
+            let Some(now) = after.decks().get(name).filter(|now| !Arc::ptr_eq(was, now)) else { continue };
             let (from, to) = (was.head.currency, now.head.currency);
             if now.is_empty() {
                 lines.push(format!("deck {name}: all rates are deleted ({})", was.len()));
@@ -98,12 +92,24 @@ impl Tables {
                 gone += usize::from(old.is_some_and(|prefix| now.body().of_prefix(prefix).next().is_none()));
             });
             if gone > 0 && !now.is_empty() {
-                let why =
-                    "a deck that lists any rate replaces all of its rates; `tandem import rates` changes single ones";
-                lines.push(format!("deck {name}: prefixes that lose their rate: {gone} ({why})"));
+                lines.push(format!("deck {name}: prefixes that lose their rate: {gone}{hint}"));
             }
         }
     }
+}
+
+/// Reports the losses of each changed row of a table.
+fn changed<K: Ord + Clone + Display, R: PartialEq>(
+    kind: Kind,
+    (before, after): (&Table<K, R>, &Table<K, R>),
+    losses: fn(&R, &R) -> Vec<&'static str>,
+    lines: &mut Vec<String>,
+) {
+    before.differences(after, |key, was, now| {
+        if let Some(what) = was.zip(now).map(|(was, now)| losses(was, now)).filter(|what| !what.is_empty()) {
+            lines.push(format!("{kind} {key}: {}", what.join(", ")));
+        }
+    });
 }
 
 /// Whether a limit is removed; 0 means unlimited.

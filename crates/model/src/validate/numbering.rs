@@ -38,17 +38,16 @@ impl Owner<'_> {
 
 impl<'t> Rules<'t> {
     pub(super) fn numberings(&mut self) {
-        let tables = self.tables;
-        for row in tables.accounts().values().filter(|row| row.numbering.is_some()) {
+        for row in self.account_rows().filter(|row| row.numbering.is_some()) {
             let key = RowKey::Account(row.name.clone());
             self.numbering(&Owner { key, own: row.numbering.as_deref(), account: None }, false);
         }
-        for row in tables.trunks().values().filter(|row| row.numbering.is_some()) {
+        for row in self.trunk_rows().filter(|row| row.numbering.is_some()) {
             let key = RowKey::Trunk(row.name.clone());
             let registers = row.egress.as_ref().is_some_and(|egress| egress.register.is_some());
             self.numbering(&self.owner_of(key, row.numbering.as_deref(), row.account.as_ref()), !registers);
         }
-        for row in tables.users().values().filter(|row| row.numbering.is_some()) {
+        for row in self.user_rows().filter(|row| row.numbering.is_some()) {
             let key = RowKey::User(row.name.clone());
             self.numbering(&self.owner_of(key, row.numbering.as_deref(), row.account.as_ref()), true);
         }
@@ -141,11 +140,10 @@ impl<'t> Rules<'t> {
 
     /// Checks that each extension of an account has one destination and collides with no other dialable number.
     fn extensions(&mut self) {
-        let tables = self.tables;
-        let lines = tables.users().values().filter_map(|row| {
+        let lines = self.user_rows().filter_map(|row| {
             Some((row.account.clone(), row.extension.as_ref()?, RowKey::User(row.name.clone()), "extension"))
         });
-        let trunks = tables.trunks().values().flat_map(|row| {
+        let trunks = self.trunk_rows().flat_map(|row| {
             let key = move || RowKey::Trunk(row.name.clone());
             row.extensions.iter().map(move |extension| (row.account.clone(), extension, key(), "extensions"))
         });

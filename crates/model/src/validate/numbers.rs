@@ -7,23 +7,10 @@ use crate::rows::{Destination, Number};
 
 impl Rules<'_> {
     pub(super) fn numbers(&mut self) {
-        for row in self.tables.numbers().values() {
+        for row in self.rows(self.tables.numbers(), |focus| &focus.numbers) {
             let key = RowKey::Number(row.number);
             self.refer(&key, "account", Kind::Account, row.account.as_ref());
-            self.destination(&key, "to", &row.to);
-            if let Some(failure) = &row.on_failure {
-                self.destination(&key, "on_failure", failure);
-            }
-            if let Some(by_reason) = &row.by_reason {
-                let fields = [
-                    ("on_busy", &by_reason.busy),
-                    ("on_no_answer", &by_reason.no_answer),
-                    ("on_unreachable", &by_reason.unreachable),
-                ];
-                for (field, destination) in fields {
-                    destination.iter().for_each(|destination| self.destination(&key, field, destination));
-                }
-            }
+            row.destinations().for_each(|(field, to)| self.destination(&key, field, to));
             self.chain(&key, row);
         }
     }

@@ -12,7 +12,10 @@ impl Rules<'_> {
     pub(super) fn routes(&mut self) {
         // Prefixes share their lists, so each list is checked only once.
         let mut seen: FxHashSet<*const Opening> = FxHashSet::default();
-        for (plan, rows) in self.tables.plans() {
+        let focus = self.focus;
+        for (plan, rows) in
+            self.tables.plans().iter().filter(|(name, _)| focus.is_none_or(|focus| focus.plans.contains(*name)))
+        {
             for (prefix, openings) in rows.routes() {
                 if seen.insert(openings.as_ptr()) {
                     self.openings(plan, *prefix, openings);

@@ -8,12 +8,9 @@ use rustc_hash::FxHashMap;
 impl Rules<'_> {
     pub(super) fn trunks(&mut self) {
         let mut usernames: FxHashMap<Name, RowKey> = FxHashMap::default();
-        for user in self.tables.users().values() {
-            usernames.insert(user.name.clone(), RowKey::User(user.name.clone()));
-        }
         let mut sources: FxHashMap<(Cidr, &str), &Name> = FxHashMap::default();
         let mut certificates: FxHashMap<&Name, &Name> = FxHashMap::default();
-        for trunk in self.tables.trunks().values() {
+        for trunk in self.trunk_rows() {
             let key = RowKey::Trunk(trunk.name.clone());
             self.refer(&key, "account", Kind::Account, trunk.account.as_ref());
             let deck = trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref());
@@ -53,10 +50,11 @@ impl Rules<'_> {
         }
     }
 
-    /// All digest-authenticated peers share one realm, so usernames must be unique.
+    /// Trunks and users share one namespace of digest user names.
     fn username(&mut self, key: &RowKey, ingress: &Ingress, known: &mut FxHashMap<Name, RowKey>) {
         let Some(username) = &ingress.username else { return };
-        if let Some(other) = known.insert(username.clone(), key.clone()) {
+        let user = self.tables.users().contains_key(username).then(|| RowKey::User(username.clone()));
+        if let Some(other) = known.insert(username.clone(), key.clone()).or(user) {
             let what = format!("`username` `{username}` is also used by {other}");
             self.fault(key.clone(), "username", what, "give each its own user name");
         }

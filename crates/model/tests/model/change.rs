@@ -130,6 +130,9 @@ fn account() -> impl Strategy<Value = Row> {
         let currency = "EUR".parse().expect("it reads");
         let (channels, cps, numbering) = (u32::from(prepaid), 0, plan.as_ref().map(|_| numbering()));
         let row = Account {
+            external_id: prepaid.then(|| "crm \"7\"".into()),
+            domain: None,
+            realm: None,
             name,
             currency,
             billing,
@@ -195,9 +198,11 @@ fn row() -> impl Strategy<Value = Row> {
     let plan = (name(), any::<bool>()).prop_map(|(name, cost)| {
         let order = if cost { Order::Cost } else { Order::Priority };
         let margin_percent = cost.then(|| rust_decimal::Decimal::new(75, 1));
-        Row::Plan(PlanHead { name, order, margin: None, margin_percent }.into())
+        Row::Plan(PlanHead { name, external_id: None, order, margin: None, margin_percent }.into())
     });
-    let deck = name().prop_map(|name| Row::Deck(Deck { name, currency: "USD".parse().expect("it reads") }.into()));
+    let deck = name().prop_map(|name| {
+        Row::Deck(Deck { name, external_id: None, currency: "USD".parse().expect("it reads") }.into())
+    });
     let rate = (name(), prefix(), 0..3i64, maybe(0..3u64)).prop_map(|(deck, prefix, rate, from)| {
         let (rate, connect_fee) = (rust_decimal::Decimal::new(rate, 4), rust_decimal::Decimal::ZERO);
         let from = from.map(|day| Wall(day * 86_400_000));
@@ -211,13 +216,29 @@ fn row() -> impl Strategy<Value = Row> {
         let (account, ring_seconds, emergency_address) = (None, Some(20), None);
         let busy = ByReason { busy: on_failure.clone(), ..ByReason::default() };
         let by_reason = on_failure.as_ref().map(|_| busy.into());
-        Row::Number(Number { number, account, to, on_failure, by_reason, ring_seconds, emergency_address }.into())
+        Row::Number(
+            Number { number, external_id: None, account, to, on_failure, by_reason, ring_seconds, emergency_address }
+                .into(),
+        )
     });
     let user = (name(), maybe(e164())).prop_map(|(name, caller)| {
         let ha1 = Ha1::of_password(&name, model::REALM, "p");
         let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
         let (digest, channels, srtp) = (Default::default(), 3, model::Srtp::Optional);
-        let row = User { name, account: None, ha1, digest, caller, plan: None, channels, srtp, extension, numbering };
+        let row = User {
+            name,
+            external_id: None,
+            realm: None,
+            account: None,
+            ha1,
+            digest,
+            caller,
+            plan: None,
+            channels,
+            srtp,
+            extension,
+            numbering,
+        };
         Row::User(row.into())
     });
     let ported = (e164(), e164()).prop_map(|(number, lrn)| Row::Ported(Ported { number, lrn }));

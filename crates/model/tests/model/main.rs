@@ -7,6 +7,7 @@ mod import;
 mod lists;
 mod pieces;
 mod rate_sheets;
+mod resources;
 mod validation;
 mod webhooks;
 mod workbooks;

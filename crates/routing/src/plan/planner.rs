@@ -92,7 +92,7 @@ impl<'a> Planner<'a> {
         if view.screening().blocks_caller(Prefix::leading(self.query.caller)) {
             return Err(Refusal::DeniedCaller);
         }
-        if let Some(user) = view.user(dialled).filter(|user| self.same_account(user.account.as_ref())) {
+        if let Some(user) = view.user_in(self.query.origin.account().map(|name| &**name), dialled) {
             self.push_user(&user.name, dialled, Led::default());
             return Ok(());
         }
@@ -113,11 +113,6 @@ impl<'a> Planner<'a> {
             }
             None => self.by_plan(self.plan_of_origin().ok_or(Refusal::NoPlan)?, dialled, &called, Led::default()),
         }
-    }
-
-    fn same_account(&self, account: Option<&Name>) -> bool {
-        let own = self.query.origin.account();
-        own.is_some() && own == account
     }
 
     /// Routes to an extension within the account. A SIP user with its own DID is called through it, so that its busy

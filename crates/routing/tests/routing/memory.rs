@@ -77,7 +77,7 @@ fn row(at: u64) -> Row {
 fn head() -> Tables {
     let mut tables = Tables::default();
     let currency = "EUR".parse().expect("it reads");
-    tables.put(Row::Deck(Deck { name: "d".into(), currency }.into()));
+    tables.put(Row::Deck(Deck { name: "d".into(), external_id: None, currency }.into()));
     tables
 }
 

@@ -47,6 +47,12 @@ impl Challenger {
         Self { secret, realm: realm.into(), lifetime }
     }
 
+    /// A challenger for another realm, with the same secret. A nonce is valid only in its own realm.
+    #[must_use]
+    pub fn in_realm(&self, realm: &str) -> Self {
+        Self::new(self.secret, realm, self.lifetime)
+    }
+
     /// The realm, unescaped.
     #[must_use]
     pub fn realm(&self) -> &str {

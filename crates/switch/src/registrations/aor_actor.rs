@@ -8,7 +8,6 @@ use crate::{chance, counters};
 use ::registrar::{Accepted, Aor, Limits, Reject};
 use bytes::Bytes;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-use sip::digest::Algorithm;
 use sip::{Builder, Message, Name};
 use std::sync::Arc;
 use std::time::Duration;
@@ -80,7 +79,9 @@ impl State {
             return counters::reject("banned");
         }
         let response = match reader::authenticate(&self.registrar, request) {
-            Asked::Challenge { algorithm, stale } => self.challenge(request, algorithm, stale),
+            Asked::Challenge(value) => {
+                Builder::response(request, 401, None, &self.tag()).header(Name::WwwAuthenticate, value).finish()
+            }
             Asked::Refuse(403, _) if self.registrar.guessed(source, self.user()) == Guess::Unanswered => return,
             Asked::Refuse(code, reason) => Builder::response(request, code, Some(reason), &self.tag()).finish(),
             Asked::User { name, grant } => {
@@ -140,15 +141,6 @@ impl State {
         }));
     }
 
-    fn challenge(&self, request: &Message, algorithm: Algorithm, stale: bool) -> Bytes {
-        let mut builder = Builder::response(request, 401, None, &self.tag());
-        builder.add(
-            Name::WwwAuthenticate,
-            self.registrar.contexts.settings().challenger.challenge(supervise::now().wall, algorithm, stale),
-        );
-        builder.finish()
-    }
-
     fn refuse(&self, request: &Message, reject: Reject) -> Bytes {
         let mut builder = Builder::response(request, reject.code, Some(reject.reason), &self.tag());
         if let Some(seconds) = reject.min_expires {
@@ -181,7 +173,7 @@ impl State {
 
     /// The user part of the address.
     fn user(&self) -> &str {
-        self.aor.name().trim_start_matches("sip:").split('@').next().unwrap_or_default()
+        ::registrar::owner_of(self.aor.name())
     }
 
     fn tag(&self) -> String {

@@ -440,7 +440,7 @@ pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> boo
 
 fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {
     Listed {
-        name: Uri::parse(aor).and_then(|uri| uri.user).unwrap_or(aor).to_owned(),
+        name: ::registrar::owner_of(aor).to_owned(),
         contact: binding.contact.to_string(),
         expires: binding.seconds_left(now.mono),
         transport: binding.flow.transport.param(),

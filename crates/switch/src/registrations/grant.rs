@@ -13,7 +13,7 @@ pub(super) fn of_secret(ha1: &Ha1) -> u32 {
 /// Whether an AoR's bindings made with this credential are still valid. Bindings from the previous release have no
 /// hash, and stay valid as long as the name exists.
 pub(super) fn holds(view: &View, aor: &str, grant: u32) -> bool {
-    let Some((name, realm)) = aor.strip_prefix("sip:").and_then(|aor| aor.split_once('@')) else { return false };
+    let Some((name, realm)) = aor.strip_prefix("sip:").and_then(|aor| aor.rsplit_once('@')) else { return false };
     let secret = match realm {
         "user.invalid" => view.user(name).map(|user| &user.ha1),
         "trunk.invalid" => {

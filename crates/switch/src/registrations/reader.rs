@@ -3,9 +3,10 @@
 use super::{Registrar, grant, trunk_aor, user_aor};
 use crate::counters;
 use ::registrar::{Accepted, Contact, Contacts, Register, Reject};
-use model::REALM;
+use routing::View;
+use routing::view::AuthDomain;
 use sip::addr::NameAddr;
-use sip::digest::{Algorithm, Credentials, Ha1, Verdict};
+use sip::digest::{Credentials, Ha1, Verdict};
 use sip::header::expires_seconds;
 use sip::uri::Uri;
 use sip::{Flow, Message, Name};
@@ -14,14 +15,21 @@ use std::sync::Arc;
 
 /// The AoR in To; `None` if it has no user. An unknown user gets an AoR that can never be registered.
 pub(super) fn aor(registrar: &Registrar, request: &Message) -> Option<Arc<str>> {
-    let name = name_in_to(request)?;
+    let login = name_in_to(request)?;
     let view = registrar.contexts.tables.view();
+    let name = domain_of(&view, request).qualify(&login);
     let aor = match (view.user(&name), view.trunk_by_username(&name)) {
         (Some(user), _) => user_aor(user),
         (None, Some(trunk)) if trunk.registers() => trunk_aor(trunk),
-        (None, _) => format!("sip:{name}@unknown.invalid"),
+        (None, _) => format!("sip:{login}@unknown.invalid"),
     };
     Some(aor.into())
+}
+
+/// The SIP domain in To, or else in the Request-URI (RFC 3261 §10.2).
+fn domain_of<'v>(view: &'v View, request: &Message) -> AuthDomain<'v> {
+    let uris = [request.to().and_then(|to| to.parsed_uri()), Uri::parse(request.uri())];
+    view.auth_domain(&name_in_to(request).unwrap_or_default(), uris.iter().flatten().map(|uri| uri.host))
 }
 
 fn name_in_to(request: &Message) -> Option<String> {
@@ -30,13 +38,8 @@ fn name_in_to(request: &Message) -> Option<String> {
 
 /// The result of authenticating a REGISTER.
 pub(super) enum Asked {
-    /// Send a digest challenge.
-    Challenge {
-        /// The algorithm to request.
-        algorithm: Algorithm,
-        /// The digest was right, but its nonce was old or its algorithm too weak.
-        stale: bool,
-    },
+    /// Send a digest challenge, with this WWW-Authenticate value.
+    Challenge(String),
     /// Reject it.
     Refuse(u16, &'static str),
     /// It is authenticated.
@@ -51,26 +54,20 @@ pub(super) enum Asked {
 /// Verifies the digest. An unknown user is challenged like a known one, so that usernames cannot be enumerated.
 pub(super) fn authenticate(registrar: &Registrar, request: &Message) -> Asked {
     let name = name_in_to(request);
-    let algorithm = name.as_ref().and_then(|name| registrar.contexts.tables.view().digest_of(name)).unwrap_or_default();
-    let Some(credentials) = Credentials::of(request, REALM, false) else {
-        return Asked::Challenge { algorithm, stale: false };
-    };
+    let view = registrar.contexts.tables.view();
+    let domain = domain_of(&view, request);
+    let algorithm = name.as_ref().and_then(|name| view.digest_of(&domain.qualify(name))).unwrap_or_default();
+    let (challenger, wall) = (registrar.contexts.settings().challenger.in_realm(domain.realm()), supervise::now().wall);
+    let ask = |stale| Asked::Challenge(challenger.challenge(wall, algorithm, stale));
+    let Some(credentials) = Credentials::of(request, domain.realm(), false) else { return ask(false) };
     let Some(name) = name else { return Asked::Refuse(400, "To names no user") };
-    let Some((owner, ha1)) = secret(registrar, &name) else { return Asked::Refuse(403, "Forbidden") };
+    let Some((owner, ha1)) = secret(&view, &domain.qualify(&name)) else { return Asked::Refuse(403, "Forbidden") };
     if credentials.username() != name {
         return Asked::Refuse(403, "Not the owner of this address of record");
     }
-    let wall = supervise::now().wall;
-    match registrar.contexts.settings().challenger.verify(
-        wall,
-        &credentials,
-        "REGISTER",
-        request.uri(),
-        &ha1,
-        algorithm,
-    ) {
+    match challenger.verify(wall, &credentials, "REGISTER", request.uri(), &ha1, algorithm) {
         Verdict::Valid { .. } => Asked::User { name: owner, grant: grant::of_secret(&ha1) },
-        Verdict::Stale => Asked::Challenge { algorithm, stale: true },
+        Verdict::Stale => ask(true),
         Verdict::Wrong => {
             counters::reject("wrong_digest");
             Asked::Refuse(403, "Forbidden")
@@ -80,8 +77,7 @@ pub(super) fn authenticate(registrar: &Registrar, request: &Message) -> Asked {
 }
 
 /// The name used in the AoR, and the HA1.
-fn secret(registrar: &Registrar, name: &str) -> Option<(String, Ha1)> {
-    let view = registrar.contexts.tables.view();
+fn secret(view: &View, name: &str) -> Option<(String, Ha1)> {
     if let Some(user) = view.user(name) {
         return Some((user.name.to_string(), user.ha1.clone()));
     }

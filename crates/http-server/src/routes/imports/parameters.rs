@@ -73,6 +73,12 @@ sheet_parameters!(OfRates {
 });
 
 sheet_parameters!(OfNumbers {
+    /// Allow rows to move from one account to another.
+    #[serde(default, rename = "move")]
+    pub(super) moves: bool,
+    /// Allow caller IDs and destinations of other accounts.
+    #[serde(default)]
+    pub(super) allow_foreign: bool,
     /// Account for rows without one.
     pub(super) account: Option<String>,
     /// Destination for rows without one, such as `trunk:acme-pbx`.
@@ -87,6 +93,12 @@ sheet_parameters!(OfPorted {
 });
 
 sheet_parameters!(OfUsers {
+    /// Allow rows to move from one account to another.
+    #[serde(default, rename = "move")]
+    pub(super) moves: bool,
+    /// Allow caller IDs and destinations of other accounts.
+    #[serde(default)]
+    pub(super) allow_foreign: bool,
     /// Account for rows without one.
     pub(super) account: Option<String>,
     /// Country of numbers without a country code, such as `GB`.

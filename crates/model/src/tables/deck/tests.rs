@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 fn deck() -> DeckRows {
     let name: Name = "d".into();
-    DeckRows::new(Deck { name, currency: "EUR".parse().expect("it reads") }.into())
+    DeckRows::new(Deck { name, external_id: None, currency: "EUR".parse().expect("it reads") }.into())
 }
 
 fn money() -> impl Strategy<Value = Decimal> {

@@ -10,7 +10,7 @@ use model::{E164, Row};
 use std::sync::Arc;
 
 fn deck(name: &str) -> Row {
-    Row::Deck(Arc::new(Deck { name: name.into(), currency: "EUR".parse().expect("a currency") }))
+    Row::Deck(Arc::new(Deck { name: name.into(), external_id: None, currency: "EUR".parse().expect("a currency") }))
 }
 
 fn rate(deck: &str, number: u64, initial: u32) -> Row {

@@ -1,0 +1,95 @@
+//! Reads a row from JSON with the TOML readers, so that both formats have the same keys, defaults and checks.
+//!
+//! The JSON value is written as TOML with one value per line. The line of an error then identifies its field.
+
+use super::source::{Found, Source};
+use super::{Above, Document};
+use crate::error::Error;
+use crate::export::quote;
+use crate::resource::{Code, Refusal};
+use crate::row::{Kind, Row};
+use crate::rows::Name;
+use serde_json::Value;
+use std::path::Path;
+use std::sync::Arc;
+use toml::de::DeTable;
+
+/// Reads one row, followed by the routes or rates nested in it. `parent` is the plan of a route or the deck of a rate.
+pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec<Row>, Vec<Refusal>> {
+    let mut lines = Lines::default();
+    let (open, close) = match kind.parent() {
+        Some(above) => (format!("{above} = {{ {kind} = ["), "] }"),
+        None => (format!("{kind} = ["), "]"),
+    };
+    lines.value("", &open, row).map_err(|refusal| vec![*refusal])?;
+    lines.line("", close);
+    let file: Arc<Path> = Path::new("body").into();
+    let source = Source::new(&file, &lines.text, 1);
+    let unreadable = |_| vec![Refusal::new(Code::Invalid, "the row is nested too deeply", "send only its own fields")];
+    let tables = DeTable::parse(&lines.text).map_err(unreadable)?;
+    let mut document = Document { last: (Above::of(parent), Above::of(parent)), ..Document::default() };
+    match kind.parent() {
+        Some(above) => document.read_on(&source, above.as_str(), tables.get_ref()),
+        None => document.read_tables(&source, tables.get_ref()),
+    }
+    let (missing, mut found) = (source.take_missing(), Found::default());
+    source.tell(&mut found);
+    let mut errors = found.into_errors(&file, None);
+    errors.extend(document.rows.settle());
+    if errors.is_empty() {
+        return Ok(document.rows().cloned().collect());
+    }
+    let refusal = |(index, error): (usize, Error)| {
+        let Error::Written { place, what, mend } = error else { return None };
+        let path = lines.paths.get(place.line as usize - 1).map_or("", String::as_str);
+        let absent = missing.iter().find(|(of, _)| *of == index).map(|(_, key)| key);
+        let field = absent.map_or_else(|| path.to_owned(), |key| joined(path, key));
+        Some(Refusal::new(Code::Invalid, what, mend.replace(" = …`", "`")).field(field))
+    };
+    Err(errors.into_iter().enumerate().filter_map(refusal).collect())
+}
+
+fn joined(path: &str, key: &str) -> String {
+    if path.is_empty() { key.to_owned() } else { format!("{path}.{key}") }
+}
+
+/// TOML text, and the JSON path of each line.
+#[derive(Default)]
+struct Lines {
+    text: String,
+    paths: Vec<String>,
+}
+
+impl Lines {
+    fn line(&mut self, path: &str, text: &str) {
+        self.text.push_str(text);
+        self.text.push('\n');
+        self.paths.push(path.to_owned());
+    }
+
+    /// Writes `lead`, the value and a comma. A null field counts as absent.
+    fn value(&mut self, path: &str, lead: &str, value: &Value) -> Result<(), Box<Refusal>> {
+        match value {
+            Value::Null => {
+                return Err(Refusal::new(Code::Invalid, "a list contains null", "remove it").field(path).into());
+            }
+            Value::Bool(_) | Value::Number(_) => self.line(path, &format!("{lead}{value},")),
+            Value::String(text) => self.line(path, &format!("{lead}{},", quote(text))),
+            Value::Array(items) => {
+                self.line(path, &format!("{lead}["));
+                for (index, item) in items.iter().enumerate() {
+                    self.value(&format!("{path}[{index}]"), "", item)?;
+                }
+                self.line(path, "],");
+            }
+            Value::Object(fields) => {
+                self.line(path, &format!("{lead}{{"));
+                for (key, field) in fields.iter().filter(|(_, field)| !field.is_null()) {
+                    self.value(&joined(path, key), &format!("{} = ", quote(key)), field)?;
+                }
+                self.line(path, "},");
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,81 @@
+//! Table rows as JSON resources: their identifiers, their JSON form, and edits of single rows.
+//!
+//! Rows are read by the TOML readers and written by the TOML exporter, so a new table or column needs no code here.
+
+mod address;
+mod edit;
+mod ownership;
+mod patch;
+mod shown;
+
+pub use edit::{Action, Edit, Edited, Edits, MIN_PASSWORD};
+pub use ownership::{Audience, Permits};
+pub use shown::{INLINE_ROWS, Shown};
+
+use serde::{Deserialize, Serialize};
+
+/// Why an edit is refused.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub enum Code {
+    /// A field, type or reference is wrong.
+    Invalid,
+    /// The row does not exist, or belongs to another account.
+    NotFound,
+    /// A row with this key exists.
+    Exists,
+    /// Another row refers to the deleted one.
+    InUse,
+    /// The row would move to another account.
+    OtherAccount,
+    /// A caller ID or destination does not belong to the row's account.
+    Foreign,
+    /// A customer may not make this change.
+    Forbidden,
+    /// The row has changed since it was read.
+    Stale,
+    /// The change removes a limit or a price and was not confirmed.
+    Unconfirmed,
+    /// The idempotency key was used for a different request.
+    KeyReused,
+}
+
+/// One reason for refusing an edit. Nothing has changed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Refusal {
+    /// The kind of reason.
+    pub code: Code,
+    /// What is wrong.
+    pub what: String,
+    /// How to fix it.
+    pub mend: String,
+    /// The row, such as `user alice`.
+    pub row: Option<String>,
+    /// The path of the field within the row, such as `egress.gateways[0].address`.
+    pub field: Option<String>,
+    /// The position of the edit in its request.
+    pub edit: Option<usize>,
+}
+
+impl Refusal {
+    /// Creates a refusal without a location.
+    #[must_use]
+    pub fn new(code: Code, what: impl Into<String>, mend: impl Into<String>) -> Self {
+        Self { code, what: what.into(), mend: mend.into(), row: None, field: None, edit: None }
+    }
+
+    /// Sets the field, unless `path` is empty.
+    #[must_use]
+    pub fn field(self, path: impl Into<String>) -> Self {
+        Self { field: Some(path.into()).filter(|path| !path.is_empty()), ..self }
+    }
+
+    fn of_row(self, key: &crate::RowKey) -> Self {
+        Self { row: Some(key.to_string()), ..self }
+    }
+
+    /// The refusal for a row that does not exist or is not visible.
+    #[must_use]
+    pub fn not_found(key: &crate::RowKey) -> Self {
+        Self::new(Code::NotFound, format!("there is no {key}"), "check the key, or list the table").of_row(key)
+    }
+}

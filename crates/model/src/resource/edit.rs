@@ -1,0 +1,323 @@
+//! Creates, patches and deletes single rows. All edits of a request become one change, or none.
+
+use super::ownership::{Audience, Permits, forbidden};
+use super::{Code, Refusal, Shown, patch};
+use crate::change::Change;
+use crate::document::json;
+use crate::row::{Kind, Row, RowKey};
+use crate::rows::Name;
+use crate::tables::Tables;
+use crate::validate::Fault;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::fmt;
+
+/// Minimum number of characters of a password that a phone or PBX uses to authenticate to us.
+pub const MIN_PASSWORD: usize = 12;
+
+type Refused<T> = Result<T, Vec<Refusal>>;
+
+/// What to do with one row.
+#[derive(Clone, Serialize, Deserialize)]
+pub enum Action {
+    /// Adds a row whose key is not in use.
+    Create {
+        /// Its table.
+        kind: Kind,
+        /// The deck of a rate, or the plan of a route.
+        parent: Option<Name>,
+        /// Its fields.
+        row: Value,
+    },
+    /// Applies a JSON Merge Patch (RFC 7396).
+    Patch(RowKey, Value),
+    /// Adds and removes entries of a list of strings.
+    Entries {
+        /// The row.
+        key: RowKey,
+        /// The dotted path of the list.
+        field: String,
+        /// Entries to append unless they are present.
+        add: Vec<String>,
+        /// Entries to remove if they are present.
+        remove: Vec<String>,
+    },
+    /// Deletes a row.
+    Delete {
+        /// The row.
+        key: RowKey,
+        /// For an account: also delete its trunks, users and DIDs.
+        cascade: bool,
+    },
+}
+
+/// Omits the fields, which may include passwords.
+impl fmt::Debug for Action {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create { kind, .. } => write!(f, "create {kind}"),
+            Self::Patch(key, _) | Self::Entries { key, .. } => write!(f, "patch {key}"),
+            Self::Delete { key, .. } => write!(f, "delete {key}"),
+        }
+    }
+}
+
+/// An action with its precondition.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Edit {
+    /// What to do.
+    pub action: Action,
+    /// An If-Match value (RFC 9110 §13.1.1) that the row must satisfy before the request.
+    pub if_match: Option<String>,
+}
+
+/// The edits of one request.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Edits {
+    /// In the order in which they are applied. References are checked after the last one.
+    pub edits: Vec<Edit>,
+    /// On whose behalf.
+    pub audience: Audience,
+    /// What the request explicitly allows.
+    pub permits: Permits,
+}
+
+/// The result of valid edits.
+#[derive(Clone, Debug)]
+pub struct Edited {
+    /// The change to commit.
+    pub change: Change,
+    /// The tables with the change applied.
+    pub after: Tables,
+    /// The limits and prices that it removes, one per line.
+    pub losses: Vec<String>,
+}
+
+impl Edits {
+    /// Applies the edits to a copy of `before`. Whether the losses are confirmed is left to the caller.
+    ///
+    /// # Errors
+    /// Returns the reasons for refusing the first wrong edit, or the resulting tables.
+    pub fn apply(&self, before: &Tables) -> Refused<Edited> {
+        let (mut after, mut keys) = (before.clone(), Vec::new());
+        for (index, edit) in self.edits.iter().enumerate() {
+            let placed = |refusals: Vec<Refusal>| {
+                refusals.into_iter().map(|refusal| Refusal { edit: Some(index), ..refusal }).collect::<Vec<_>>()
+            };
+            keys.push(self.one(before, &mut after, edit).map_err(placed)?);
+        }
+        let placed = |refusals: Vec<Refusal>| {
+            let of_edit = |refusal: Refusal| Refusal {
+                edit: keys.iter().rposition(|key| refusal.row == Some(key.to_string())),
+                ..refusal
+            };
+            refusals.into_iter().map(of_edit).collect::<Vec<_>>()
+        };
+        let faults = after.faults_since(before);
+        if !faults.is_empty() {
+            return Err(placed(faults.into_iter().map(|fault| self.refusal(before, &after, fault)).collect()));
+        }
+        before.check_ownership(&after, self.permits, true).map_err(placed)?;
+        Ok(Edited { change: before.diff(&after), losses: before.row_losses(&after, Vec::new(), ""), after })
+    }
+
+    /// Each edit's row as it is in `tables`; `None` if it does not exist there.
+    #[must_use]
+    pub fn shown(&self, tables: &Tables) -> Vec<Option<Shown>> {
+        let key = |edit: &Edit| match &edit.action {
+            Action::Create { kind, parent, row } => {
+                Some(self.created(tables, *kind, parent.as_ref(), row).ok()?.first()?.key())
+            }
+            Action::Patch(key, _) | Action::Entries { key, .. } => Some(key.clone()),
+            Action::Delete { .. } => None,
+        };
+        // A row that has just moved is shown, although it has left the account that the request was confined to.
+        let audience = if self.audience.is_customer() { &self.audience } else { &Audience::Provider };
+        self.edits.iter().map(|edit| tables.show(&key(edit)?, audience)).collect()
+    }
+
+    fn one(&self, before: &Tables, tables: &mut Tables, edit: &Edit) -> Refused<RowKey> {
+        let key = match &edit.action {
+            Action::Create { kind, parent, row } => return self.create(tables, *kind, parent.as_ref(), row),
+            Action::Patch(key, _) | Action::Entries { key, .. } | Action::Delete { key, .. } => key,
+        };
+        let was = tables.get(key).filter(|row| self.audience.sees(tables, row));
+        let was = was.ok_or_else(|| vec![Refusal::not_found(key)])?;
+        // A sell deck is visible to its accounts, but belongs to none of them.
+        if self.audience.account().is_some() && was.account().is_none() {
+            return Err(vec![forbidden(format!("{key} does not belong to the account")).of_row(key)]);
+        }
+        if let Some(wanted) = &edit.if_match {
+            let etag = before.show(key, &self.audience).map(|shown| shown.etag).unwrap_or_default();
+            if !wanted.split(',').any(|tag| tag.trim() == "*" || tag.trim().trim_matches('"') == etag.trim_matches('"'))
+            {
+                let what = format!("{key} has changed since it was read");
+                return Err(vec![Refusal::new(Code::Stale, what, "read it again, and use its new ETag").of_row(key)]);
+            }
+        }
+        let done = match &edit.action {
+            Action::Patch(_, patch) => self.patch(tables, &was, patch),
+            Action::Entries { field, add, remove, .. } => {
+                self.patch(tables, &was, &patch::of_entries(&was.to_full_json(), field, add, remove))
+            }
+            Action::Delete { cascade, .. } => self.delete(tables, key, *cascade),
+            Action::Create { .. } => Ok(()),
+        };
+        done.map(|()| key.clone()).map_err(|all| all.into_iter().map(|refusal| refusal.of_row(key)).collect())
+    }
+
+    /// Reads a new row. It belongs by default to the account that the request is confined to.
+    fn created(&self, tables: &Tables, kind: Kind, parent: Option<&Name>, row: &Value) -> Refused<Vec<Row>> {
+        let mut row = checked(kind, row)?.clone();
+        if let Some(account) = self.audience.account()
+            && matches!(kind, Kind::Trunk | Kind::User | Kind::Number | Kind::Webhook)
+            && row["account"].is_null()
+        {
+            row["account"] = account.to_string().into();
+        }
+        read(tables, kind, parent, row)
+    }
+
+    fn create(&self, tables: &mut Tables, kind: Kind, parent: Option<&Name>, row: &Value) -> Refused<RowKey> {
+        if self.audience.is_customer() {
+            return Err(vec![forbidden("a customer may not create rows")]);
+        }
+        let above = kind.parent().zip(parent).and_then(|(kind, name)| RowKey::of_id(kind, None, name));
+        if let Some(above) = above.filter(|above| tables.get(above).is_none()) {
+            return Err(vec![Refusal::not_found(&above)]);
+        }
+        let rows = self.created(tables, kind, parent, row)?;
+        let new =
+            rows.first().ok_or_else(|| vec![Refusal::new(Code::Invalid, "there is no row", "send its fields")])?;
+        let key = new.key();
+        if let Some(account) = self.audience.account().filter(|account| new.account() != Some(account)) {
+            let what = format!("{key} would not belong to account `{account}`");
+            return Err(vec![Refusal::new(Code::Invalid, what, "correct `account`").field("account").of_row(&key)]);
+        }
+        if tables.get(&key).is_some() {
+            let mend = match kind == Kind::User {
+                true => "choose another name, or name it NAME@DOMAIN in the account's own SIP domain",
+                false => "choose another key, or change the row with PATCH",
+            };
+            let refusal = Refusal::new(Code::Exists, format!("{key} already exists"), mend);
+            return Err(vec![refusal.field(key_fields(kind)[0]).of_row(&key)]);
+        }
+        rows.into_iter().for_each(|row| tables.put(row));
+        Ok(key)
+    }
+
+    fn patch(&self, tables: &mut Tables, was: &Row, patch: &Value) -> Refused<()> {
+        let (key, old) = (was.key(), was.to_full_json());
+        let (kind, mut new) = (key.kind(), old.clone());
+        let patch = checked(kind, patch)?;
+        // A customer must not be able to probe a hidden value by repeating it.
+        let mut sent = patch.clone();
+        super::ownership::hide(&self.audience, &mut sent);
+        self.audience.may_change(kind, &patch::changed_fields(patch, &sent))?;
+        patch::merge(&mut new, patch, "")?;
+        let rows = read(tables, kind, key.parent(), new)?;
+        let Some(now) = rows.first().filter(|now| now.key() == key) else {
+            let field =
+                key_fields(kind).iter().find(|field| patch.get(**field).is_some_and(|new| *new != old[**field]));
+            let mend = "delete the row and create it with its new key, in one request to /api/v1/changes";
+            return Err(vec![
+                Refusal::new(Code::Invalid, "the key of a row cannot change", mend).field(*field.unwrap_or(&"")),
+            ]);
+        };
+        if self.audience.is_customer() {
+            let mut fields = patch::changed_fields(&old, &now.to_full_json());
+            // The realm follows the password, and validation ties it to the account's.
+            fields.retain(|field| field != "realm");
+            self.audience.may_change(kind, &fields)?;
+            tables.check_customer(was, now)?;
+        }
+        if kind.child().is_some_and(|child| patch.get(child.as_str()).is_some()) {
+            tables.delete(&key);
+        }
+        rows.into_iter().for_each(|row| tables.put(row));
+        Ok(())
+    }
+
+    fn delete(&self, tables: &mut Tables, key: &RowKey, cascade: bool) -> Refused<()> {
+        if self.audience.is_customer() {
+            return Err(vec![forbidden("a customer may not delete rows")]);
+        }
+        if let (RowKey::Account(account), true) = (key, cascade) {
+            let kinds = Kind::WORDS.iter().filter_map(|word| Kind::of_word(word));
+            let rows = kinds.flat_map(|kind| tables.list((kind, None), None, (Some(account), None)));
+            let keys: Vec<RowKey> = rows.map(|row| row.key()).collect();
+            keys.iter().for_each(|key| tables.delete(key));
+        }
+        tables.delete(key);
+        Ok(())
+    }
+
+    /// Rewords a validation fault, whose hint may be about TOML files.
+    fn refusal(&self, before: &Tables, after: &Tables, fault: Fault) -> Refusal {
+        let Fault { key, field, what, mend, absent, .. } = fault;
+        let row = after.get(&key);
+        let fields = row.as_ref().map(Row::to_public_json).unwrap_or_default();
+        let section = fields.as_object().into_iter().flatten().find(|(_, section)| section.get(field).is_some());
+        let path = section
+            .filter(|_| fields.get(field).is_none())
+            .map_or(field.to_owned(), |(name, _)| format!("{name}.{field}"));
+        if self.audience.is_customer() {
+            // The fault may name rows of other accounts.
+            let refusal = Refusal::new(Code::Invalid, "the value conflicts with other settings", "ask your provider");
+            return refusal.field(path);
+        }
+        let refusal = match absent {
+            Some(name) if before.get(&key) == row => {
+                let mend = "change or delete that row first; `cascade=true` deletes an account with all its rows";
+                Refusal::new(Code::InUse, format!("`{name}` is still used by `{field}` of {key}"), mend)
+            }
+            Some(name) => Refusal::new(Code::Invalid, what, format!("create `{name}` first, or correct `{field}`")),
+            None => Refusal::new(Code::Invalid, what, mend),
+        };
+        refusal.field(path).of_row(&key)
+    }
+}
+
+/// Reads a row. The password of a user in a SIP domain is hashed for its account's realm.
+fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> Refused<Vec<Row>> {
+    let is_in_domain = kind == Kind::User && row["name"].as_str().is_some_and(|name| name.contains('@'));
+    if is_in_domain
+        && !row["password"].is_null()
+        && row["realm"].is_null()
+        && let Some(account) = row["account"].as_str().and_then(|name| tables.accounts().get(name))
+    {
+        row["realm"] = account.digest_realm().into();
+    }
+    json::read(kind, parent, &row)
+}
+
+/// Checks that the request's fields are an object, and that its passwords are long enough. A carrier chooses the
+/// password in `egress.register`, so that is exempt.
+fn checked(kind: Kind, fields: &Value) -> Refused<&Value> {
+    if !fields.is_object() {
+        return Err(vec![Refusal::new(
+            Code::Invalid,
+            format!("a {kind} is a JSON object"),
+            "send its fields in `{ }`",
+        )]);
+    }
+    let passwords = [("password", &fields["password"]), ("ingress.password", &fields["ingress"]["password"])];
+    match passwords.iter().find(|(_, value)| value.as_str().is_some_and(|text| text.chars().count() < MIN_PASSWORD)) {
+        Some((path, _)) => {
+            let mend = format!("use at least {MIN_PASSWORD} characters");
+            Err(vec![Refusal::new(Code::Invalid, "the password is too short", mend).field(*path)])
+        }
+        None => Ok(fields),
+    }
+}
+
+#[allow(clippy::wildcard_enum_match_arm, reason = "all other tables are keyed by name")]
+const fn key_fields(kind: Kind) -> &'static [&'static str] {
+    match kind {
+        Kind::Number | Kind::Ported => &["number"],
+        Kind::Rate => &["prefix", "from"],
+        Kind::Route => &["prefix", "hours"],
+        Kind::Exchange => &["from", "to", "since"],
+        _ => &["name"],
+    }
+}

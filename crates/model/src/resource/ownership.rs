@@ -1,0 +1,277 @@
+//! What belongs to an account, and what its customer may see and change.
+
+use super::{Code, Refusal};
+use crate::digits::E164;
+use crate::row::{Kind, Row, RowKey};
+use crate::rows::{Cidr, Destination, Name, Number, Trunk};
+use crate::tables::{Tables, Term};
+use crate::validate::MAX_FAULTS;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+/// The fields that a customer may change in its own rows.
+const CUSTOMER_FIELDS: [(Kind, &[&str]); 3] = [
+    (Kind::Number, &["to", "on_failure", "on_busy", "on_no_answer", "on_unreachable", "ring_seconds"]),
+    (Kind::User, &["password", "ha1", "ha1_sha256"]),
+    (Kind::Trunk, &["ingress.from", "ingress.password", "ingress.ha1", "ingress.ha1_sha256"]),
+];
+
+/// The fields that reveal the provider's routing, costs or systems.
+const PROVIDER_FIELDS: [&str; 4] = ["plan", "buy_deck", "warn_url", "external_id"];
+
+/// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
+const WIDEST_BLOCK: (u8, u8) = (24, 48);
+const MOST_BLOCKS: usize = 64;
+
+/// The party on whose behalf rows are read or edited.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub enum Audience {
+    /// The provider, for all rows.
+    #[default]
+    Provider,
+    /// The provider, for the rows of one account only.
+    Account(Name),
+    /// The customer that holds this account.
+    Customer(Name),
+}
+
+/// Changes that must be requested explicitly.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Permits {
+    /// Limits and prices may be removed.
+    pub losses: bool,
+    /// Rows may move from one account to another.
+    pub moves: bool,
+    /// Caller IDs and destinations need not belong to the row's account.
+    pub foreign: bool,
+}
+
+impl Audience {
+    /// The account that it is confined to.
+    #[must_use]
+    pub const fn account(&self) -> Option<&Name> {
+        match self {
+            Self::Provider => None,
+            Self::Account(name) | Self::Customer(name) => Some(name),
+        }
+    }
+
+    /// Whether it may see the row. An account has its own rows and its sell deck.
+    #[must_use]
+    pub fn sees(&self, tables: &Tables, row: &Row) -> bool {
+        let Some(account) = self.account() else { return true };
+        let sell_deck = || tables.accounts().get(account).and_then(|account| account.sell_deck.as_ref());
+        match (row, row.account()) {
+            (Row::Deck(deck), _) => sell_deck() == Some(&deck.name),
+            (Row::Rate(rate), _) => sell_deck() == Some(&rate.deck),
+            (Row::Webhook(_), _) if self.is_customer() => false,
+            (_, owner) => owner == Some(account),
+        }
+    }
+
+    /// Whether it must not see this field, in any table.
+    #[must_use]
+    pub fn hides(&self, field: &str) -> bool {
+        self.is_customer() && PROVIDER_FIELDS.contains(&field)
+    }
+
+    pub(super) const fn is_customer(&self) -> bool {
+        matches!(self, Self::Customer(_))
+    }
+
+    /// Checks that it may change these fields, given as dotted paths.
+    pub(super) fn may_change(&self, kind: Kind, fields: &[String]) -> Result<(), Vec<Refusal>> {
+        let allowed = CUSTOMER_FIELDS.iter().find(|(of, _)| *of == kind).map_or(&[][..], |(_, fields)| fields);
+        match fields.iter().find(|field| self.is_customer() && !allowed.contains(&field.as_str())) {
+            Some(field) => Err(vec![forbidden(format!("a customer may not change `{field}`")).field(field)]),
+            None => Ok(()),
+        }
+    }
+}
+
+pub(super) fn forbidden(what: impl Into<String>) -> Refusal {
+    Refusal::new(Code::Forbidden, what, "ask your provider to make this change")
+}
+
+/// Removes the fields that `audience` must not see.
+pub(super) fn hide(audience: &Audience, row: &mut Value) {
+    if let Value::Object(fields) = row {
+        fields.retain(|key, _| !audience.hides(key));
+        fields.values_mut().for_each(|field| hide(audience, field));
+    }
+}
+
+impl Tables {
+    /// Checks that the change to `after` takes no row from its account, and adds no reference to another account's
+    /// numbers, users or trunks. With `hosted_callers`, a new caller ID must also be one of the account's DIDs.
+    ///
+    /// # Errors
+    /// Returns up to a hundred violations.
+    pub fn check_ownership(&self, after: &Self, permits: Permits, hosted_callers: bool) -> Result<(), Vec<Refusal>> {
+        let mut check = Check { before: self, after, permits, hosted_callers, found: Vec::new() };
+        self.steps(after, |step| {
+            if let Some(row) = step.row().filter(|row| row.account().is_some() || caller(row).is_some()) {
+                check.row(row);
+            }
+        });
+        if check.found.is_empty() { Ok(()) } else { Err(check.found) }
+    }
+
+    /// Checks the values that a customer sets. A row that does not exist gets the same answer as another account's.
+    pub(super) fn check_customer(&self, was: &Row, now: &Row) -> Result<(), Vec<Refusal>> {
+        let refusal = match (was, now) {
+            (Row::Number(was), Row::Number(now)) => {
+                let is_own = |to: &Destination| {
+                    matches!(to, Destination::Number(_)) || self.owner_of(to) == now.account.as_ref()
+                };
+                let mut added = now.destinations().filter(|new| !was.destinations().any(|old| old == *new));
+                added.find(|(_, to)| !is_own(to)).map(|(field, to)| {
+                    let what = format!("`{to}` is not a user or trunk of your account");
+                    Refusal::new(Code::Foreign, what, "name one of your own, or `number:+…`").field(field)
+                })
+            }
+            (Row::Trunk(was), Row::Trunk(now)) => {
+                self.source_problem(was, now).map(|refusal| refusal.field("ingress.from"))
+            }
+            _ => None,
+        };
+        refusal.map_or(Ok(()), |refusal| Err(vec![refusal]))
+    }
+
+    /// The most specific block identifies a caller, so a block that overlaps another trunk's could take its calls.
+    fn source_problem(&self, was: &Trunk, now: &Trunk) -> Option<Refusal> {
+        fn blocks(trunk: &Trunk) -> &[Cidr] {
+            trunk.ingress.as_ref().map_or(&[], |ingress| &ingress.from)
+        }
+        if blocks(now).len() > MOST_BLOCKS.max(blocks(was).len()) {
+            return Some(forbidden(format!("a customer may list at most {MOST_BLOCKS} blocks of addresses")));
+        }
+        let others =
+            self.trunks().values().filter(|other| other.account != now.account).flat_map(|other| blocks(other));
+        blocks(now).iter().filter(|block| !blocks(was).contains(block)).find_map(|block| {
+            let (widest, is_mapped) = match block.network() {
+                std::net::IpAddr::V4(_) => (WIDEST_BLOCK.0, false),
+                // `::/48` contains the IPv4-mapped addresses.
+                std::net::IpAddr::V6(address) => (WIDEST_BLOCK.1, address.segments()[0] == 0 && !address.is_loopback()),
+            };
+            if block.length() < widest {
+                return Some(forbidden(format!("{block} is wider than /{widest}")));
+            }
+            let overlaps = others.clone().any(|other| other.holds(block.network()) || block.holds(other.network()));
+            (overlaps || is_mapped).then(|| forbidden(format!("{block} is not available to your account")))
+        })
+    }
+
+    /// The row's fields as `audience` may see them, never including secrets. A customer's DID shows a destination
+    /// outside the account as `other`, because its name may be a carrier's or another customer's.
+    #[must_use]
+    pub fn to_json(&self, row: &Row, audience: &Audience) -> Value {
+        let mut fields = row.to_public_json();
+        hide(audience, &mut fields);
+        if let (Row::Number(number), Audience::Customer(account)) = (row, audience) {
+            let named = number.destinations().filter(|(_, to)| !matches!(to, Destination::Number(_)));
+            named
+                .filter(|(_, to)| self.owner_of(to) != Some(account))
+                .for_each(|(key, _)| fields[key] = "other".into());
+        }
+        fields
+    }
+
+    /// The account of the user or trunk that a destination names.
+    fn owner_of(&self, to: &Destination) -> Option<&Name> {
+        if let Destination::User(name) = to {
+            return self.users().get(name)?.account.as_ref();
+        }
+        let Destination::Trunk(name) = to else { return None };
+        self.trunks().get(name)?.account.as_ref()
+    }
+}
+
+/// The caller ID that a row presents, with its field.
+fn caller(row: &Row) -> Option<(&'static str, E164)> {
+    if let Row::User(user) = row {
+        return Some(("caller", user.caller?));
+    }
+    let Row::Trunk(trunk) = row else { return None };
+    Some(("ingress.default_caller", trunk.ingress.as_ref()?.default_caller?))
+}
+
+struct Check<'t> {
+    before: &'t Tables,
+    after: &'t Tables,
+    permits: Permits,
+    hosted_callers: bool,
+    found: Vec<Refusal>,
+}
+
+impl Check<'_> {
+    /// Checks only what the change introduces, so that a row with an older exception can still be edited.
+    fn row(&mut self, row: &Row) {
+        let (key, after) = (row.key(), self.after);
+        let was = self.before.get(&key);
+        let old_owner = was.as_ref().and_then(Row::account);
+        let has_new_owner = old_owner != row.account();
+        if let Some(owner) = old_owner.filter(|_| has_new_owner && !self.permits.moves) {
+            let what = format!("{key} belongs to account `{owner}`");
+            return self.report(
+                &key,
+                Refusal::new(Code::OtherAccount, what, "to move it, add `move=true` (`--move` on the command line)")
+                    .field("account"),
+            );
+        }
+        if has_new_owner || was.as_ref().and_then(caller) != caller(row) {
+            self.caller(row);
+        }
+        if let Row::Number(number) = row {
+            let kept = self.before.numbers().get(&number.number).filter(|_| !has_new_owner);
+            self.destinations(number, |to| kept.is_none_or(|kept| kept.destinations().all(|(_, old)| old != to)));
+            if has_new_owner {
+                let term = Term::Caller(number.number);
+                after.users().find(term).for_each(|user| self.caller(&Row::User(user.clone())));
+                after.trunks().find(term).for_each(|trunk| self.caller(&Row::Trunk(trunk.clone())));
+            }
+        } else if has_new_owner && let Ok(here) = format!("{}:{}", key.kind(), key.id()).parse::<Destination>() {
+            after.numbers().find(Term::LeadsTo(&here)).for_each(|number| self.destinations(number, |to| *to == here));
+        }
+    }
+
+    fn caller(&mut self, row: &Row) {
+        let Some((field, number)) = caller(row) else { return };
+        let what = match (self.after.numbers().get(&number).and_then(|did| did.account.as_ref()), row.account()) {
+            (Some(owner), account) if Some(owner) != account => {
+                format!("caller ID {number} is a number of account `{owner}`")
+            }
+            (None, Some(account)) if self.hosted_callers => {
+                format!("caller ID {number} is not a number of account `{account}`")
+            }
+            _ => return,
+        };
+        self.foreign(&row.key(), field, what);
+    }
+
+    fn destinations(&mut self, number: &Number, is_new: impl Fn(&Destination) -> bool) {
+        let Some(account) = &number.account else { return };
+        for (field, to) in number.destinations().filter(|(_, to)| is_new(to)) {
+            if let Some(owner) = self.after.owner_of(to).filter(|owner| *owner != account) {
+                let what =
+                    format!("{} of account `{account}` would lead to `{to}` of account `{owner}`", number.number);
+                self.foreign(&RowKey::Number(number.number), field, what);
+            }
+        }
+    }
+
+    fn foreign(&mut self, key: &RowKey, field: &str, what: String) {
+        if !self.permits.foreign {
+            let mend =
+                "use one of the same account, or add `allow_foreign=true` (`--allow-foreign` on the command line)";
+            self.report(key, Refusal::new(Code::Foreign, what, mend).field(field));
+        }
+    }
+
+    fn report(&mut self, key: &RowKey, refusal: Refusal) {
+        let refusal = refusal.of_row(key);
+        if self.found.len() < MAX_FAULTS && !self.found.contains(&refusal) {
+            self.found.push(refusal);
+        }
+    }
+}

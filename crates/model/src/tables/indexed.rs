@@ -1,0 +1,125 @@
+//! A table with a secondary index, for finding an account's rows or the rows that refer to another without a scan.
+
+use crate::cow_map::CowMap;
+use crate::digits::E164;
+use crate::rows::{Account, Destination, Number, Trunk, User};
+use rustc_hash::FxBuildHasher;
+use smallvec::SmallVec;
+use std::hash::BuildHasher;
+use std::sync::Arc;
+
+/// A value by which rows can be found.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub enum Term<'r> {
+    /// The row belongs to this account.
+    Account(&'r str),
+    /// The row has this `external_id`.
+    ExternalId(&'r str),
+    /// The DID has this destination or fallback.
+    LeadsTo(&'r Destination),
+    /// The user or trunk presents this caller ID.
+    Caller(E164),
+    /// The account has this SIP domain.
+    Domain(&'r str),
+}
+
+/// A row that can be found by terms.
+pub trait Indexed {
+    /// The row's terms.
+    fn terms(&self) -> impl Iterator<Item = Term<'_>>;
+}
+
+/// Rows by key, and by term.
+#[derive(Clone, Debug)]
+pub struct Table<K, R> {
+    rows: CowMap<K, Arc<R>>,
+    /// The hash of a term, and a row that has it. `None` sorts before every key and is only used for searching.
+    index: CowMap<(u64, Option<K>), ()>,
+}
+
+impl<K, R> Default for Table<K, R> {
+    fn default() -> Self {
+        Self { rows: CowMap::default(), index: CowMap::default() }
+    }
+}
+
+impl<K, R> std::ops::Deref for Table<K, R> {
+    type Target = CowMap<K, Arc<R>>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.rows
+    }
+}
+
+impl<K: Ord + Clone, R: PartialEq> PartialEq for Table<K, R> {
+    fn eq(&self, other: &Self) -> bool {
+        self.rows == other.rows
+    }
+}
+
+impl<K: Ord + Clone, R: Indexed> Table<K, R> {
+    /// The rows that have `term`, in key order.
+    pub fn find<'t>(&'t self, term: Term<'t>) -> impl Iterator<Item = &'t Arc<R>> {
+        self.find_from(term, None)
+    }
+
+    /// Like [`Table::find`], for keys >= `from`.
+    pub fn find_from<'t>(&'t self, term: Term<'t>, from: Option<K>) -> impl Iterator<Item = &'t Arc<R>> {
+        let hash = FxBuildHasher.hash_one(term);
+        let entries = self.index.iter_from(Some(&(hash, from))).take_while(move |((of, _), ())| *of == hash);
+        let rows = entries.filter_map(|((_, key), ())| self.rows.get(key.as_ref()?));
+        // Different terms may have the same hash.
+        rows.filter(move |row| row.terms().any(|own| own == term))
+    }
+
+    pub(super) fn put(&mut self, key: K, row: Arc<R>) {
+        let new = hashes(&*row);
+        let old = self.rows.insert(key.clone(), row).map(|old| hashes(&*old)).unwrap_or_default();
+        for hash in old.iter().filter(|hash| !new.contains(hash)) {
+            self.index.remove(&(*hash, Some(key.clone())));
+        }
+        for hash in new.iter().filter(|hash| !old.contains(hash)) {
+            self.index.insert((*hash, Some(key.clone())), ());
+        }
+    }
+
+    pub(super) fn delete(&mut self, key: &K) {
+        for hash in self.rows.remove(key).map(|old| hashes(&*old)).unwrap_or_default() {
+            self.index.remove(&(hash, Some(key.clone())));
+        }
+    }
+}
+
+fn hashes(row: &impl Indexed) -> SmallVec<[u64; 4]> {
+    row.terms().map(|term| FxBuildHasher.hash_one(term)).collect()
+}
+
+fn common<'r>(account: Option<&'r str>, external_id: Option<&'r str>) -> impl Iterator<Item = Term<'r>> {
+    account.map(Term::Account).into_iter().chain(external_id.map(Term::ExternalId))
+}
+
+impl Indexed for Account {
+    fn terms(&self) -> impl Iterator<Item = Term<'_>> {
+        common(Some(&self.name), self.external_id.as_deref()).chain(self.domain.as_deref().map(Term::Domain))
+    }
+}
+
+impl Indexed for Trunk {
+    fn terms(&self) -> impl Iterator<Item = Term<'_>> {
+        let caller = self.ingress.as_ref().and_then(|ingress| ingress.default_caller);
+        common(self.account.as_deref(), self.external_id.as_deref()).chain(caller.map(Term::Caller))
+    }
+}
+
+impl Indexed for User {
+    fn terms(&self) -> impl Iterator<Item = Term<'_>> {
+        common(self.account.as_deref(), self.external_id.as_deref()).chain(self.caller.map(Term::Caller))
+    }
+}
+
+impl Indexed for Number {
+    fn terms(&self) -> impl Iterator<Item = Term<'_>> {
+        let destinations = self.destinations().map(|(_, to)| Term::LeadsTo(to));
+        common(self.account.as_deref(), self.external_id.as_deref()).chain(destinations)
+    }
+}

@@ -1,0 +1,104 @@
+//! Finds the rows that a change can have made invalid, so that changing one row does not check a million.
+
+use crate::change::Step;
+use crate::digits::E164;
+use crate::row::{Kind, Row, RowKey};
+use crate::rows::{Destination, MAX_CHAIN, Name};
+use crate::tables::{Tables, Term};
+use std::collections::BTreeSet;
+
+/// Number of changed rows above which all rows are checked.
+const MOST: usize = 10_000;
+
+/// The rows to check in the large tables. Rows of other tables are always checked.
+#[derive(Debug, Default)]
+pub(super) struct Focus {
+    pub(super) accounts: BTreeSet<Name>,
+    pub(super) users: BTreeSet<Name>,
+    pub(super) numbers: BTreeSet<E164>,
+    pub(super) plans: BTreeSet<Name>,
+    /// Trunks are checked against each other, so it is all or none.
+    pub(super) trunks: bool,
+}
+
+impl Focus {
+    /// The focus for the change from `before` to `after`; `None` if all rows must be checked.
+    pub(super) fn of(before: &Tables, after: &Tables) -> Option<Self> {
+        let (mut focus, mut count) = (Some(Self::default()), 0);
+        before.steps(after, |step| {
+            count += 1;
+            let key = match &step {
+                Step::Added(row) | Step::Changed(row) => row.key(),
+                Step::Gone(key, _) => key.clone(),
+            };
+            if count > MOST || focus.as_mut().is_some_and(|focus| !focus.add(before, after, &key, step.row())) {
+                focus = None;
+            }
+        });
+        focus
+    }
+
+    /// Adds the rows affected by one row's change; returns `false` if that could be any row.
+    fn add(&mut self, before: &Tables, after: &Tables, key: &RowKey, now: Option<&Row>) -> bool {
+        if let RowKey::Account(name) = key {
+            self.account(before, after, name);
+        } else if let RowKey::User(name) = key {
+            self.users.insert(name.clone());
+            // A new name may be a trunk's digest user name.
+            self.trunks |= !before.users().contains_key(name);
+            let user = after.users().get(name);
+            if let Some(account) = user.and_then(|user| user.extension.as_ref().and(user.account.as_ref())) {
+                self.users.extend(after.users().find(Term::Account(account)).map(|user| user.name.clone()));
+            }
+            if user.is_none() {
+                self.leading_to(after, &Destination::User(name.clone()));
+            }
+        } else if let RowKey::Trunk(name) = key {
+            self.trunks = true;
+            let takes_calls = |tables: &Tables| tables.trunks().get(name).is_some_and(|trunk| trunk.takes_calls());
+            if takes_calls(before) && !takes_calls(after) {
+                self.leading_to(after, &Destination::Trunk(name.clone()));
+                self.plans.extend(after.plans().keys().cloned());
+            }
+        } else if let RowKey::Number(number) = key {
+            self.forwarders(after, *number);
+        } else if let RowKey::Route { plan, .. } = key {
+            self.plans.insert(plan.clone());
+        } else {
+            // Nothing refers to a rate or ported number. Emergency numbers may collide with any extension.
+            return matches!(key.kind(), Kind::Rate | Kind::Ported) || (now.is_some() && key.kind() != Kind::Screen);
+        }
+        true
+    }
+
+    fn account(&mut self, before: &Tables, after: &Tables, name: &Name) {
+        self.accounts.insert(name.clone());
+        let (Some(was), now) = (before.accounts().get(name), after.accounts().get(name)) else { return };
+        if now.is_none_or(|now| (&now.numbering, &now.domain, &now.realm) != (&was.numbering, &was.domain, &was.realm))
+        {
+            self.users.extend(after.users().find(Term::Account(name)).map(|user| user.name.clone()));
+            self.trunks |= after.trunks().find(Term::Account(name)).next().is_some();
+        }
+        if now.is_none() {
+            self.numbers.extend(after.numbers().find(Term::Account(name)).map(|row| row.number));
+        }
+    }
+
+    fn leading_to(&mut self, after: &Tables, to: &Destination) {
+        self.numbers.extend(after.numbers().find(Term::LeadsTo(to)).map(|row| row.number));
+    }
+
+    /// Adds a DID and those that forward to it, whose chains may have become too long.
+    fn forwarders(&mut self, after: &Tables, number: E164) {
+        let mut level = vec![number];
+        for _ in 0..=MAX_CHAIN {
+            self.numbers.extend(&level);
+            let forwarding = |number| {
+                let to = Destination::Number(number);
+                let rows = after.numbers().find(Term::LeadsTo(&to));
+                rows.filter(|row| row.to == to).map(|row| row.number).collect::<Vec<_>>()
+            };
+            level = level.into_iter().flat_map(forwarding).collect();
+        }
+    }
+}

@@ -1,0 +1,70 @@
+//! Edits of single rows. The leader evaluates them, so that their preconditions hold for the revision that they make.
+
+use crate::command::RequestId;
+use crate::history::Revision;
+use crate::proposal::Signature;
+use ledger::Ledger;
+use model::Tables;
+use model::resource::{Edits, Shown};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+
+/// A request to edit rows as one revision.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct EditRequest {
+    /// The edits.
+    pub edits: Edits,
+    /// Only report what would change.
+    pub dry_run: bool,
+    /// Author and comment.
+    pub by: Signature,
+}
+
+/// The result of an [`EditRequest`].
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct EditReply {
+    /// The resulting revision; the current one if nothing changed or in a dry run.
+    pub revision: Revision,
+    /// Each edit's row at that revision; `None` if it is deleted.
+    pub rows: Vec<Option<Shown>>,
+    /// The diff, one line per row. Empty when replayed.
+    pub lines: Vec<String>,
+    /// The limits and prices that are removed. Empty when replayed.
+    pub losses: Vec<String>,
+    /// Whether an earlier attempt of this request had already made the revision.
+    pub is_replayed: bool,
+}
+
+/// Identifies a client's request on every node, so that repeating it returns the first result.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct IdempotencyKey(pub(crate) RequestId);
+
+impl IdempotencyKey {
+    /// `client` keeps the keys of different clients apart. `request` is the request's content, which a repetition must
+    /// match.
+    #[must_use]
+    pub fn new(client: &str, key: &str, request: &[u8]) -> Self {
+        let hash =
+            |bytes: &[u8]| Sha256::digest(bytes).iter().take(8).fold(0, |word, byte| word << 8 | u64::from(*byte));
+        let process = hash(format!("{client}\0{key}").as_bytes());
+        Self(RequestId { process, number: hash(request) | RequestId::KEYED })
+    }
+}
+
+/// The balances that a change abandons or relabels.
+pub(crate) fn balance_losses(before: &Tables, after: &Tables, ledger: &Ledger) -> Vec<String> {
+    let mut lines = Vec::new();
+    before.accounts().differences(after.accounts(), |name, was, now| {
+        let balance = ledger.books().book(name).map(credit::Book::balance).filter(|left| *left != credit::Money::ZERO);
+        let Some((was, balance)) = was.zip(balance) else { return };
+        let balance = format!("{} {}", ledger::shown(balance, Some(was.currency)), was.currency);
+        match now {
+            None => lines.push(format!("account {name} is deleted with a balance of {balance}")),
+            Some(now) if now.currency != was.currency => {
+                lines.push(format!("account {name}: its balance of {balance} is not converted to {}", now.currency));
+            }
+            Some(_) => {}
+        }
+    });
+    lines
+}
