@@ -1,8 +1,11 @@
 //! A summary of one call, for lists of live calls. Computed on demand and never stored.
 
 use crate::call::Call;
+use crate::context::{Context, Env};
 use crate::core::attempt::{Try, trunk_of};
 use crate::id::CallId;
+use crate::record::{EndedBy, Row};
+use crate::records::charging::{self, Callee, Ending};
 use crate::state::State;
 use clock::{Now, Wall};
 use std::sync::Arc;
@@ -68,6 +71,19 @@ impl Call {
         }
         summary
     }
+
+    /// The CDR row of the attempt that has just been sent, as far as it is known; `None` in any other state. Its
+    /// `caller_out` is empty if the number is withheld from the callee.
+    #[must_use]
+    pub fn offered_row(&self, cx: &Context<'_>, now: Now) -> Option<Row> {
+        let (State::Trying(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
+        let mut callee = Callee::of(state.attempt());
+        if caller.identity.shown_to(&caller.source.account(), &state.attempt().plan).is_none() {
+            callee.caller_out = Arc::default();
+        }
+        let ending = Ending::new(0, 0, EndedBy::Switch, "");
+        Some(charging::row(&self.core, &Env::new(cx, now), caller, &callee, &ending, true))
+    }
 }
 
 impl Summary {
@@ -78,7 +94,7 @@ impl Summary {
         }
     }
 
-    fn established(&mut self, state: &'static str, callee: &crate::records::charging::Callee, now: Now) {
+    fn established(&mut self, state: &'static str, callee: &Callee, now: Now) {
         self.state = state;
         self.egress_trunk = callee.trunk.clone();
         self.answered = callee.answered;

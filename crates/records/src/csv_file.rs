@@ -136,6 +136,13 @@ fn fill<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a Finished>)
     buffer.get_ref().sync_all()
 }
 
+/// A row's values by column name, as a file would have them.
+pub(super) fn columns(own: &Origin, row: &Finished) -> crate::read::Columns {
+    let mut line = Line::default();
+    let values = line.of(own, row).iter().map(|value| String::from_utf8_lossy(value).into_owned());
+    COLUMNS.into_iter().map(str::to_owned).zip(values).collect()
+}
+
 /// Buffers for formatting a row, reused between rows.
 #[derive(Default)]
 struct Line {

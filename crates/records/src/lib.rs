@@ -9,6 +9,7 @@
 
 mod booking;
 mod cluster;
+mod consumer;
 mod copying;
 mod csv_cell;
 mod csv_file;
@@ -33,6 +34,7 @@ pub use booking::{Booked, Heard, Ledger};
 use call::record::Record;
 use clock::Instant;
 pub use cluster::{Answer, Cluster, Peer, Whereabouts};
+pub use consumer::Consumer;
 pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
@@ -271,6 +273,12 @@ impl Handle {
     #[must_use]
     pub fn stores(&self) -> bool {
         self.outbox.stores()
+    }
+
+    /// The consumer of finished rows with this name. It is open if an earlier process left it open.
+    #[must_use]
+    pub fn consumer(&self, name: &'static str) -> Consumer {
+        Consumer::new(Arc::clone(&self.outbox), name)
     }
 
     /// The number of rows not yet exported.

@@ -158,6 +158,11 @@ impl Aor {
         self.bindings.iter().map(|binding| binding.expires_at).min()
     }
 
+    /// The pending effects, oldest first, without removing them.
+    pub fn effects(&self) -> impl Iterator<Item = &Effect> {
+        self.effects.iter()
+    }
+
     /// Returns the next pending effect.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()

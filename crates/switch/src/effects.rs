@@ -9,6 +9,7 @@ use crate::calls::slot::CallSlot;
 use crate::cdr;
 use crate::cluster::deliveries::{self, Deliveries};
 use crate::credit::Credit;
+use crate::feed::{Feed, Report};
 use crate::hops::{self, Hops};
 use crate::media::Media;
 use crate::outlet::Outlet;
@@ -41,6 +42,7 @@ pub(crate) struct CallEffects {
     pub(crate) media: Media,
     pub(crate) credit: Arc<Credit>,
     pub(crate) records: cdr::Handle,
+    pub(crate) feed: Arc<Feed>,
     pub(crate) deliveries: Deliveries,
     /// The SIP traces.
     pub(crate) traces: Arc<Traces>,
@@ -202,6 +204,9 @@ impl CallEffects {
 
     fn record(&self, record: &Record) {
         self.trunks.measure(record);
+        if let Record::Open(row) = record {
+            self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));
+        }
         if let Err(error) = self.records.put(record) {
             tracing::error!(%error, "cdr: failed to store a CDR; it is lost");
             metrics::counter!("tandem_cdr_failed_total").increment(1);

@@ -19,6 +19,7 @@ mod dialog_events;
 mod dispatch;
 mod effects;
 pub mod error;
+pub mod feed;
 mod forward_invite;
 mod hops;
 mod media;

@@ -385,6 +385,7 @@ fn assemble(
     let credit = Arc::new(Credit::new(tables.clone(), Arc::clone(&cluster)));
     let collectors = (options.hep.clone().map(hep::Queue::new), options.otlp.clone().map(otlp::Queue::new));
     let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));
+    let feed = Arc::clone(&contacts.feed);
     let effects = CallEffects {
         outlet: Arc::clone(&outlet),
         trunks: Arc::clone(&trunks),
@@ -392,6 +393,7 @@ fn assemble(
         media: Media { relay: relay.clone(), resolver, guard, clear_keys: options.clear_keys },
         credit: Arc::clone(&credit),
         records: cdr.clone(),
+        feed: Arc::clone(&feed),
         deliveries: crate::cluster::deliveries::Deliveries::default(),
         traces: Arc::clone(&traces),
     };
@@ -400,8 +402,21 @@ fn assemble(
     let registrations = Registrations::new(registrar);
     let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
     let messages = Arc::clone(&outlet.messages);
-    let parts =
-        Parts { calls, trunks, credit, contacts, cdr, traces, relay, tables, cluster, transports, messages, stall };
+    let parts = Parts {
+        calls,
+        trunks,
+        credit,
+        contacts,
+        cdr,
+        feed,
+        traces,
+        relay,
+        tables,
+        cluster,
+        transports,
+        messages,
+        stall,
+    };
     (Arc::new(parts), registrations, dispatcher)
 }
 

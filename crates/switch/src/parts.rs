@@ -5,6 +5,7 @@ use crate::cdr;
 use crate::cluster::Cluster;
 use crate::counters::Messages;
 use crate::credit::Credit;
+use crate::feed::Feed;
 use crate::registrations::Contacts;
 use crate::transport::Transports;
 use crate::transport::stall::Stall;
@@ -25,6 +26,8 @@ pub struct Parts {
     pub contacts: Contacts,
     /// CDRs.
     pub cdr: cdr::Handle,
+    /// Reports for the event log.
+    pub feed: Arc<Feed>,
     /// SIP traces.
     pub traces: Arc<Traces>,
     /// The media relay.

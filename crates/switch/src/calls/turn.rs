@@ -16,6 +16,7 @@ use super::span;
 use super::voice::Voice;
 use crate::counters;
 use crate::effects::{Performed, Waited};
+use crate::feed::Report;
 use crate::takeover::reclaim::Farewell;
 use ::call::effect::{Event, MediaSide, Point};
 use ::call::record::{Record, Row};
@@ -499,6 +500,10 @@ impl Turn<'_> {
     }
 
     fn perform(&mut self, now: Now, effect: Effect) -> Performed {
+        if let Effect::Event(Event::Attempt { direction: ::call::effect::Direction::Egress, .. }) = effect {
+            let row = || self.here.contexts.with(|cx| self.call.offered_row(cx, now));
+            self.here.effects.feed.report(|| row().map(Box::new).map(Report::Offered));
+        }
         self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, effect)
     }
 

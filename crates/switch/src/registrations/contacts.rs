@@ -5,6 +5,7 @@ use super::disk::Disk;
 use super::keepalive;
 use super::wire::{Copies, PAGE, PAGE_BYTES, UNSTAMPED};
 use crate::error::Error;
+use crate::feed::{Feed, Report};
 use crate::hops::Hops;
 use ::call::input::Hop;
 use ::registrar::{Aor, Binding, Registrar, Row, Stamp};
@@ -41,6 +42,8 @@ pub struct Contacts {
     lacking: Arc<Mutex<BTreeMap<Lack, u64>>>,
     /// Persistent storage; `None` in simulations.
     disk: Option<Arc<Disk>>,
+    /// Where added and lost bindings are reported.
+    pub(crate) feed: Arc<Feed>,
 }
 
 /// The version context of a write: the epoch of the AoR's shard and the incarnation of its owner.
@@ -55,7 +58,13 @@ impl Default for Contacts {
         let now = steady(supervise::now());
         let shards = (0..placement::SHARDS).map(|_| Mutex::new(Registrar::new(now, ROWS))).collect();
         let whole = (0..placement::SHARDS).map(|_| AtomicU32::new(0)).collect();
-        Self { shards: Arc::new(shards), whole: Arc::new(whole), lacking: Arc::default(), disk: None }
+        Self {
+            shards: Arc::new(shards),
+            whole: Arc::new(whole),
+            lacking: Arc::default(),
+            disk: None,
+            feed: Arc::default(),
+        }
     }
 }
 
@@ -235,7 +244,7 @@ impl Contacts {
 
     /// Stores the state machine's current bindings.
     pub(super) fn store(&self, aor: &Aor, turn: Turn, now: Now) -> Result<(), ::registrar::Error> {
-        let (now, mut rows) = (steady(now), self.rows(aor.name()).lock());
+        let (at, now, mut rows) = (now.wall, steady(now), self.rows(aor.name()).lock());
         let row = aor.checkpoint(now);
         if row.is_none() && !rows.contains(aor.name()) {
             return Ok(());
@@ -244,16 +253,20 @@ impl Contacts {
         rows.write(now, aor.name(), row, stamp)?;
         drop(rows);
         self.note(aor.name());
+        let report = |change: &_| Report::Binding { aor: Arc::clone(aor.name()), change: Clone::clone(change), at };
+        self.feed.report(|| aor.effects().map(report));
         Ok(())
     }
 
-    /// Drops expired bindings in the given share of the shards.
-    pub(super) fn expire(&self, share: usize, of: usize, now: Now) {
+    /// Drops expired bindings in the given share of the shards. Standbys drop them too, so only those of shards for
+    /// which `acts` is true are reported.
+    pub(super) fn expire(&self, share: usize, of: usize, now: Now, acts: impl Fn(u16) -> bool) {
         for rows in self.shards.iter().skip(share).step_by(of) {
             let mut rows = rows.lock();
             rows.handle_timeout(steady(now));
-            while let Some((name, _)) = rows.poll_effect() {
-                self.note(&name);
+            while let Some((aor, change)) = rows.poll_effect() {
+                self.note(&aor);
+                self.feed.report(|| acts(shard_of(&aor)).then_some(Report::Binding { aor, change, at: now.wall }));
             }
         }
     }

@@ -83,7 +83,10 @@ impl Actor for Shard {
     async fn handle(&self, myself: ActorRef<Ask>, ask: Ask, state: &mut State) -> Result<(), ActorProcessingErr> {
         match ask {
             Ask::Sweep => {
-                state.registrar.contacts.expire(state.index, SHARDS, supervise::now());
+                let (registrar, now) = (&state.registrar, supervise::now());
+                registrar
+                    .contacts
+                    .expire(state.index, SHARDS, now, |shard| registrar.cluster.acts_for(shard, now.mono));
                 state.revoke();
                 keepalive::send(&state.registrar, state.index, state.round);
                 state.round += 1;

@@ -196,7 +196,7 @@ fn what_has_run_out_is_neither_called_nor_counted() {
     let later = Now { mono: now.mono + Duration::from_secs(61), wall: Wall(now.wall.0 + 61_000) };
     assert!(contacts.hops("sip:a@user.invalid", later).is_empty(), "even before anything was swept");
     assert!(contacts.list(None, 10, later, |_| true).iter().all(|one| one.bindings.is_empty()));
-    (0..SHARDS).for_each(|share| contacts.expire(share, SHARDS, later));
+    (0..SHARDS).for_each(|share| contacts.expire(share, SHARDS, later, |_| true));
     assert_eq!(contacts.len(), 0);
 }
 
