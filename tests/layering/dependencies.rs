@@ -73,6 +73,7 @@ const FLOORS: &[(&str, u32)] = &[
     ("mesh", 2),
     ("supervise", 2),
     ("records", 2),
+    ("events", 2),
     ("transport", 2),
     ("trace", 2),
     ("load", 2),

@@ -1,0 +1,121 @@
+//! Copies events between nodes. Every node polls every other for the events that it lacks, and for the state of the
+//! subscriptions. All of that only moves forward, so lost, repeated and concurrent exchanges do no harm.
+
+use crate::cursor::Cursor;
+use crate::log::Run;
+use crate::{Error, Events};
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::Instant;
+
+/// The polling interval while events are recorded.
+pub(crate) const BUSY: Duration = Duration::from_millis(100);
+/// The polling interval otherwise.
+const IDLE: Duration = Duration::from_secs(5);
+/// The bytes of events per reply, which must stay well below the mesh's message limit.
+const REPLY_BYTES: usize = 256 << 10;
+
+/// A request for another node's events.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Request {
+    /// What the requester has.
+    heads: Cursor,
+    /// The origins that the requester gets from their own nodes.
+    skip: Vec<String>,
+    /// Until when a stream may resume, in Unix milliseconds.
+    wanted_until: u64,
+}
+
+/// The reply to a [`Request`].
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Reply {
+    /// The replying node's own origin.
+    origin: String,
+    runs: Vec<Run>,
+    more: bool,
+    wanted_until: u64,
+    /// Per webhook, the position up to which all events are delivered.
+    delivered: BTreeMap<String, Cursor>,
+}
+
+impl Events {
+    /// Answers another node.
+    ///
+    /// # Errors
+    /// The log cannot be read.
+    pub async fn answer(self: &Arc<Self>, request: Request) -> Result<Reply, Error> {
+        self.want(request.wanted_until);
+        self.copied.fetch_max(request.heads.of(&self.log.origin).unwrap_or(0), Ordering::Relaxed);
+        let (runs, more) =
+            self.blocking(move |events| events.log.runs(&request.heads, &request.skip, REPLY_BYTES)).await?;
+        let subscriptions = self.log.subscriptions();
+        let (wanted_until, delivered) = (subscriptions.wanted_until, subscriptions.delivered.clone());
+        Ok(Reply { origin: self.log.origin.clone(), runs, more, wanted_until, delivered })
+    }
+
+    /// Polls every other node once.
+    pub(crate) async fn poll_all(self: &Arc<Self>) {
+        join_all(self.cluster.peers().into_iter().map(|node| self.poll(node))).await;
+    }
+
+    /// Polls one node, and returns whether it has more.
+    async fn poll(self: &Arc<Self>, node: u64) -> bool {
+        let others = self.reachable.lock().clone().into_iter().filter(|(other, _)| *other != node);
+        let skip = others.map(|(_, origin)| origin).collect();
+        let wanted_until = self.log.subscriptions().wanted_until;
+        let Some(reply) = self.cluster.ask(node, Request { heads: self.log.heads(), skip, wanted_until }).await else {
+            self.reachable.lock().remove(&node);
+            return false;
+        };
+        self.reachable.lock().insert(node, reply.origin);
+        self.want(reply.wanted_until);
+        for (name, delivered) in &mut self.log.subscriptions().delivered {
+            if let Some(theirs) = reply.delivered.get(name) {
+                delivered.merge(theirs);
+            }
+        }
+        let runs = reply.runs;
+        if !runs.is_empty()
+            && let Err(error) = self.blocking(move |events| events.log.copy(&runs)).await
+        {
+            tracing::error!(%error, "events: failed to store another node's events; retrying");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+            return false;
+        }
+        reply.more
+    }
+}
+
+/// Keeps one polling task per other member, so that a silent node delays no other.
+pub(crate) async fn follow(events: &Arc<Events>) {
+    let (mut tasks, mut running) = (JoinSet::new(), BTreeMap::<u64, AbortHandle>::new());
+    loop {
+        let peers = events.cluster.peers();
+        running.iter().filter(|(node, _)| !peers.contains(node)).for_each(|(_, task)| task.abort());
+        running.retain(|_, task| !task.is_finished());
+        while tasks.try_join_next().is_some() {}
+        events.reachable.lock().retain(|node, _| peers.contains(node));
+        for node in peers {
+            running.entry(node).or_insert_with(|| tasks.spawn(follow_one(Arc::clone(events), node)));
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+async fn follow_one(events: Arc<Events>, node: u64) {
+    loop {
+        if events.poll(node).await {
+            continue;
+        }
+        let polled = Instant::now();
+        tokio::time::sleep(BUSY).await;
+        while !events.is_recording() && polled.elapsed() < IDLE {
+            tokio::time::sleep(BUSY).await;
+        }
+    }
+}

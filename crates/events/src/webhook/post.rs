@@ -1,0 +1,120 @@
+//! One webhook request, and its signature according to the Standard Webhooks specification 1.0.
+
+use crate::event::Message;
+use base64::Engine as _;
+use ring::hmac;
+use std::io::Read as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The timeout for a whole request.
+const TIMEOUT: Duration = Duration::from_secs(15);
+/// The most bytes read of a response. Reading it to its end lets the connection be reused.
+const RESPONSE_BYTES: u64 = 64 << 10;
+
+type Headers = Vec<(&'static str, String)>;
+
+/// Posts JSON to one URL. It follows no redirect and uses no proxy, since the operator has approved only that URL.
+#[derive(Clone)]
+pub struct Client {
+    agent: ureq::Agent,
+    url: Arc<str>,
+}
+
+impl Client {
+    /// A client that trusts the system's CAs.
+    #[must_use]
+    pub fn new(url: &str) -> Self {
+        let config = ureq::Agent::config_builder()
+            .http_status_as_error(false)
+            .timeout_global(Some(TIMEOUT))
+            .max_redirects(0)
+            .max_idle_connections_per_host(super::window::CONCURRENT)
+            .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")))
+            .proxy(None);
+        let is_secure = url.starts_with("https:");
+        let config = if is_secure { config.tls_config(certificates::trust::client_config(None)) } else { config };
+        Self { agent: config.build().into(), url: url.into() }
+    }
+
+    /// Posts an unsigned body.
+    ///
+    /// # Errors
+    /// Why there was no 2xx response.
+    pub async fn post(&self, body: String) -> Result<(), String> {
+        accepted(self.post_holding((), Vec::new(), body).await)
+    }
+
+    /// Returns the response's status. `slot` is held until the thread is free, even if the caller has gone.
+    pub(super) async fn post_holding(
+        &self,
+        slot: impl Send + 'static,
+        headers: Headers,
+        body: String,
+    ) -> Result<u16, String> {
+        let Self { agent, url } = self.clone();
+        let sent = tokio::task::spawn_blocking(move || {
+            let request = agent.post(&*url).header("content-type", "application/json");
+            let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
+            let mut response = request.send(body).map_err(|error| error.to_string())?;
+            // Only the status matters.
+            let _ = std::io::copy(&mut response.body_mut().as_reader().take(RESPONSE_BYTES), &mut std::io::sink());
+            drop(slot);
+            Ok(response.status().as_u16())
+        });
+        sent.await.map_err(|error| error.to_string())?
+    }
+}
+
+pub(super) fn accepted(response: Result<u16, String>) -> Result<(), String> {
+    match response? {
+        200..300 => Ok(()),
+        status => Err(format!("HTTP status {status}")),
+    }
+}
+
+/// The headers for a message that is sent at `timestamp`, in Unix seconds.
+pub(super) fn signed_headers(key: &[u8], message: &Message, timestamp: u64) -> Headers {
+    let signed = format!("{}.{timestamp}.{}", message.id, message.body);
+    let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), signed.as_bytes());
+    vec![
+        ("webhook-id", message.id.clone()),
+        ("webhook-timestamp", timestamp.to_string()),
+        ("webhook-signature", format!("v1,{}", base64::prelude::BASE64_STANDARD.encode(tag))),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io::Write as _;
+    use std::net::TcpListener;
+
+    /// The example that the specification's reference libraries test with.
+    #[test]
+    fn signature_matches_the_standard_webhooks_test_vector() {
+        let secret = model::WebhookSecret::parse("whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw").expect("valid");
+        let (id, body) = ("msg_p5jXN8AQM9LWM0D4loKWxJek".to_owned(), r#"{"test": 2432232314}"#.to_owned());
+        let headers = signed_headers(secret.key(), &Message { id, kind: String::new(), body }, 1_614_265_330);
+        assert_eq!(headers[2], ("webhook-signature", "v1,g0hM9SsE+OTPJTGt/tmIKtSyZlE3uFJELVlNIOLJ1OE=".to_owned()));
+    }
+
+    #[tokio::test]
+    async fn redirect_is_a_failure_and_is_not_followed() {
+        let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let client = Client::new(&format!("http://{}/low", listener.local_addr().expect("bound")));
+        let served = std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().expect("a connection");
+            let (mut request, mut piece) = (Vec::new(), [0; 1024]);
+            while !request.ends_with(b"}") {
+                let count = stream.read(&mut piece).expect("readable");
+                assert!(count > 0, "the body is complete");
+                request.extend_from_slice(&piece[..count]);
+            }
+            let response = b"HTTP/1.1 307 Moved\r\nLocation: /elsewhere\r\nContent-Length: 0\r\n\r\n";
+            stream.write_all(response).expect("written");
+        });
+        assert_eq!(client.post("{}".to_owned()).await, Err("HTTP status 307".to_owned()));
+        served.join().expect("served");
+    }
+}
