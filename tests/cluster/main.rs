@@ -11,6 +11,7 @@ mod credit;
 mod days;
 mod dialog;
 mod distance;
+mod events;
 mod faults;
 mod flows;
 mod forming;

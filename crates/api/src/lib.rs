@@ -6,6 +6,7 @@
 mod accounts;
 mod cluster;
 mod code;
+mod events;
 mod imports;
 mod ladder;
 mod live;
@@ -19,6 +20,7 @@ pub use self::tables::{
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments};
 pub use cluster::{Cluster, Drain, Member, Rescue};
 pub use code::Code;
+pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use imports::{ImportColumn, ImportState, Imported, Imports};
 pub use ladder::{CallQuery, MediaSide, Move, Step};
 pub use live::{

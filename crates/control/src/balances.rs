@@ -1,13 +1,14 @@
 //! The Raft leader's account duties: posting opening balances and sending low-balance alerts.
 
-mod hook;
-
 use crate::Sample;
 use crate::live::Control;
+use api::show_time;
 use credit::{Book, Calendar, Money};
-use ledger::Change;
-use model::{Account, Name};
-use std::collections::BTreeMap;
+use events::Event;
+use ledger::{Change, shown};
+use model::{Account, EventType, Name};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tables::Handle;
@@ -20,6 +21,8 @@ const LOOK: Duration = Duration::from_secs(5);
 /// How long an account must stay above its threshold to count as recovered, since a just-ended call's cost is briefly
 /// counted nowhere.
 const SURE: Duration = Duration::from_secs(15);
+/// Timeout of a request to `warn_url`.
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Retry delay of a failed webhook.
 const AGAIN: Duration = Duration::from_secs(60);
 /// Maximum accounts with their own metrics. Those with credit control come first.
@@ -65,6 +68,8 @@ struct Watched {
     account: Arc<Account>,
     /// The posted balance.
     balance: Money,
+    /// The sum of its payments.
+    paid: Money,
     threshold: Option<Money>,
     /// The threshold of the active alert.
     told: Option<Money>,
@@ -74,6 +79,8 @@ struct Watched {
 #[derive(Default)]
 struct Warnings {
     failed: BTreeMap<Name, Instant>,
+    /// The accounts whose event is stored, but whose alert is not yet in the ledger.
+    published: BTreeSet<Name>,
     /// Since when each alerted account has been above its threshold.
     risen: BTreeMap<Name, Instant>,
 }
@@ -90,16 +97,21 @@ impl Warnings {
         // Read after the ledger, so that a call ending in between is missed rather than counted twice.
         let unbilled = control.unbilled(&names).await;
         self.failed.retain(|_, at| at.elapsed() < AGAIN);
-        for Watched { account, balance, threshold, told } in watched {
+        for Watched { account, balance, paid, threshold, told } in watched {
             let left = balance - unbilled.get(&account.name).copied().unwrap_or_default();
             let below = threshold.filter(|threshold| left < *threshold);
+            if below.is_none() {
+                self.published.remove(&account.name);
+            }
             if !self.is_due(&account.name, below, told, Instant::now()) || self.failed.contains_key(&account.name) {
                 continue;
             }
-            if let (Some(below), Some(url)) = (below, &account.warn_url)
-                && let Err(error) = hook::post(url, hook::body(&account, left, below)).await
+            // Without a payment or a table change, an account cannot fall below its threshold a second time.
+            let occurrence = format!("{} {}", paid.0, tables.revision());
+            if let Some(below) = below
+                && let Err(error) = self.alert(control, &account, &occurrence, low(&account, left, below)).await
             {
-                tracing::warn!(account = &*account.name, %error, "ledger: the low-balance webhook failed; retrying");
+                tracing::warn!(account = &*account.name, %error, "ledger: failed to send a low-balance warning; retrying");
                 self.failed.insert(account.name.clone(), Instant::now());
                 continue;
             }
@@ -108,8 +120,35 @@ impl Warnings {
                 tracing::debug!(%error, "ledger: failed to record that a low-balance warning was sent; retrying");
                 // Otherwise every check would repeat the alert.
                 self.failed.insert(account.name.clone(), Instant::now());
+                continue;
             }
+            self.published.remove(&account.name);
         }
+    }
+
+    /// Publishes `balance.low`, and then posts to the account's `warn_url`, which has its own unsigned payload.
+    async fn alert(
+        &mut self,
+        control: &Control,
+        account: &Account,
+        occurrence: &str,
+        mut data: Value,
+    ) -> Result<(), String> {
+        let at = show_time(supervise::now().wall);
+        if !self.published.contains(&account.name) {
+            let event = Event::new(EventType::BalanceLow, (&account.name, occurrence), at.clone(), &data);
+            let event = event.visible_to(&account.name, &data);
+            control
+                .events()
+                .blocking(move |events| events.publish(&[event]))
+                .await
+                .map_err(|error| error.to_string())?;
+            self.published.insert(account.name.clone());
+        }
+        let Some(url) = &account.warn_url else { return Ok(()) };
+        (data["event"], data["at"]) = (json!("balance_below"), json!(at));
+        let client = events::Client::new(url);
+        tokio::time::timeout(TIMEOUT, client.post(data.to_string())).await.map_err(|error| error.to_string())?
     }
 
     /// Whether an account has newly fallen below this threshold, or has definitely recovered.
@@ -122,13 +161,19 @@ impl Warnings {
     }
 }
 
+fn low(account: &Account, balance: Money, below: Money) -> Value {
+    let [balance, below] = [balance, below].map(|amount| shown(amount, Some(account.currency)));
+    json!({ "account": account.name, "currency": account.currency.to_string(), "balance": balance, "below": below })
+}
+
 fn watched(tables: &Handle) -> Vec<Watched> {
     let (view, ledger) = (tables.view(), tables.ledger());
     let watched = |account: &Arc<Account>| {
-        let threshold = account.warn_below.filter(|_| account.warn_url.is_some()).map(Money::of_charge);
+        let threshold = account.warn_below.map(Money::of_charge);
         let told = ledger.warned(&account.name);
-        let balance = ledger.books().book(&account.name).map(Book::balance)?;
-        threshold.or(told).is_some().then(|| Watched { account: Arc::clone(account), balance, threshold, told })
+        let book = ledger.books().book(&account.name)?;
+        let (balance, paid) = (book.balance(), book.balance() + book.charged());
+        threshold.or(told).is_some().then(|| Watched { account: Arc::clone(account), balance, paid, threshold, told })
     };
     view.tables().accounts().values().filter_map(watched).collect()
 }

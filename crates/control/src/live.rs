@@ -1,6 +1,7 @@
 //! The API's backend for live state, aggregated from this node and all others that respond. It makes no call decisions.
 
 mod cluster;
+mod events;
 mod explain;
 mod imports;
 mod local;
@@ -16,6 +17,7 @@ mod spending;
 
 use crate::machine::Machine;
 use crate::{Answer, ControlPlane, Import, Sample};
+use ::events::{Cursor, Filter, Subscription};
 use api::Problem;
 use local::{Local, parse};
 use model::Destination;
@@ -40,10 +42,13 @@ pub struct Control {
 
 impl Control {
     /// Creates the backend for a running node, which from now on also answers other nodes' queries.
-    pub fn new(node: &Node, machine: Arc<Machine>) -> Self {
-        let (parts, local) = (Arc::clone(node.parts()), Arc::new(Local::new(node)));
+    ///
+    /// # Errors
+    /// The event log cannot be opened.
+    pub fn new(node: &Node, machine: Arc<Machine>) -> Result<Self, ::events::Error> {
+        let (parts, local) = (Arc::clone(node.parts()), Arc::new(Local::new(node, events::open(node)?)));
         node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
-        Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine }
+        Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine })
     }
 
     /// Like `gather`, but with a separate query per node, and results keyed by node name.
@@ -162,6 +167,10 @@ impl ControlPlane for Control {
     fn samples(&self) -> Vec<Sample> {
         let mut all = samples::of(&self.parts);
         all.extend(self.machine.samples());
+        let lag = |(name, lag): (String, Duration)| {
+            Sample::new("tandem_webhook_lag_seconds", &[("webhook", &*name)], lag.as_secs_f64())
+        };
+        all.extend(self.events().lags().into_iter().map(lag));
         all.extend(crate::balances::samples(&self.parts.tables));
         all
     }
@@ -242,6 +251,15 @@ impl ControlPlane for Control {
 
     fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
         Box::pin(async move { Ok(self.registrations_of(whom).await) })
+    }
+
+    fn subscribe(&self, filter: Filter, cursor: Option<Cursor>) -> Answer<'_, Subscription> {
+        let failed = |error: ::events::Error| Problem::new(503, error.to_string()).mend("use another node");
+        Box::pin(async move { self.events().subscribe(filter, cursor).await.map_err(failed) })
+    }
+
+    fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries> {
+        Box::pin(self.delivery_log(filter))
     }
 
     fn nodes(&self) -> Answer<'_, api::Nodes> {

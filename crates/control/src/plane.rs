@@ -51,6 +51,12 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Whether each of these SIP users and trunks is registered. Those whose state is currently unknown are omitted.
     fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;
 
+    /// Opens a stream of the cluster's events after `cursor`, or else at the present.
+    fn subscribe(&self, filter: events::Filter, cursor: Option<events::Cursor>) -> Answer<'_, events::Subscription>;
+
+    /// Recent webhook requests of all nodes, the newest first.
+    fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries>;
+
     /// The nodes of the cluster.
     fn nodes(&self) -> Answer<'_, api::Nodes>;
 

@@ -14,6 +14,11 @@ pub const MEANINGS: &[(&str, &str, &str)] = &[
         "gauge",
         "1 if this node is registered with the carrier; one node registers per cluster, and only for trunks with `register`",
     ),
+    (
+        "tandem_webhook_lag_seconds",
+        "gauge",
+        "Age of the webhook's oldest undelivered event; exported by the node that delivers it",
+    ),
     ("tandem_account_balance", "gauge", "Account balance in the account's currency; exported by the Raft leader"),
     (
         "tandem_account_left",

@@ -22,6 +22,13 @@ const EMFILE: i32 = 24;
 /// The most concurrent connections. Further ones wait in the kernel's backlog.
 pub(crate) const CONNECTIONS: usize = 256;
 
+/// The most open event streams. They have their own limit, so that they leave the request slots free.
+pub(crate) const STREAMS: usize = 48;
+
+/// Marks a response that counts against [`STREAMS`] instead of holding a request slot.
+#[derive(Clone, Copy)]
+pub(crate) struct LongLived;
+
 /// The retry delay after a failed accept, such as for lack of file descriptors, and while waiting for a connection
 /// slot.
 const PAUSE: Duration = Duration::from_millis(100);

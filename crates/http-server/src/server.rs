@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::auth::{Guard, Token};
-use crate::connection::{Asking, CONNECTIONS, Connection, Door, Guest, HEAD};
+use crate::connection::{Asking, CONNECTIONS, Connection, Door, Guest, HEAD, LongLived, STREAMS};
 use crate::https::{Https, Tls};
 use crate::recorder::Recorder;
 use crate::routes::{ALIVE, AppState, TIMEOUT_IMPORT, router};
@@ -41,7 +41,7 @@ const HANDSHAKE: Duration = Duration::from_secs(10);
 /// The most concurrent requests, excluding health checks. The remaining connections can be evicted for new ones, so
 /// health checks always get through.
 const REQUESTS: usize = 192;
-const _: () = assert!(REQUESTS < CONNECTIONS, "there must be some that can be given up");
+const _: () = assert!(REQUESTS + STREAMS < CONNECTIONS, "there must be some that can be given up");
 /// The idle timeout of a connection. It is longer than the slowest response may take.
 const IDLE: Duration = Duration::from_secs(TIMEOUT_IMPORT.as_secs() + 30);
 
@@ -273,7 +273,7 @@ impl Front {
             let many = Problem::new(503, format!("{REQUESTS} requests are already in progress")).mend("try again soon");
             return (many.into_response(), None);
         }
-        let held = place.map(|place| Held { asking: guest.asks(), place });
+        let mut held = place.map(|place| Held { asking: guest.asks(), place: Some(place) });
         guest.rests();
         let router = self.open.borrow_and_update().clone();
         let router = match (router, path) {
@@ -286,6 +286,9 @@ impl Front {
             Some(router) => router.oneshot(request).await.unwrap_or_else(|never| match never {}),
             None => Problem::new(503, "the node is starting").into_response(),
         };
+        if let Some(held) = held.as_mut().filter(|_| response.extensions().get::<LongLived>().is_some()) {
+            held.place = None;
+        }
         (response, held)
     }
 }
@@ -295,7 +298,7 @@ struct Held {
     #[allow(dead_code, reason = "held as long as there is something to send")]
     asking: Asking,
     #[allow(dead_code, reason = "as above")]
-    place: OwnedSemaphorePermit,
+    place: Option<OwnedSemaphorePermit>,
 }
 
 /// A response body that holds its guard until it is sent.

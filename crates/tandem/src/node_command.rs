@@ -242,15 +242,18 @@ async fn serve(file: &Path, config: &Config, http: http_server::Options) -> anyh
             return Ok(0);
         }
     };
-    let control = Arc::new(Control::new(&node, machine));
+    let control = Arc::new(Control::new(&node, machine)?);
+    tokio::spawn(Arc::clone(&control).run_events());
     opening.open(Arc::clone(&control) as _, node.parts().tables.clone());
     let publishing = tokio::spawn(control::publish(Arc::clone(node.parts())));
-    let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), control));
+    let accounts = tokio::spawn(control::balances::watch(node.parts().tables.clone(), Arc::clone(&control)));
     watchdog::start()?;
     tracing::info!(node = %config.node.name, site = %config.node.site, http = %address, "takes calls");
     if let Some(ended) = until_told(&mut node, &mut signals, &drain_seconds).await {
         return ended;
     }
+    // While the other nodes can still fetch the last events.
+    control.events().stop().await;
     node.stop(PATIENCE).await;
     publishing.abort();
     accounts.abort();

@@ -639,6 +639,25 @@ groups:
             A CDR was lost, or is being held in memory after a disk error. Check for a full or failing disk. The node
             accepts no calls while it cannot store CDRs.
           runbook_url: docs/operate/alerts.md#cdrfailed
+      - alert: WebhookBehind
+        expr: max by (webhook) (tandem_webhook_lag_seconds) > 600
+        for: 1m
+        labels: {severity: ticket}
+        annotations:
+          summary: "Webhook {{ $labels.webhook }} has not accepted an event for ten minutes"
+          description: >-
+            The receiver is down, slow or rejects events. They are retried for up to 24 hours. See the errors with
+            `tandem deliveries --failed`.
+          runbook_url: docs/operate/alerts.md#webhookbehind
+      - alert: EventsLost
+        expr: sum by (node, site) (increase(tandem_events_lost_total[15m])) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }} in {{ $labels.site }} lost events"
+          description: >-
+            Events expired before a webhook accepted them, or could not be stored. Subscribers should reread the current
+            state from the API.
+          runbook_url: docs/operate/alerts.md#eventslost
       - alert: CdrNotCopied
         expr: |
           tandem_cdr_unreplicated_seconds > 30

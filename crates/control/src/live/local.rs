@@ -36,6 +36,7 @@ const PATIENCE: Duration = Duration::from_millis(250);
 /// Answers queries from this node's own state.
 pub(super) struct Local {
     pub(super) parts: Arc<Parts>,
+    pub(super) events: Arc<events::Events>,
     pub(super) name: String,
     pub(super) site: String,
     started: String,
@@ -44,10 +45,11 @@ pub(super) struct Local {
 }
 
 impl Local {
-    pub(super) fn new(node: &Node) -> Self {
+    pub(super) fn new(node: &Node, events: Arc<events::Events>) -> Self {
         let options = node.options();
         Self {
             parts: Arc::clone(node.parts()),
+            events,
             name: options.name.clone(),
             site: options.site.clone(),
             started: show_time(supervise::now().wall),
@@ -69,6 +71,11 @@ impl Local {
                 Ok(page) => Answer::Records(page),
                 Err(why) => Answer::refused(&why),
             },
+            Question::Events { request } => match self.events.answer(request).await {
+                Ok(reply) => Answer::Events { reply },
+                Err(error) => Answer::refused(&error.to_string()),
+            },
+            Question::Deliveries { filter } => Answer::Deliveries(self.deliveries(&filter)),
             Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
             Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),
             Question::Registrations { after, limit } => Answer::Registrations(self.registrations(after, limit).await),

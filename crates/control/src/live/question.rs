@@ -19,6 +19,9 @@ pub(super) const AORS: usize = 1000;
 /// The first inter-node protocol version with [`Question::Unbilled`].
 pub(super) const UNBILLED: u32 = 7;
 
+/// The first inter-node protocol version with [`Question::Events`] and [`Question::Deliveries`].
+pub(super) const EVENTS: u32 = 9;
+
 /// A query.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
@@ -79,6 +82,16 @@ pub(super) enum Question {
     Unbilled {
         /// The account names, at most [`AORS`].
         accounts: Vec<String>,
+    },
+    /// The events that the requester lacks. Requires protocol [`EVENTS`].
+    Events {
+        /// What it has.
+        request: events::Request,
+    },
+    /// The node's webhook requests, the newest first. Requires protocol [`EVENTS`].
+    Deliveries {
+        /// The filter.
+        filter: api::DeliveryFilter,
     },
     /// The node is about to be removed and must hand over its CDRs.
     Leave,
@@ -167,6 +180,13 @@ pub(super) enum Answer {
         /// Cost in millionths of each account's currency. Accounts with no cost are omitted.
         accounts: BTreeMap<String, i64>,
     },
+    /// The reply to [`Question::Events`].
+    Events {
+        /// The events.
+        reply: events::Reply,
+    },
+    /// The reply to [`Question::Deliveries`].
+    Deliveries(Page<api::Delivery>),
     /// The reply to [`Question::Leave`].
     Leave {
         /// Another node has all its CDRs.

@@ -1,8 +1,9 @@
 //! One webhook request, and its signature according to the Standard Webhooks specification 1.0.
 
 use crate::event::Message;
-use base64::Engine as _;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ring::hmac;
+use sip::uri::unescape;
 use std::io::Read as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,10 +50,11 @@ impl Client {
     pub(super) async fn post_holding(
         &self,
         slot: impl Send + 'static,
-        headers: Headers,
+        mut headers: Headers,
         body: String,
     ) -> Result<u16, String> {
         let Self { agent, url } = self.clone();
+        headers.extend(basic_credentials(&url).map(|credentials| ("authorization", credentials)));
         let sent = tokio::task::spawn_blocking(move || {
             let request = agent.post(&*url).header("content-type", "application/json");
             let request = headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
@@ -64,6 +66,15 @@ impl Client {
         });
         sent.await.map_err(|error| error.to_string())?
     }
+}
+
+/// The Authorization value for a URL with `user:password@` (RFC 7617). The HTTP client would send both still
+/// percent-encoded.
+fn basic_credentials(url: &str) -> Option<String> {
+    let url: ureq::http::Uri = url.parse().ok()?;
+    let (userinfo, _) = url.authority()?.as_str().rsplit_once('@')?;
+    let (user, password) = userinfo.split_once(':').unwrap_or((userinfo, ""));
+    Some(format!("Basic {}", BASE64_STANDARD.encode(format!("{}:{}", unescape(user)?, unescape(password)?))))
 }
 
 pub(super) fn accepted(response: Result<u16, String>) -> Result<(), String> {
@@ -80,7 +91,7 @@ pub(super) fn signed_headers(key: &[u8], message: &Message, timestamp: u64) -> H
     vec![
         ("webhook-id", message.id.clone()),
         ("webhook-timestamp", timestamp.to_string()),
-        ("webhook-signature", format!("v1,{}", base64::prelude::BASE64_STANDARD.encode(tag))),
+        ("webhook-signature", format!("v1,{}", BASE64_STANDARD.encode(tag))),
     ]
 }
 
@@ -100,9 +111,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn redirect_is_a_failure_and_is_not_followed() {
+    async fn credentials_are_percent_decoded_and_a_redirect_is_a_failure() {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let client = Client::new(&format!("http://{}/low", listener.local_addr().expect("bound")));
+        let client = Client::new(&format!("http://ops%40acme:a%3Ab%25@{}/low", listener.local_addr().expect("bound")));
         let served = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a connection");
             let (mut request, mut piece) = (Vec::new(), [0; 1024]);
@@ -113,8 +124,11 @@ mod tests {
             }
             let response = b"HTTP/1.1 307 Moved\r\nLocation: /elsewhere\r\nContent-Length: 0\r\n\r\n";
             stream.write_all(response).expect("written");
+            String::from_utf8(request).expect("text")
         });
         assert_eq!(client.post("{}".to_owned()).await, Err("HTTP status 307".to_owned()));
-        served.join().expect("served");
+        let request = served.join().expect("served");
+        let sent: Vec<_> = request.lines().filter_map(|line| line.strip_prefix("authorization: Basic ")).collect();
+        assert_eq!(sent, [BASE64_STANDARD.encode("ops@acme:a:b%")], "{request}");
     }
 }

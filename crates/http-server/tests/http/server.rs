@@ -51,6 +51,14 @@ impl ControlPlane for FakeControl {
         answer((asked.id == CALL).then(|| api::Call { ladder, ..call() }))
     }
 
+    fn subscribe(&self, _: events::Filter, _: Option<events::Cursor>) -> Answer<'_, events::Subscription> {
+        Box::pin(async { Err(api::Problem::new(503, "this server has no event log")) })
+    }
+
+    fn deliveries(&self, _: api::DeliveryFilter) -> Answer<'_, api::Deliveries> {
+        answer(api::Deliveries::default())
+    }
+
     fn hangup(&self, id: String) -> Answer<'_, bool> {
         if id == "panics" {
             panic!("as a handler may");

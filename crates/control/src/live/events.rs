@@ -1,0 +1,114 @@
+//! Connects the event log to this node: its sources, the other nodes, and the delivery log's queries.
+
+mod calls;
+mod collector;
+mod trunks;
+
+use super::Control;
+use super::local::Local;
+use super::peers::{Heard, Peers};
+use super::question::{Answer, EVENTS, PAGE_BYTES, Page, Question};
+use api::{Deliveries, Delivery, DeliveryFilter, Problem, show_time};
+use events::{Attempt, Events, Reply, Request};
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use switch::{Node, Parts};
+
+/// Opens a node's event log.
+pub(super) fn open(node: &Node) -> Result<Arc<Events>, events::Error> {
+    let parts = Arc::clone(node.parts());
+    let is_recording = Arc::clone(&parts.feed.is_on);
+    let members = Members { peers: Peers::new(Arc::clone(&parts)), parts };
+    Events::open(node.options().data_dir.join("events"), is_recording, Box::new(members))
+}
+
+/// Whether this node reports the events that concern the whole cluster. The owner of the first shard does.
+fn reports_for_cluster(parts: &Parts) -> bool {
+    parts.cluster.acts_for(0, supervise::now().mono)
+}
+
+struct Members {
+    parts: Arc<Parts>,
+    peers: Peers,
+}
+
+impl events::Cluster for Members {
+    fn peers(&self) -> Vec<u64> {
+        let (me, replicated) = (self.parts.cluster.me(), self.parts.cluster.replicated());
+        let others = replicated.members().values().filter(|member| member.id != me && member.protocol >= EVENTS);
+        others.map(|member| member.id).collect()
+    }
+
+    fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<Reply>> {
+        Box::pin(async move {
+            let member = self.parts.cluster.replicated().member(node)?.clone();
+            let read = |answer| if let Answer::Events { reply } = answer { Some(reply) } else { None };
+            self.peers.one(&member, &Question::Events { request }, read).await.ok()
+        })
+    }
+
+    fn delivers(&self, webhook: &str) -> bool {
+        self.parts.cluster.acts_for(placement::shard_of(webhook), supervise::now().mono)
+    }
+}
+
+impl Control {
+    /// This node's event log.
+    #[must_use]
+    pub fn events(&self) -> &Arc<Events> {
+        &self.local.events
+    }
+
+    /// Records and delivers events until [`Events::stop`].
+    pub async fn run_events(self: Arc<Self>) {
+        tokio::select! {
+            () = Arc::clone(self.events()).run() => {}
+            () = collector::run(&self.local) => {}
+            () = trunks::watch(&self) => {}
+        }
+    }
+
+    pub(super) async fn delivery_log(&self, filter: DeliveryFilter) -> Result<Deliveries, Problem> {
+        let limit = filter.limit.unwrap_or(api::LIMIT_DEFAULT);
+        let question = |after: Option<String>, limit| {
+            let after = after.or_else(|| filter.after.clone());
+            Question::Deliveries { filter: DeliveryFilter { after, limit: Some(limit), ..filter.clone() } }
+        };
+        let read = |answer| if let Answer::Deliveries(page) = answer { Some(page) } else { None };
+        let Heard { told, missing } = self.gather(limit, question, read).await?;
+        let is_cut = told.iter().any(|(_, page)| page.next.is_some());
+        let mut deliveries: Vec<Delivery> = told.into_iter().flat_map(|(_, page)| page.rows).collect();
+        deliveries.sort_by_cached_key(|delivery| std::cmp::Reverse(position(delivery)));
+        let more = is_cut || deliveries.len() > limit;
+        deliveries.truncate(limit);
+        Ok(Deliveries { next: deliveries.last().filter(|_| more).map(position), deliveries, more, missing })
+    }
+}
+
+impl Local {
+    /// A page of this node's delivery attempts, the newest first.
+    pub(super) fn deliveries(&self, filter: &DeliveryFilter) -> Page<Delivery> {
+        let view = self.parts.tables.view();
+        let account = |webhook: &str| view.tables().webhooks().get(webhook)?.account.as_deref();
+        let attempts = self.events.attempts(|attempt| {
+            filter.webhook.as_ref().is_none_or(|webhook| *webhook == attempt.webhook)
+                && filter.account.as_deref().is_none_or(|wanted| account(&attempt.webhook) == Some(wanted))
+                && (!filter.failed || attempt.error.is_some())
+        });
+        let rows = attempts.into_iter().map(|attempt| self.delivery(attempt)).map(|row| (position(&row), row));
+        let mut rows: Vec<_> = rows.filter(|(at, _)| filter.after.as_ref().is_none_or(|after| at < after)).collect();
+        rows.sort_unstable_by(|one, other| other.0.cmp(&one.0));
+        Page::fill(rows, filter.limit.unwrap_or(api::LIMIT_DEFAULT), PAGE_BYTES, false)
+    }
+
+    fn delivery(&self, attempt: Attempt) -> Delivery {
+        let Attempt { webhook, event, kind, at, attempt, duration, status, error } = attempt;
+        let (duration_ms, node) = (u64::try_from(duration.as_millis()).unwrap_or(u64::MAX), self.name.clone());
+        Delivery { at: show_time(at), webhook, event, event_type: kind, attempt, status, error, duration_ms, node }
+    }
+}
+
+/// A key that sorts attempts by time.
+fn position(delivery: &Delivery) -> String {
+    format!("{}_{}_{}", delivery.at, delivery.event, delivery.webhook)
+}
