@@ -60,7 +60,7 @@ pub struct Pay {
     /// The reason for a balance correction. Required if the amount is negative.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub correction: String,
-    /// The operator who posts it.
+    /// The person or program on whose behalf the token acts. It is recorded next to the token, but not verified.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub who: String,
 }
@@ -78,8 +78,9 @@ pub struct Payment {
     /// When it was posted.
     #[schemars(extend("format" = "date-time"))]
     pub at: String,
-    /// The operator who posted it.
-    pub who: String,
+    /// Its author.
+    #[serde(flatten)]
+    pub author: crate::Author,
     /// Why the balance was corrected; absent for a payment.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub correction: String,

@@ -8,8 +8,12 @@ use serde::{Deserialize, Serialize};
 pub enum Code {
     /// The parameters or the body cannot be parsed.
     BadRequest,
-    /// The token is missing or unknown.
+    /// The route has no query parameter of this name.
+    UnknownParameter,
+    /// The token is missing, unknown or revoked.
     Unauthorized,
+    /// The token has expired.
+    TokenExpired,
     /// The token does not allow this request.
     Forbidden,
     /// The route or resource does not exist.
@@ -18,7 +22,7 @@ pub enum Code {
     MethodNotAllowed,
     /// The request conflicts with the current state.
     Conflict,
-    /// A row with this key exists.
+    /// A row or token with this key exists.
     AlreadyExists,
     /// Another row refers to the one that would be deleted.
     InUse,
@@ -30,6 +34,12 @@ pub enum Code {
     ConfirmationRequired,
     /// The `Idempotency-Key` was used for a different request.
     IdempotencyKeyReused,
+    /// The tables are not at the revision in `expect`.
+    RevisionMismatch,
+    /// The files would undo changes that were made after their export.
+    StaleExport,
+    /// The request needs all nodes to run this release.
+    UpgradeIncomplete,
     /// `If-Match` does not match the resource.
     PreconditionFailed,
     /// The request exceeds a size limit.
@@ -40,6 +50,8 @@ pub enum Code {
     Invalid,
     /// The node cannot serve the request now. Retry, here or at another node.
     Unavailable,
+    /// No quorum confirmed the change. It may still take effect.
+    NoQuorum,
     /// The request timed out. A change may still take effect.
     Timeout,
     /// The node cannot write to its disk.

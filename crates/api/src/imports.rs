@@ -69,8 +69,9 @@ pub struct ImportState {
     pub what: String,
     /// The file name given by the client.
     pub file: String,
-    /// Who sent it.
-    pub who: String,
+    /// Its author.
+    #[serde(flatten)]
+    pub author: crate::Author,
     /// `reading`, `checking`, `writing`, `done` or `failed`.
     #[schemars(extend("enum" = ["reading", "checking", "writing", "done", "failed"]))]
     pub stage: String,

@@ -10,9 +10,11 @@ mod events;
 mod imports;
 mod ladder;
 mod live;
+mod principal;
 mod problem;
 mod tables;
 mod time;
+mod tokens;
 
 pub use self::tables::{
     Applied, Apply, Attempt, Candidate, Charge, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
@@ -28,11 +30,16 @@ pub use live::{
     Registration, Registrations, Share, Traffic, Trunk, Trunks,
 };
 
+pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
 pub use time::{now, parse_time, show_time, span_ms};
+pub use tokens::{CreatedToken, NewToken, Token, Tokens};
 
 /// The most rows in a listing.
 pub const LIMIT_MAX: usize = 10_000;
 
 /// The default number of rows in a listing.
 pub const LIMIT_DEFAULT: usize = 1000;
+
+/// The User-Agent of the command-line client, for which errors advise options instead of parameters.
+pub const CLI_USER_AGENT: &str = "tandem-cli";

@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use model::resource::Refusal;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::num::NonZeroU32;
 
 /// The body of every error response.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize, JsonSchema)]
@@ -22,10 +23,16 @@ pub struct Problem {
     pub field: Option<Box<str>>,
     /// The location: `file:line`, a row or a parameter.
     #[serde(rename = "where", default, skip_serializing_if = "Option::is_none")]
-    pub place: Option<String>,
+    pub place: Option<Box<str>>,
+    /// The line of the file or of the JSON body, counted from 1.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub line: Option<NonZeroU32>,
+    /// The current revision of the tables, if the request expected or named another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub revision: Option<u64>,
     /// How to fix it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub mend: Option<String>,
+    pub mend: Option<Box<str>>,
     /// Further problems, after the first one above.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub more: Vec<Problem>,
@@ -41,6 +48,18 @@ impl Problem {
         Self { code: Code::of_status(status), error: error.into(), status, ..Self::default() }
     }
 
+    /// A 400 for the value of a query parameter.
+    #[must_use]
+    pub fn parameter(name: &str, error: impl Into<String>) -> Self {
+        Self::new(400, error).field(name)
+    }
+
+    /// Sets the line, unless it is 0.
+    #[must_use]
+    pub fn line(self, line: u32) -> Self {
+        Self { line: NonZeroU32::new(line), ..self }
+    }
+
     /// Sets a code that is more specific than the one that the status implies.
     #[must_use]
     pub fn code(self, code: Code) -> Self {
@@ -50,30 +69,34 @@ impl Problem {
     /// Names the JSON field or query parameter that is wrong. It is also the location, unless that is set.
     #[must_use]
     pub fn field(self, field: impl Into<String>) -> Self {
-        let field = field.into();
-        Self { place: self.place.or_else(|| Some(field.clone())), field: Some(field.into()), ..self }
+        let field = field.into().into_boxed_str();
+        Self { place: self.place.or_else(|| Some(field.clone())), field: Some(field), ..self }
     }
 
     /// Sets the location.
     #[must_use]
     pub fn at(self, place: impl Into<String>) -> Self {
-        Self { place: Some(place.into()), ..self }
+        Self { place: Some(place.into().into()), ..self }
     }
 
     /// Sets the suggested fix.
     #[must_use]
     pub fn mend(self, mend: impl Into<String>) -> Self {
-        Self { mend: Some(mend.into()), ..self }
+        Self { mend: Some(mend.into().into()), ..self }
     }
 
     /// Converts the validation errors of a document or change.
     #[must_use]
     pub fn of_tables(errors: &[model::Error]) -> Self {
         let mut problems = errors.iter().map(|error| match error {
-            model::Error::Written { place, what, mend } => Self::new(422, what).at(place.to_string()).mend(mend),
-            model::Error::Cell { place, column, header, what, mend } => {
-                Self::new(422, what).at(format!("{place}, column {column} `{header}`")).mend(mend)
+            model::Error::Written { place, what, mend } => {
+                Self::new(422, what).at(place.to_string()).line(place.line).mend(mend)
             }
+            model::Error::Cell { place, column, header, what, mend } => Self::new(422, what)
+                .at(format!("{place}, column {column} `{header}`"))
+                .field(header)
+                .line(place.line)
+                .mend(mend),
             model::Error::Row { key, what, mend } => Self::new(422, what).at(key.to_string()).mend(mend),
         });
         let Some(first) = problems.next() else { return Self::new(422, "the resulting tables would be invalid") };
@@ -117,16 +140,26 @@ impl From<tables::Error> for Problem {
             E::Overtaken(_) => {
                 let mend =
                     "export again and make your change in the new export, or overwrite those rows with `--overwrite`";
-                return Self::new(409, error.to_string()).mend(mend);
+                return Self::new(409, error.to_string()).code(Code::StaleExport).mend(mend);
             }
             E::Entangled { .. } => {
                 let mend = "roll back all tables with `tandem rollback`, or apply the correct values for those rows";
                 return Self::new(409, error.to_string()).mend(mend);
             }
-            E::Moved { .. } | E::Membership(_) | E::Older(_) | E::Identity { .. } => 409,
-            E::NoRevision { .. } => 404,
-            E::Signature { .. } => 422,
-            E::Busy | E::Pending | E::Stopped | E::NoQuorum(_) | E::NotFounded | E::Astray(_) | E::Behind => 503,
+            E::Moved { found, .. } => {
+                return Self {
+                    revision: Some(*found),
+                    ..Self::new(409, error.to_string()).code(Code::RevisionMismatch)
+                };
+            }
+            E::NoRevision { newest, .. } => {
+                return Self { revision: Some(*newest), ..Self::new(404, error.to_string()) };
+            }
+            E::Signature { field, .. } => return Self::new(422, error.to_string()).field(field),
+            E::Older(_) => return Self::new(409, error.to_string()).code(Code::UpgradeIncomplete),
+            E::Pending | E::NoQuorum(_) => return Self::new(503, error.to_string()).code(Code::NoQuorum),
+            E::Membership(_) | E::Identity { .. } => 409,
+            E::Busy | E::Stopped | E::NotFounded | E::Astray(_) | E::Behind => 503,
             E::Write(_) => 507,
             E::Locked { .. } | E::Foreign { .. } | E::Newer { .. } | E::Broken { .. } => 500,
             E::Database { .. } | E::File { .. } | E::Fault(_) | E::Message { .. } => 500,
@@ -145,6 +178,8 @@ impl IntoResponse for Problem {
         if status == StatusCode::UNAUTHORIZED {
             response.headers_mut().insert(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
         }
+        // For middleware that rewords it.
+        response.extensions_mut().insert(self);
         response
     }
 }

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct Apply {
     /// The document's TOML files.
     pub files: Vec<File>,
-    /// Who applies it.
+    /// The person or program on whose behalf the token acts. It is recorded next to the token, but not verified.
     #[serde(default)]
     pub who: String,
     /// The reason for the change.
@@ -65,8 +65,9 @@ pub struct Revision {
     /// When it was made.
     #[schemars(extend("format" = "date-time"))]
     pub at: String,
-    /// Who made it.
-    pub who: String,
+    /// Its author.
+    #[serde(flatten)]
+    pub author: crate::Author,
     /// The reason for the change.
     pub comment: String,
     /// Rows that were new.
@@ -102,7 +103,7 @@ pub struct Rollback {
     /// Only report what would change.
     #[serde(default)]
     pub dry_run: bool,
-    /// Who requests it.
+    /// The person or program on whose behalf the token acts. It is recorded next to the token, but not verified.
     #[serde(default)]
     pub who: String,
     /// The reason for the rollback.

@@ -2,8 +2,9 @@
 
 use crate::call::Call;
 use crate::context::{Context, Env};
-use crate::core::attempt::{Try, trunk_of};
+use crate::core::attempt::{Try, account_of, trunk_of, user_of};
 use crate::id::CallId;
+use crate::identity::source::Source;
 use crate::record::{EndedBy, Row};
 use crate::records::charging::{self, Callee, Ending};
 use crate::state::State;
@@ -27,6 +28,18 @@ pub struct Summary {
     pub ingress_trunk: Arc<str>,
     /// The egress trunk; empty for a SIP user, or before the first attempt.
     pub egress_trunk: Arc<str>,
+    /// The account of the calling trunk or SIP user; empty if it has none.
+    pub ingress_account: Arc<str>,
+    /// The account of the called trunk or SIP user; empty if it has none.
+    pub egress_account: Arc<str>,
+    /// The calling SIP user.
+    pub ingress_user: Option<Arc<str>>,
+    /// The called SIP user.
+    pub egress_user: Option<Arc<str>>,
+    /// The caller ID that the callee is shown; empty if it is withheld, and after a transfer.
+    pub caller_out: Arc<str>,
+    /// The called number as sent; empty before the first attempt.
+    pub called_out: Arc<str>,
     /// When the INVITE was received.
     pub started: Option<Wall>,
     /// When it was answered.
@@ -53,6 +66,15 @@ impl Call {
             called: caller.map_or_else(Arc::default, |caller| caller.called_in.clone()),
             ingress_trunk: caller.map_or_else(|| Arc::from(""), |caller| caller.source.trunk_name()),
             egress_trunk: Arc::from(""),
+            ingress_account: caller.map_or_else(Arc::default, |caller| caller.source.account()),
+            egress_account: Arc::default(),
+            ingress_user: caller.and_then(|caller| match &caller.source {
+                Source::User(user) => Some(user.name.clone()),
+                Source::Trunk(_) => None,
+            }),
+            egress_user: None,
+            caller_out: Arc::default(),
+            called_out: Arc::default(),
             started: caller.map(|caller| caller.started),
             answered: None,
             seconds: 0,
@@ -68,6 +90,9 @@ impl Call {
             State::Connected(state) => summary.established("connected", &state.callee, now),
             State::Transferring(state) => summary.established("connected", &state.call().callee, now),
             State::Clearing(_) | State::Over => summary.state = "clearing",
+        }
+        if caller.is_none_or(|caller| caller.hidden) {
+            summary.caller_out = Arc::default();
         }
         summary
     }
@@ -89,6 +114,8 @@ impl Call {
 impl Summary {
     fn attempted(&mut self, attempt: &Try) {
         self.egress_trunk = trunk_of(&attempt.plan.target).map_or_else(|| Arc::from(""), |trunk| trunk.name.clone());
+        (self.egress_account, self.egress_user) = (account_of(&attempt.plan.target), user_of(&attempt.plan.target));
+        (self.caller_out, self.called_out) = (attempt.caller_out.clone(), attempt.called_out.clone());
         if attempt.ringing.is_some() {
             self.state = "ringing";
         }
@@ -97,6 +124,12 @@ impl Summary {
     fn established(&mut self, state: &'static str, callee: &Callee, now: Now) {
         self.state = state;
         self.egress_trunk = callee.trunk.clone();
+        (self.egress_account, self.egress_user) = (callee.account.clone(), callee.user.clone());
+        self.called_out = callee.called_out.clone();
+        // Whether the transferor withheld its number is no longer known.
+        if callee.payer.is_none() {
+            self.caller_out = callee.caller_out.clone();
+        }
         self.answered = callee.answered;
         self.attempts = callee.attempt;
         self.seconds = callee.duration(now.mono).unwrap_or_default().as_secs();

@@ -20,6 +20,7 @@ mod moment;
 pub(crate) mod route;
 pub(crate) mod tables;
 mod text_table;
+pub(crate) mod tokens;
 
 use anyhow::{Context as _, anyhow, bail};
 pub(crate) use arguments::ClientArgs;
@@ -61,6 +62,7 @@ impl Client {
     fn reach(base: &str, authorities: Option<&Authorities>, patience: Duration) -> Self {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
+            .user_agent(api::CLI_USER_AGENT)
             .timeout_connect(Some(patience.min(Duration::from_secs(5))))
             .timeout_global(Some(patience))
             // Ignore proxies from the environment, which would see the token and the tables.

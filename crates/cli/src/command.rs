@@ -58,6 +58,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List, create or revoke API tokens.
+    Tokens {
+        #[command(flatten)]
+        arguments: client::tokens::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List the cluster's nodes.
     Nodes(ClientArgs),
     /// Show a live view of nodes, trunks and calls.
@@ -156,6 +163,7 @@ impl Command {
             },
             Self::Numbers { most, reach } => client::lists::numbers(&reach.client(), &most),
             Self::Registrations { most, reach } => client::lists::registrations(&reach.client(), &most),
+            Self::Tokens { arguments, reach } => client::tokens::run(&reach.client(), &arguments),
             Self::Top(arguments) => top::run(&arguments),
             Self::Nodes(reach) => client::lists::nodes(&reach.client()),
             Self::Cluster { what, reach } => match what {

@@ -92,7 +92,7 @@ pub fn payment(payment: &Payment, currency: Option<Currency>) -> api::Payment {
         reference: payment.reference.clone(),
         amount: amount(payment.amount, currency),
         at: show_time(Wall(payment.at)),
-        who: payment.who.clone(),
+        author: api::Author::new(&payment.token, &payment.who),
         correction: payment.correction.clone(),
     }
 }

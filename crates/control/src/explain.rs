@@ -23,7 +23,9 @@ pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<
     let at = match &query.at {
         None => now(),
         Some(text) => parse_time(text).ok_or_else(|| {
-            Problem::new(400, format!("`{text}` is not a valid time")).at("at").mend("write it as 2026-01-31T12:00:00Z")
+            Problem::new(400, format!("`{text}` is not a valid time"))
+                .field("at")
+                .mend("write it as 2026-01-31T12:00:00Z")
         })?,
     };
     let origin = match (view.trunk(&query.trunk), view.user(&query.trunk)) {
@@ -31,7 +33,7 @@ pub fn route(view: &View, quality: &Quality, query: &api::RouteQuery) -> Result<
         (None, Some(user)) => Origin::User(user),
         (None, None) => {
             let what = format!("there is no trunk or user `{}`", query.trunk);
-            return Err(Problem::new(404, what).at("trunk").mend("`tandem trunks` lists the trunks"));
+            return Err(Problem::new(404, what).field("trunk").mend("`tandem trunks` lists the trunks"));
         }
     };
     let (called, caller) = (marked(&query.called), marked(query.caller.as_deref().unwrap_or_default()));

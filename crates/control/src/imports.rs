@@ -158,7 +158,7 @@ struct Entry {
     id: String,
     what: &'static str,
     file: String,
-    who: String,
+    author: api::Author,
     progress: Arc<Progress>,
     began: Instant,
     end: Mutex<Option<(Duration, Option<String>)>>,
@@ -181,7 +181,7 @@ impl Entry {
             id: self.id.clone(),
             what: self.what.to_owned(),
             file: self.file.clone(),
-            who: self.who.clone(),
+            author: self.author.clone(),
             stage: stage.to_owned(),
             bytes: self.progress.bytes.load(Relaxed),
             rows: self.progress.rows.load(Relaxed),
@@ -204,21 +204,21 @@ impl Imports {
     ///
     /// # Errors
     /// 503 if too many imports are running, 409 if one with this ID is.
-    pub fn begin(&self, id: &str, what: &ImportOf, file: &str, who: &str) -> Result<Running, Problem> {
+    pub fn begin(&self, id: &str, what: &ImportOf, file: &str, by: &Signature) -> Result<Running, Problem> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if entries.iter().filter(|entry| entry.runs()).count() >= RUNNING {
             return Err(Problem::new(503, "other files are being imported").mend("try again when they are done"));
         }
         if entries.iter().any(|entry| entry.id == id && entry.runs()) {
             return Err(Problem::new(409, format!("an import `{id}` is already running"))
-                .at("id")
+                .field("id")
                 .mend("choose another id"));
         }
         let entry = Entry {
             id: id.to_owned(),
             what: what.as_str(),
             file: file.to_owned(),
-            who: who.to_owned(),
+            author: api::Author::new(&by.token, &by.who),
             progress: Arc::default(),
             began: Instant::now(),
             end: Mutex::new(None),

@@ -181,7 +181,7 @@ impl ControlPlane for Control {
             let limit = limit.unwrap_or(api::LIMIT_DEFAULT);
             if let Some(id) = begin.as_ref().filter(|id| parse(id).is_none()) {
                 let what = format!("`{id}` is not a valid call ID");
-                return Err(Problem::new(400, what).at("after").mend("use the last ID of the previous listing"));
+                return Err(Problem::new(400, what).field("after").mend("use the last ID of the previous listing"));
             }
             let question = |after: Option<String>, limit| Question::Calls {
                 trunk: trunk.clone(),

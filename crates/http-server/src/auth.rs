@@ -1,59 +1,21 @@
-//! API tokens and their scopes.
+//! Authentication: finds the [`Principal`] of a request among the tokens of node.toml and those of the cluster.
 
 use crate::Error;
-use api::Problem;
+use api::{Code, Principal, Problem, Role, Scope, UNNAMED_TOKEN};
 use arc_swap::ArcSwap;
 use axum::http::HeaderMap;
-use axum::http::header::{AUTHORIZATION, HOST};
+use axum::http::header::{AUTHORIZATION, FORWARDED, HOST};
+use clock::Wall;
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
-
-/// What a token may do.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Scope {
-    /// Read live state, history and route explanations.
-    Read,
-    /// Read CDRs.
-    Records,
-    /// Read the tables, including their secrets, and change them.
-    Tables,
-    /// End calls.
-    Calls,
-    /// Fetch metrics.
-    Metrics,
-    /// Remove nodes from the cluster.
-    Cluster,
-    /// Post payments.
-    Accounts,
-}
-
-impl Scope {
-    /// Every scope.
-    pub const ALL: [Self; 7] =
-        [Self::Read, Self::Records, Self::Tables, Self::Calls, Self::Metrics, Self::Cluster, Self::Accounts];
-
-    /// The scope's name in node.toml.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Read => "read",
-            Self::Records => "records",
-            Self::Tables => "tables",
-            Self::Calls => "calls",
-            Self::Metrics => "metrics",
-            Self::Cluster => "cluster",
-            Self::Accounts => "accounts",
-        }
-    }
-
-    fn of_word(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|scope| scope.as_str() == word)
-    }
-}
+use tokens::Tokens;
 
 /// A token as configured in node.toml.
 #[derive(Clone, Default)]
 pub struct Token {
+    /// Its name in the audit trail.
+    pub name: Option<String>,
     /// The secret, sent as `Authorization: Bearer …`. At least 16 characters.
     pub token: String,
     /// The names of its [`Scope`]s, or `admin` for all of them.
@@ -63,100 +25,137 @@ pub struct Token {
 /// Omits the secret.
 impl std::fmt::Debug for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Token").field("scopes", &self.scopes).finish_non_exhaustive()
+        f.debug_struct("Token").field("name", &self.name).field("scopes", &self.scopes).finish_non_exhaustive()
     }
 }
 
 /// The minimum length of a token.
 const TOKEN_MIN: usize = 16;
 
-/// A token's secret and scopes.
-type Allowed = (Vec<u8>, Vec<Scope>);
+/// The tokens of node.toml by the hash of their secret, so that the time of a lookup reveals no secret.
+type Configured = HashMap<String, Principal>;
 
-/// Authorises requests by token.
+/// Authenticates requests by token.
 pub(crate) struct Guard {
     listen: SocketAddr,
-    tokens: ArcSwap<Vec<Allowed>>,
+    configured: ArcSwap<Configured>,
 }
 
 impl Guard {
     /// Validates the tokens. At least one is required unless the listener is on loopback.
     pub(crate) fn new(listen: SocketAddr, tokens: &[Token]) -> Result<Self, Error> {
-        Ok(Self { listen, tokens: ArcSwap::from_pointee(Self::read(listen, tokens)?) })
+        Ok(Self { listen, configured: ArcSwap::from_pointee(Self::read(listen, tokens)?) })
     }
 
-    /// Replaces all tokens. Changes nothing if one of them is invalid.
+    /// Replaces all tokens of node.toml. Changes nothing if one of them is invalid.
     pub(crate) fn renew(&self, tokens: &[Token]) -> Result<(), Error> {
-        self.tokens.store(Arc::new(Self::read(self.listen, tokens)?));
+        self.configured.store(Arc::new(Self::read(self.listen, tokens)?));
         Ok(())
     }
 
-    fn read(listen: SocketAddr, tokens: &[Token]) -> Result<Vec<Allowed>, Error> {
+    fn read(listen: SocketAddr, tokens: &[Token]) -> Result<Configured, Error> {
         if tokens.is_empty() && !listen.ip().to_canonical().is_loopback() {
             return Err(Error::Open(listen));
         }
-        let tokens = (1..).zip(tokens).map(|(at, token)| {
-            if token.token.len() < TOKEN_MIN {
+        let read = |(at, Token { name, token, scopes: words }): (usize, &Token)| {
+            if token.len() < TOKEN_MIN {
                 return Err(Error::ShortToken(at));
             }
-            Ok((token.token.clone().into_bytes(), scopes(at, &token.scopes)?))
-        });
-        tokens.collect()
-    }
-
-    /// Whether no token is configured, so that any local client has full access.
-    pub(crate) fn is_open(&self) -> bool {
-        self.tokens.load().is_empty()
-    }
-
-    /// Checks that the request is authorised for `scope`.
-    pub(crate) fn check(&self, headers: &HeaderMap, scope: Scope) -> Result<(), Problem> {
-        let tokens = self.tokens.load();
-        if tokens.is_empty() {
-            return local_host(headers);
-        }
-        let sent = headers.get(AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
-        let Some(sent) = sent else {
-            return Err(Problem::new(401, "no token").mend("send `Authorization: Bearer TOKEN`"));
+            if name.as_deref().is_some_and(|name| !tokens::is_valid_name(name)) {
+                return Err(Error::TokenName(at));
+            }
+            let name = name.clone().unwrap_or_else(|| format!("{UNNAMED_TOKEN}{at}"));
+            let principal = Principal { token: name, role: None, scopes: scopes(at, words)?, account: None };
+            Ok((tokens::hash(token.as_bytes()), principal))
         };
-        // Compare every token in full, to avoid a timing side channel.
-        let mut allowed = None;
-        for (token, scopes) in tokens.iter() {
-            if same(token, sent) {
-                allowed = Some(scopes.contains(&scope));
+        (1..).zip(tokens).map(read).collect()
+    }
+
+    /// Whether node.toml has no token, so that any local client has full access.
+    pub(crate) fn is_open(&self) -> bool {
+        self.configured.load().is_empty()
+    }
+
+    /// Whether a token of node.toml has this name.
+    pub(crate) fn has_name(&self, name: &str) -> bool {
+        self.configured.load().values().any(|principal| principal.token == name)
+    }
+
+    /// Identifies the sender of a request. A long-lived response must repeat this, to end when its token is revoked.
+    pub(crate) fn authenticate(&self, headers: &HeaderMap, stored: &Tokens, now: Wall) -> Result<Principal, Problem> {
+        let (configured, secret) = (self.configured.load(), bearer(headers));
+        if let Some(secret) = secret {
+            if let Some(principal) = configured.get(&tokens::hash(secret)) {
+                return Ok(principal.clone());
+            }
+            if let Some(token) = stored.find(secret) {
+                return principal_of(token, now);
             }
         }
-        match allowed {
-            Some(true) => Ok(()),
-            Some(false) => {
-                let word = scope.as_str();
-                Err(Problem::new(403, format!("the token has no scope `{word}`"))
-                    .mend(format!("add `{word}` to its scopes in [http] tokens")))
-            }
-            None => Err(Problem::new(401, "unknown token").mend("use a token listed in [http] tokens of node.toml")),
+        // Once the cluster has tokens, a mistyped one, or a request that a proxy forwards without one, must not get the
+        // full access of a local client.
+        let is_proxied = headers.contains_key(FORWARDED) || headers.contains_key("x-forwarded-for");
+        let needs_token = !configured.is_empty()
+            || has_stored_form(headers)
+            || !stored.is_empty() && (is_proxied || headers.contains_key(AUTHORIZATION));
+        match secret {
+            _ if !needs_token => local_host(headers).map(|()| local_client()),
+            Some(_) => Err(unauthorized("unknown token")),
+            None => Err(Problem::new(401, "no token").mend("send `Authorization: Bearer TOKEN`")),
         }
     }
+}
+
+fn local_client() -> Principal {
+    Principal { token: String::new(), role: None, scopes: Scope::ALL.to_vec(), account: None }
+}
+
+/// The bearer token of a request. The scheme is case-insensitive (RFC 9110 §11.1).
+fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
+    let (scheme, secret) = headers.get(AUTHORIZATION)?.as_bytes().split_at_checked("bearer ".len())?;
+    scheme.eq_ignore_ascii_case(b"bearer ").then(|| secret.trim_ascii())
+}
+
+/// Whether the request's token looks like one that is created at run time.
+pub(crate) fn has_stored_form(headers: &HeaderMap) -> bool {
+    bearer(headers).is_some_and(|secret| secret.starts_with(tokens::PREFIX.as_bytes()))
+}
+
+fn principal_of(token: &tokens::Token, now: Wall) -> Result<Principal, Problem> {
+    if token.revoked.is_some() {
+        return Err(unauthorized("the token was revoked"));
+    }
+    if !token.is_active(now) {
+        return Err(unauthorized("the token has expired").code(Code::TokenExpired));
+    }
+    let role = Role::named(&token.role);
+    let scopes = role.map_or(&[][..], Role::scopes).to_vec();
+    Ok(Principal { token: token.name.clone(), role, scopes, account: token.account.clone() })
+}
+
+fn unauthorized(what: &str) -> Problem {
+    Problem::new(401, what).mend("use an active token of the cluster, or one from [http] of node.toml")
 }
 
 fn scopes(at: usize, words: &[String]) -> Result<Vec<Scope>, Error> {
-    let known = || "read, records, tables, calls, metrics, cluster, accounts, admin".to_owned();
+    let wrong = |what: String| {
+        let known: Vec<&str> = Scope::ALL.iter().map(|scope| scope.as_str()).chain(["admin"]).collect();
+        Error::Scope { at, what, known: known.join(", ") }
+    };
     if words.is_empty() {
-        return Err(Error::Scope { at, what: "it has no scope".into(), known: known() });
+        return Err(wrong("it has no scope".into()));
     }
     let mut scopes = Vec::new();
     for word in words {
-        match Scope::of_word(word) {
-            Some(scope) => scopes.push(scope),
+        match Scope::ALL.iter().find(|scope| scope.as_str() == word) {
+            // In node.toml, `tables` has always included exports and backups.
+            Some(Scope::Tables) => scopes.extend([Scope::Tables, Scope::Secrets]),
+            Some(scope) => scopes.push(*scope),
             None if word == "admin" => scopes.extend(Scope::ALL),
-            None => return Err(Error::Scope { at, what: format!("there is no scope `{word}`"), known: known() }),
+            None => return Err(wrong(format!("there is no scope `{word}`"))),
         }
     }
     Ok(scopes)
-}
-
-fn same(token: &[u8], sent: &[u8]) -> bool {
-    let difference = token.iter().zip(sent).fold(0, |difference, (a, b)| difference | (a ^ b));
-    std::hint::black_box(difference) == 0 && token.len() == sent.len()
 }
 
 /// Checks the Host header against DNS rebinding, which would otherwise expose an API without tokens to web pages.
@@ -180,42 +179,81 @@ fn strip_port(host: &str) -> &str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use axum::http::HeaderValue;
+    use axum::http::{HeaderName, HeaderValue};
+
+    fn token(secret: &str, scopes: &[&str]) -> Token {
+        Token { name: None, token: secret.into(), scopes: scopes.iter().map(|scope| (*scope).to_owned()).collect() }
+    }
 
     fn guard() -> Guard {
-        let token = |token: &str, scope: &str| Token { token: token.into(), scopes: vec![scope.into()] };
-        let tokens = [token("0123456789abcdef", "read"), token("fedcba9876543210", "admin")];
+        let tokens = [token("0123456789abcdef", &["read"]), token("fedcba9876543210", &["tables"])];
         Guard::new("192.0.2.1:8060".parse().unwrap(), &tokens).unwrap()
     }
 
-    fn headers(name: axum::http::HeaderName, value: &str) -> HeaderMap {
-        HeaderMap::from_iter([(name, HeaderValue::from_str(value).unwrap())])
+    fn open() -> Guard {
+        Guard::new("127.0.0.1:8060".parse().unwrap(), &[]).unwrap()
+    }
+
+    /// The scopes of a request with this header, or the status of its rejection.
+    fn sent(guard: &Guard, stored: &Tokens, name: HeaderName, value: &str) -> Result<Vec<Scope>, u16> {
+        let headers = HeaderMap::from_iter([(name, HeaderValue::from_str(value).unwrap())]);
+        guard.authenticate(&headers, stored, Wall(100)).map(|principal| principal.scopes).map_err(|error| error.status)
+    }
+
+    fn stored(role: &str, expires: u64) -> Tokens {
+        let mut stored = Tokens::default();
+        stored.insert(tokens::Token {
+            name: "portal".into(),
+            role: role.into(),
+            account: None,
+            hash: tokens::hash(b"tandem_1"),
+            created: tokens::Stamp { at: Wall(0), by: String::new() },
+            expires: Some(Wall(expires)),
+            revoked: None,
+        });
+        stored
     }
 
     #[test]
-    fn a_token_may_do_what_its_scopes_say_and_no_more() {
-        let check = |token: &str, scope| guard().check(&headers(AUTHORIZATION, token), scope).map_err(|p| p.status);
-        assert_eq!(check("Bearer 0123456789abcdef", Scope::Read), Ok(()));
-        assert_eq!(check("Bearer 0123456789abcdef", Scope::Tables), Err(403));
-        for scope in Scope::ALL {
-            assert_eq!(check("Bearer fedcba9876543210", scope), Ok(()));
-        }
+    fn configured_token_has_its_scopes_and_no_more() {
+        let check = |value: &str| sent(&guard(), &Tokens::default(), AUTHORIZATION, value);
+        assert_eq!(check("Bearer 0123456789abcdef"), Ok(vec![Scope::Read]));
+        assert_eq!(check("bearer  fedcba9876543210"), Ok(vec![Scope::Tables, Scope::Secrets]));
         for wrong in ["Bearer 0123456789abcde", "Bearer 0123456789abcdefg", "Bearer ", "0123456789abcdef", "Basic x"] {
-            assert_eq!(check(wrong, Scope::Read), Err(401), "{wrong}");
+            assert_eq!(check(wrong), Err(401), "{wrong}");
         }
-        assert_eq!(guard().check(&HeaderMap::new(), Scope::Read).map_err(|p| p.status), Err(401));
+        assert_eq!(sent(&guard(), &Tokens::default(), HOST, "localhost"), Err(401));
+    }
+
+    #[test]
+    fn stored_token_has_the_scopes_of_its_role_until_it_expires() {
+        let check = |stored: Tokens| sent(&open(), &stored, AUTHORIZATION, "Bearer tandem_1");
+        assert_eq!(check(stored("viewer", 101)), Ok(Role::Viewer.scopes().to_vec()));
+        assert_eq!(check(stored("viewer", 100)), Err(401));
+        assert_eq!(check(stored("role-of-a-later-release", 101)), Ok(Vec::new()));
+        assert_eq!(check(Tokens::default()), Err(401), "this node has not received it yet");
+    }
+
+    #[test]
+    fn open_node_rejects_wrong_tokens_and_proxied_requests_once_the_cluster_has_tokens() {
+        for (name, value) in [(AUTHORIZATION, "Bearer other"), (AUTHORIZATION, "Basic x"), (FORWARDED, "for=192.0.2.9")]
+        {
+            assert_eq!(sent(&open(), &Tokens::default(), name.clone(), value), Ok(Scope::ALL.to_vec()), "{value}");
+            assert_eq!(sent(&open(), &stored("viewer", 101), name, value), Err(401), "{value}");
+        }
+        assert_eq!(sent(&open(), &stored("viewer", 101), HOST, "localhost"), Ok(Scope::ALL.to_vec()));
     }
 
     #[test]
     fn tokens_are_replaced_as_a_whole_or_not_at_all() {
         let guard = guard();
-        let check = |token: &str| guard.check(&headers(AUTHORIZATION, token), Scope::Read).map_err(|p| p.status);
-        let token = |token: &str| Token { token: token.into(), scopes: vec!["read".into()] };
-        assert!(matches!(guard.renew(&[token("aaaaaaaaaaaaaaaa"), token("short")]), Err(Error::ShortToken(2))));
-        assert!(matches!(guard.renew(&[]), Err(Error::Open(_))), "nobody is let in by a file without tokens");
-        assert_eq!((check("Bearer 0123456789abcdef"), check("Bearer aaaaaaaaaaaaaaaa")), (Ok(()), Err(401)));
-        guard.renew(&[token("aaaaaaaaaaaaaaaa")]).unwrap();
-        assert_eq!((check("Bearer 0123456789abcdef"), check("Bearer aaaaaaaaaaaaaaaa")), (Err(401), Ok(())));
+        let works = |secret: &str| sent(&guard, &Tokens::default(), AUTHORIZATION, &format!("Bearer {secret}")).is_ok();
+        let new = || token("aaaaaaaaaaaaaaaa", &["read"]);
+        assert!(matches!(guard.renew(&[new(), token("short", &["read"])]), Err(Error::ShortToken(2))));
+        assert!(matches!(guard.renew(&[]), Err(Error::Open(_))), "a file without tokens must not open the node");
+        assert!(works("0123456789abcdef") && !works("aaaaaaaaaaaaaaaa"));
+        guard.renew(&[new()]).unwrap();
+        assert!(!works("0123456789abcdef") && works("aaaaaaaaaaaaaaaa"));
     }
 
     #[test]
@@ -229,8 +267,7 @@ mod tests {
 
     #[test]
     fn without_a_token_a_foreign_host_name_is_refused() {
-        let open = Guard::new("127.0.0.1:8060".parse().unwrap(), &[]).unwrap();
-        let check = |host: &str| open.check(&headers(HOST, host), Scope::Tables).map_err(|p| p.status);
+        let check = |host: &str| sent(&open(), &Tokens::default(), HOST, host).map(drop);
         for good in ["127.0.1.1:8060", "localhost:8060", "localhost", "[::1]:8060", "127.0.0.1"] {
             assert_eq!(check(good), Ok(()), "{good}");
         }
@@ -241,12 +278,11 @@ mod tests {
 
     #[test]
     fn bad_tokens_stop_the_start() {
-        let with = |token: &str, scopes: &[&str]| {
-            let scopes = scopes.iter().map(|scope| (*scope).to_owned()).collect();
-            Guard::new("127.0.0.1:8060".parse().unwrap(), &[Token { token: token.into(), scopes }])
-        };
-        assert!(matches!(with("short", &["read"]), Err(Error::ShortToken(1))));
-        assert!(matches!(with("0123456789abcdef", &[]), Err(Error::Scope { at: 1, .. })));
-        assert!(matches!(with("0123456789abcdef", &["write"]), Err(Error::Scope { .. })));
+        let with = |token: Token| Guard::new("127.0.0.1:8060".parse().unwrap(), &[token]);
+        assert!(matches!(with(token("short", &["read"])), Err(Error::ShortToken(1))));
+        assert!(matches!(with(token("0123456789abcdef", &[])), Err(Error::Scope { at: 1, .. })));
+        assert!(matches!(with(token("0123456789abcdef", &["write"])), Err(Error::Scope { .. })));
+        let named = Token { name: Some("a b".into()), ..token("0123456789abcdef", &["read"]) };
+        assert!(matches!(with(named), Err(Error::TokenName(1))));
     }
 }

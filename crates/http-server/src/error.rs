@@ -15,6 +15,11 @@ pub enum Error {
         "token {0} of [http] is shorter than 16 characters; make a longer one, for example with `openssl rand -hex 16`"
     )]
     ShortToken(usize),
+    /// A token whose name cannot be used in the audit trail.
+    #[error(
+        "token {0} of [http] has an invalid name; use up to 64 letters, digits and `-_.@`, starting with a letter or digit"
+    )]
+    TokenName(usize),
     /// A token without scopes, or with an unknown one.
     #[error("token {at} of [http]: {what}; scopes are {known}")]
     Scope {

@@ -9,6 +9,7 @@ mod connection;
 #[cfg(test)]
 mod documented;
 mod error;
+mod error_format;
 mod https;
 mod openapi;
 mod preview;
@@ -20,7 +21,7 @@ mod routes;
 mod server;
 mod upload;
 
-pub use auth::{Scope, Token};
+pub use auth::Token;
 pub use error::Error;
 pub use https::Tls;
 pub use recorder::Recorder;

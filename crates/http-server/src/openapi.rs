@@ -110,6 +110,7 @@ fn operation<S>(route: &Route<S>, generators: &mut Generators) -> Value {
     }
     if let Some(scope) = route.scope {
         operation["security"] = json!([{ "token": [scope.as_str()] }]);
+        operation["x-account-tokens"] = json!(route.for_accounts);
     }
     if !route.body.is_empty() {
         operation["requestBody"] =

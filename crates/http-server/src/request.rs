@@ -20,9 +20,13 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> 
 }
 
 fn parse<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
-    Query::try_from_uri(uri)
-        .map(|Query(value)| value)
-        .map_err(|error| Problem::new(400, error.body_text()).at("the parameters"))
+    Query::try_from_uri(uri).map(|Query(value)| value).map_err(|error| {
+        let what = error.body_text();
+        match named_field(&what, "missing").or_else(|| named_field(&what, "duplicate")) {
+            Some(name) => Problem::parameter(name, format!("the parameter `{name}` must be given exactly once")),
+            None => Problem::new(400, what).at("the parameters"),
+        }
+    })
 }
 
 /// Reads the parameters called `names`, which may be repeated, as pairs in order, and the others as `T`.
@@ -63,9 +67,26 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
         let bytes = Bytes::from_request(request, state).await.map_err(|error| {
             Problem::new(error.status().as_u16(), error.body_text()).at("the body").mend("send a smaller request")
         })?;
-        serde_json::from_slice(&bytes).map(Self).map_err(|error| {
-            let place = format!("the body, line {} column {}", error.line(), error.column());
-            Problem::new(400, error.to_string()).at(place)
-        })
+        let mut json = serde_json::Deserializer::from_slice(&bytes);
+        let value = serde_path_to_error::deserialize(&mut json)
+            .map_err(|error| invalid_body(error.inner(), &error.path().to_string()))?;
+        json.end().map(|()| Self(value)).map_err(|error| invalid_body(&error, "."))
     }
+}
+
+/// `path` is that of the value in which the error occurred, or `.` for the whole body.
+fn invalid_body(error: &serde_json::Error, path: &str) -> Problem {
+    let (what, place) = (error.to_string(), format!("the body, line {} column {}", error.line(), error.column()));
+    let field = match (path, named_field(&what, "missing")) {
+        (".", missing) => missing.map(str::to_owned),
+        (_, Some(missing)) => Some(format!("{path}.{missing}")),
+        (_, None) => Some(path.to_owned()),
+    };
+    let problem = Problem::new(400, what).at(place).line(u32::try_from(error.line()).unwrap_or(0));
+    field.filter(|_| error.is_data()).into_iter().fold(problem, Problem::field)
+}
+
+/// The name in serde's message for a `missing` or `duplicate` field, which has no structured form.
+fn named_field<'m>(message: &'m str, fault: &str) -> Option<&'m str> {
+    message.split_once(&format!("{fault} field `"))?.1.split('`').next()
 }

@@ -1,6 +1,6 @@
 //! The declaration of one operation: its handler, access rule, limits and schemas.
 
-use crate::auth::Scope;
+use api::Scope;
 use axum::handler::Handler;
 use axum::http::{Method, StatusCode};
 use axum::routing::{MethodFilter, MethodRouter, on};
@@ -52,6 +52,8 @@ pub(crate) struct Route<S> {
     pub(crate) summary: String,
     /// The required scope; `None` if the route is public.
     pub(crate) scope: Option<Scope>,
+    /// Whether a token that is limited to an account may use the route.
+    pub(crate) for_accounts: bool,
     /// Object schemas whose properties are the query parameters.
     pub(crate) query: Vec<MakeSchema>,
     /// Optional request headers.
@@ -82,6 +84,7 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
             path: path.into(),
             summary: summary.into(),
             scope: Some(Scope::Read),
+            for_accounts: false,
             query: Vec::new(),
             headers: Vec::new(),
             body: Vec::new(),
@@ -99,6 +102,12 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
 
     pub(crate) fn scope(self, scope: Scope) -> Self {
         Self { scope: Some(scope), ..self }
+    }
+
+    /// Opens the route to tokens that are limited to an account. Its handler must then apply
+    /// [`api::Principal::account`] to everything that it reads, changes or mentions in an error.
+    pub(crate) fn for_accounts(self) -> Self {
+        Self { for_accounts: true, ..self }
     }
 
     /// Declares the fields of `T` as query parameters.

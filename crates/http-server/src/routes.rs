@@ -2,20 +2,22 @@
 
 mod accounts;
 mod cluster;
+mod gate;
 mod health;
 mod imports;
 mod live;
+mod paging;
+mod parameters;
 mod reference;
 mod tables;
+mod tokens;
 
-use crate::auth::{Guard, Scope};
+use crate::auth::Guard;
 use crate::recorder::Recorder;
 use api::Problem;
 use axum::Router;
-use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::header::CONTENT_LENGTH;
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
+use axum::extract::DefaultBodyLimit;
+use axum::middleware::{from_fn, from_fn_with_state};
 use control::ControlPlane;
 use control::Imports;
 use std::sync::Arc;
@@ -53,6 +55,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(tables::routes());
     routes.extend(imports::routes());
     routes.extend(cluster::routes());
+    routes.extend(tokens::routes());
     routes.extend(reference::routes());
     routes
 }
@@ -61,9 +64,8 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
 pub(crate) fn router(state: AppState) -> Router {
     let mut router = Router::new();
     for route in routes() {
-        let Route { scope, timeout, body_max, .. } = route;
-        let gate = Gate { scope, timeout, body_max, guard: state.guard.clone() };
-        let handler = route.handler.layer(DefaultBodyLimit::max(body_max)).layer(from_fn_with_state(gate, pass));
+        let gate = from_fn_with_state(gate::Gate::new(&route, state.clone()), gate::pass);
+        let handler = route.handler.layer(DefaultBodyLimit::max(route.body_max)).layer(gate);
         router = router.route(&route.path, handler);
     }
     router
@@ -71,33 +73,8 @@ pub(crate) fn router(state: AppState) -> Router {
         .method_not_allowed_fallback(|| async {
             Problem::new(405, "method not allowed").mend("see /api/v1/openapi.json")
         })
+        .layer(from_fn(crate::error_format::apply))
         .with_state(state)
-}
-
-#[derive(Clone)]
-struct Gate {
-    scope: Option<Scope>,
-    timeout: Duration,
-    body_max: usize,
-    guard: Arc<Guard>,
-}
-
-/// Middleware that enforces a route's scope, body size limit and timeout.
-async fn pass(State(gate): State<Gate>, request: Request, next: Next) -> Response {
-    if let Some(Err(problem)) = gate.scope.map(|scope| gate.guard.check(request.headers(), scope)) {
-        return problem.into_response();
-    }
-    let length = request.headers().get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
-    if length.is_some_and(|length| length > gate.body_max) {
-        let what = format!("the body is longer than {} bytes", gate.body_max);
-        return Problem::new(413, what).mend("send it in parts").into_response();
-    }
-    match tokio::time::timeout(gate.timeout, next.run(request)).await {
-        Ok(response) => response,
-        Err(_) => Problem::new(504, format!("no answer within {} s", gate.timeout.as_secs()))
-            .mend("the change may still be applied: check /api/v1/history")
-            .into_response(),
-    }
 }
 
 /// Runs long, non-network work on a blocking thread.

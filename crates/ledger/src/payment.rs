@@ -49,9 +49,12 @@ pub struct Payment {
     pub amount: Money,
     /// When it was posted, in milliseconds since 1970.
     pub at: u64,
-    /// The operator who posted it.
+    /// The operator who posted it, as stated by the client.
     #[serde(default)]
     pub who: String,
+    /// The name of the API token that authorised it; empty if there was none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub token: String,
     /// Why the balance was corrected; empty for a payment.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub correction: String,
@@ -205,6 +208,7 @@ mod tests {
             amount: Money(1),
             at: 0,
             who: String::new(),
+            token: String::new(),
             correction: String::new(),
             request: 0,
         };

@@ -82,6 +82,7 @@ fn payment(account: &str, reference: &str, millionths: i64) -> Payment {
         at: 1,
         who: "anna".to_owned(),
         correction: String::new(),
+        token: String::new(),
         request: 7,
     }
 }

@@ -407,6 +407,7 @@ fn assemble(
         trunks,
         credit,
         contacts,
+        registrations: registrations.clone(),
         cdr,
         feed,
         traces,

@@ -6,7 +6,7 @@ use crate::cluster::Cluster;
 use crate::counters::Messages;
 use crate::credit::Credit;
 use crate::feed::Feed;
-use crate::registrations::Contacts;
+use crate::registrations::{Contacts, Registrations};
 use crate::transport::Transports;
 use crate::transport::stall::Stall;
 use crate::trunks::Trunks;
@@ -24,6 +24,8 @@ pub struct Parts {
     pub credit: Arc<Credit>,
     /// The registered contacts.
     pub contacts: Contacts,
+    /// The registrar, which changes them.
+    pub registrations: Registrations,
     /// CDRs.
     pub cdr: cdr::Handle,
     /// Reports for the event log.

@@ -127,6 +127,17 @@ impl Registrations {
         }
     }
 
+    /// Removes all bindings of an AoR and returns whether it had any; `None` if this node does not act for it.
+    pub async fn unregister(&self, aor: &str) -> Option<bool> {
+        let shard = shard_of(aor);
+        if self.registrar.cluster.whose(shard, supervise::now().mono) != Whose::Ours {
+            return None;
+        }
+        let (reply, had_bindings) = tokio::sync::oneshot::channel();
+        self.doors[usize::from(shard) % SHARDS].0.tell(Ask::Unregister(aor.into(), reply));
+        had_bindings.await.ok()
+    }
+
     fn take_closed(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
         if self.registrar.cluster.whose(shard_of(&aor), supervise::now().mono) == Whose::Ours {
             self.doors[usize::from(shard_of(&aor)) % SHARDS].0.tell(Ask::Closed(aor, edge, connection));

@@ -37,6 +37,8 @@ pub(crate) enum Ask {
     Cluster(ClusterChange),
     /// A ledger change. Since protocol 6.
     Money(Box<ledger::Change>),
+    /// Since protocol 9.
+    Tokens(Box<tokens::Change>),
     /// A chunk of an import. Its body follows the header.
     Stage {
         import: RequestId,
@@ -85,6 +87,7 @@ impl Ask {
             }
             Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
             Self::Edit(request) => limits::check_signature(&request.by),
+            Self::Tokens(_) => Ok(()),
             Self::Money(change) => limits::check_ledger(change),
             Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
         }

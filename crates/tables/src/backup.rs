@@ -94,6 +94,7 @@ impl Statement {
             amount: *balance - opening(account) - paid.get(&**account).copied().unwrap_or_default(),
             at,
             who: String::new(),
+            token: String::new(),
             correction: "what calls had cost when the backup was made".to_owned(),
             request: 0,
         });

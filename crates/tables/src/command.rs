@@ -44,6 +44,9 @@ pub(crate) enum Command {
         /// A ledger change, in an entry without revisions. Releases without a ledger ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         money: Option<Box<ledger::Change>>,
+        /// A change of the API tokens, in an entry of its own. Releases without tokens ignore it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        tokens: Option<Box<tokens::Change>>,
     },
     /// A change of the cluster state.
     Cluster { id: RequestId, change: ClusterChange },
@@ -84,6 +87,7 @@ impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Change { money: Some(_), .. } => write!(f, "a change of the ledger"),
+            Self::Change { tokens: Some(_), .. } => write!(f, "a change of the API tokens"),
             Self::Change { base, revisions, .. } => write!(f, "{} revisions on {base}", revisions.len()),
             Self::Cluster { .. } => write!(f, "a change of the cluster"),
             Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),
@@ -106,11 +110,11 @@ mod tests {
     #[test]
     fn a_change_of_the_ledger_is_nothing_to_older_members() {
         let money = Some(Box::new(ledger::Change::Enter(Vec::new())));
-        let written =
-            serde_json::to_string(&Command::Change { base: 7, revisions: Vec::new(), money }).expect("written");
+        let written = serde_json::to_string(&Command::Change { base: 7, revisions: Vec::new(), money, tokens: None })
+            .expect("written");
         let Older::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
         assert!(base == 7 && revisions.is_empty());
-        let usual = Command::Change { base: 7, revisions: Vec::new(), money: None };
+        let usual = Command::Change { base: 7, revisions: Vec::new(), money: None, tokens: None };
         assert_eq!(serde_json::to_string(&usual).expect("written"), r#"{"Change":{"base":7,"revisions":[]}}"#);
     }
 }

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod money;
+mod tokens;
 mod undo;
 
 use crate::actor::Tables;

@@ -13,8 +13,11 @@ pub struct RevisionInfo {
     pub revision: Revision,
     /// When it was made.
     pub at: Wall,
-    /// The author, if given.
+    /// The author as stated by the client, if given.
     pub who: String,
+    /// The name of the API token that authorised it; empty if there was none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub token: String,
     /// The reason, if given.
     pub comment: String,
     /// Number of rows added.
@@ -28,4 +31,15 @@ pub struct RevisionInfo {
     /// [`Content::digest`](crate::Content::digest) at this revision, computed by each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<u64>,
+}
+
+impl RevisionInfo {
+    /// The author for messages: the token, followed by the name that the client stated. Empty if there is neither.
+    #[must_use]
+    pub fn author(&self) -> String {
+        match (self.token.as_str(), self.who.as_str()) {
+            ("", name) | (name, "") => name.to_owned(),
+            (token, who) => format!("{token} (for {who})"),
+        }
+    }
 }

@@ -180,7 +180,11 @@ mod tests {
 
     #[test]
     fn a_text_for_a_comment_is_refused_and_says_what_fits() {
-        let by = |who: usize, comment: usize| Signature { who: "w".repeat(who), comment: "c".repeat(comment) };
+        let by = |who: usize, comment: usize| Signature {
+            who: "w".repeat(who),
+            token: String::new(),
+            comment: "c".repeat(comment),
+        };
         assert!(check_signature(&by(WHO, COMMENT)).is_ok());
         let refused = |by| check_signature(&by).expect_err("too long").to_string();
         assert_eq!(refused(by(0, 5 << 20)), "`comment` has 5242880 bytes, but the limit is 16384; shorten it");

@@ -1,12 +1,15 @@
-//! Compatibility with members of older releases, which ignore ledger changes and know no edits.
+//! Compatibility with members of older releases, which ignore changes of the ledger and tokens, and know no edits.
 
 use crate::Error;
-use placement::Cluster;
+use placement::{Cluster, Member};
+use tokens::Tokens;
 
 /// The first protocol version that supports the ledger.
 const LEDGER: u32 = 6;
 /// The first protocol version that supports edits and idempotency keys.
 const EDITS: u32 = 9;
+/// The first protocol version that supports run-time API tokens.
+const TOKENS: u32 = 9;
 
 /// Fails while any member would permanently miss a ledger change.
 pub(crate) fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {
@@ -16,6 +19,23 @@ pub(crate) fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {
 /// Fails while any member could not evaluate an edit as leader, or would forget idempotency keys early.
 pub(crate) fn all_know_edits(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, EDITS, "single rows and idempotency keys cannot be written")
+}
+
+/// Fails while any member would permanently miss a change of the tokens.
+pub(crate) fn all_keep_tokens(cluster: &Cluster) -> Result<(), Error> {
+    all_support(cluster, TOKENS, "API tokens cannot be changed")
+}
+
+/// Rejects a node that would ignore tokens while there are any: no token could be revoked while it is a member.
+pub(crate) fn may_join_with(tokens: &Tokens, node: &Member) -> Result<(), Error> {
+    match tokens.after(None).find(|token| token.revoked.is_none()) {
+        Some(token) if node.protocol < TOKENS => Err(Error::Membership(format!(
+            "node {} runs a release without run-time API tokens, but the token `{}` exists; upgrade the node, or revoke \
+             all tokens",
+            node.name, token.name
+        ))),
+        Some(_) | None => Ok(()),
+    }
 }
 
 fn all_support(cluster: &Cluster, protocol: u32, what: &str) -> Result<(), Error> {

@@ -16,6 +16,8 @@ pub(crate) enum Outcome {
     Money(ledger::Outcome),
     /// Sent only in reply to an edit.
     Edited(Box<crate::EditReply>),
+    /// Sent only in reply to a change of the tokens.
+    Tokens(tokens::Outcome),
 }
 
 /// An outcome or an error.
@@ -38,7 +40,7 @@ impl Outcome {
     pub(crate) fn applied(self) -> Result<Applied, Error> {
         match self {
             Self::Revision(applied) => Ok(applied),
-            Self::Cluster(_) | Self::Nothing | Self::Money(_) | Self::Edited(_) => Err(misplaced()),
+            Self::Cluster(_) | Self::Nothing | Self::Money(_) | Self::Edited(_) | Self::Tokens(_) => Err(misplaced()),
         }
     }
 
@@ -49,15 +51,21 @@ impl Outcome {
     pub(crate) fn of_cluster(self) -> Result<ClusterOutcome, Error> {
         match self {
             Self::Cluster(outcome) => Ok(outcome),
-            Self::Revision(_) | Self::Nothing | Self::Money(_) | Self::Edited(_) => Err(misplaced()),
+            Self::Revision(_) | Self::Nothing | Self::Money(_) | Self::Edited(_) | Self::Tokens(_) => Err(misplaced()),
         }
     }
 
     pub(crate) fn of_ledger(self) -> Result<ledger::Outcome, Error> {
         match self {
             Self::Money(outcome) => Ok(outcome),
-            Self::Revision(_) | Self::Cluster(_) | Self::Nothing | Self::Edited(_) => Err(misplaced()),
+            Self::Revision(_) | Self::Cluster(_) | Self::Nothing | Self::Edited(_) | Self::Tokens(_) => {
+                Err(misplaced())
+            }
         }
+    }
+
+    pub(crate) fn of_tokens(self) -> Result<tokens::Outcome, Error> {
+        if let Self::Tokens(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 }
 

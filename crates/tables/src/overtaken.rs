@@ -36,7 +36,7 @@ pub(crate) fn since(replica: &Replica, view: &View, change: &Change, since: Revi
     for info in history.iter().rev().filter(|info| info.revision > since && info.revision <= view.revision) {
         let mut note = |key: &RowKey| {
             if open.remove(key) {
-                found.push(format!("{key}: revision {} by {}", info.revision, named(&info.who)));
+                found.push(format!("{key}: revision {} by {}", info.revision, named(&info.author())));
             }
         };
         let deleted: BTreeSet<&RowKey> = change.delete.iter().collect();

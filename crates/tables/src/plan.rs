@@ -177,7 +177,9 @@ impl Draft<'_> {
                 self.expect(*expect)?;
                 self.commit(id, (*import, *pieces), replace, by)
             }
-            Ask::Cluster(_) | Ask::Stage { .. } | Ask::Discard { .. } | Ask::ReadIndex => Err(misplaced()),
+            Ask::Cluster(_) | Ask::Stage { .. } | Ask::Discard { .. } | Ask::ReadIndex | Ask::Tokens(_) => {
+                Err(misplaced())
+            }
             Ask::AddLearner { .. } | Ask::SetVoters(_) | Ask::RemoveLearner(_) | Ask::Money(_) => Err(misplaced()),
         }
     }
@@ -351,9 +353,9 @@ fn keys(rows: impl Iterator<Item = Row>) -> Vec<RowKey> {
 }
 
 fn describe(revision: Revision, counts: Counts, by: &Signature, rollback_to: Option<Revision>) -> RevisionInfo {
-    let Signature { who, comment } = by.clone();
+    let Signature { who, token, comment } = by.clone();
     let Counts { added, changed, deleted } = counts;
-    RevisionInfo { revision, at: now(), who, comment, added, changed, deleted, rollback_to, digest: None }
+    RevisionInfo { revision, at: now(), who, token, comment, added, changed, deleted, rollback_to, digest: None }
 }
 
 fn now() -> Wall {
@@ -407,7 +409,7 @@ mod tests {
         let (there, import) = (rows(deck), id(7));
         let info = describe(1, Counts::default(), &Signature::default(), None);
         let made = crate::command::Made { id: id(1), info, change: Change { put: there.clone(), delete: Vec::new() } };
-        apply(Command::Change { base: 0, revisions: vec![made], money: None });
+        apply(Command::Change { base: 0, revisions: vec![made], money: None, tokens: None });
         let rate = rows(&deck.replace("44", "49")).into_iter().filter(|row| matches!(row, Row::Rate(_))).collect();
         apply(staged(import, 0, &Change { put: rate, delete: Vec::new() }));
         let replace = vec![RowKey::Deck("d".into())];

@@ -7,8 +7,11 @@ use serde::{Deserialize, Serialize};
 /// The author and reason of a change, stored with the revision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Signature {
-    /// The author: a person or a program.
+    /// A person or a program, as stated by the client.
     pub who: String,
+    /// The name of the API token that authorised it; empty if there was none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub token: String,
     /// The reason.
     pub comment: String,
 }

@@ -68,7 +68,7 @@ impl Publisher {
     pub(crate) fn remember(&self, made: Vec<RevisionInfo>) {
         let mut history = self.history.lock();
         for info in made {
-            tracing::info!(revision = info.revision, who = info.who, comment = info.comment, "tables changed");
+            tracing::info!(revision = info.revision, who = info.author(), comment = info.comment, "tables changed");
             history.push_back(info);
         }
         while history.len() > self.kept {

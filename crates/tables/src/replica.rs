@@ -8,6 +8,7 @@ mod apply;
 mod imports;
 mod money;
 mod snapshot;
+mod tokens;
 
 pub(crate) use apply::Load;
 pub(crate) use imports::{filled, heads};
@@ -21,11 +22,12 @@ use crate::history::{Revision, RevisionInfo};
 use crate::publisher::Publisher;
 use crate::raft_types::{Id, Members};
 use crate::store::{self, Batch, Engine, Family};
+use ::tokens::Tokens;
 use answers::Answers;
 use imports::Imports;
 use model::{Change, Tables};
 use money::Money;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use placement::{Cluster, NodeId};
 use routing::View;
 use std::collections::VecDeque;
@@ -49,6 +51,7 @@ pub(crate) struct Replica {
     pub(crate) engine: Arc<Engine>,
     pub(crate) publisher: Publisher,
     pub(crate) money: Money,
+    pub(crate) tokens: RwLock<Tokens>,
     /// The last entry that is written and published.
     pub(crate) applied: watch::Sender<u64>,
     /// Recent table digests, for detecting divergence.
@@ -89,7 +92,7 @@ pub(crate) struct State {
     pub(crate) members: Members,
     pub(crate) answers: Answers,
     pub(crate) imports: Imports,
-    /// A hash of the ledger's history, equal on members with the same ledger.
+    /// A hash of the history of the ledger and the API tokens, equal on members that have the same ones.
     mark: u64,
 }
 
@@ -103,8 +106,9 @@ impl Replica {
         let applied = watch::channel(state.applied.map_or(0, |id| id.index)).0;
         let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
         let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
-        let money = Money::load(&engine)?;
-        let replica = Self { engine, publisher, money, applied, past, whole, summary, state: Mutex::new(state), kept };
+        let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
+        let replica =
+            Self { engine, publisher, money, tokens, applied, past, whole, summary, state: Mutex::new(state), kept };
         replica.settle(&replica.state());
         Ok(replica)
     }
@@ -115,6 +119,7 @@ impl Replica {
         let (loaded, history) = State::load(&self.engine)?;
         *state = loaded;
         self.money.reload(&self.engine)?;
+        *self.tokens.write() = tokens::load(&self.engine)?;
         if self.publisher.guard().revision != state.revision {
             let view = View::build(&state.tables, state.revision);
             self.publisher.publish(Arc::new(view));

@@ -110,8 +110,11 @@ fn http_options(config: &Config) -> http_server::Options {
 
 /// `[http] tokens`
 pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
-    let token =
-        |token: &crate::config::Token| http_server::Token { token: token.token.clone(), scopes: token.scopes.clone() };
+    let token = |token: &crate::config::Token| http_server::Token {
+        name: token.name.clone(),
+        token: token.token.clone(),
+        scopes: token.scopes.clone(),
+    };
     config.http.tokens.iter().map(token).collect()
 }
 

@@ -154,6 +154,11 @@ pub(crate) fn account_of(target: &Target) -> Arc<str> {
     account.unwrap_or_else(|| Arc::from(""))
 }
 
+/// The name of a target that is a SIP user.
+pub(crate) fn user_of(target: &Target) -> Option<Arc<str>> {
+    if let Target::User(user) = target { Some(user.name.clone()) } else { None }
+}
+
 impl Try {
     /// Creates an attempt that has no channel yet.
     pub(crate) fn new(number: u32, plan: Attempt, started: Now, since: Instant) -> Self {

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, account_of, trunk_of};
+use crate::core::attempt::{Try, account_of, trunk_of, user_of};
 use crate::core::caller::Caller;
 use crate::effect::{Direction, Effect, Event as Count, Point};
 use crate::input::MediaStats;
@@ -80,6 +80,9 @@ pub(crate) struct Callee {
     /// The leg's credit reservations from the paying accounts that have a credit limit.
     #[serde(skip)]
     pub(crate) meters: Meters,
+    /// The called SIP user, for listings. Stored in a checkpoint's extension block.
+    #[serde(skip)]
+    pub(crate) user: Option<Arc<str>>,
 }
 
 impl Callee {
@@ -109,6 +112,7 @@ impl Callee {
             payer: payer.map(Box::new),
             deal: None,
             meters: Meters::default(),
+            user: user_of(&attempt.plan.target),
         }
     }
 

@@ -140,6 +140,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
     let (deals, reserved) = (deals(&progress), reserved(&progress));
     let attempt_payers = if let Progress::Setup(setup) = &progress { setup.payers() } else { Vec::new() };
     let leg_charges = leg_charges(&progress);
+    let callee_user = callee_user(&progress);
     Some(Snapshot {
         version: VERSION,
         id: core.id,
@@ -155,7 +156,7 @@ fn snapshot(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Op
         deals,
         security,
         reserved,
-        extension: Extension { attempt_payers, leg_charges },
+        extension: Extension { attempt_payers, leg_charges, callee_user },
     })
 }
 
@@ -166,6 +167,11 @@ fn deals(progress: &Progress) -> Vec<Option<Arc<Deal>>> {
             std::iter::once(&held.callee).chain(held.other.as_deref()).map(|callee| callee.deal.clone()).collect()
         }
     }
+}
+
+fn callee_user(progress: &Progress) -> Option<String> {
+    let Progress::Established(held) = progress else { return None };
+    held.callee.user.as_deref().map(str::to_owned)
 }
 
 fn reserved(progress: &Progress) -> Vec<Money> {

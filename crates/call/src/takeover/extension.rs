@@ -14,6 +14,9 @@ pub(crate) struct Extension {
     /// The further charges of an answered call, for each open CDR that has any.
     #[prost(message, repeated, tag = "40")]
     pub(crate) leg_charges: Vec<LegCharges>,
+    /// The SIP user that answered the call.
+    #[prost(string, optional, tag = "50")]
+    pub(crate) callee_user: Option<String>,
 }
 
 /// The [`rating::Deal::other_charges`] of one open CDR.

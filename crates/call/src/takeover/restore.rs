@@ -70,6 +70,7 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
         Progress::Established(mut held) => {
             undone.transfer = held.transfer.take();
             undone.answer = held.answer.take();
+            held.callee.user = snapshot.extension.callee_user.as_deref().map(Arc::from);
             restore_deals(&mut held, snapshot.deals, &caller, env);
             let mut call = restore_held(&mut core, env, *held, age, admitted);
             let legs = &snapshot.extension.leg_charges;

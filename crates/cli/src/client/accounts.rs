@@ -117,7 +117,7 @@ fn book(client: &Client, pay: &Pay) -> anyhow::Result<ExitCode> {
 }
 
 fn told(api::Paid { payment, known, balance }: &api::Paid) -> String {
-    let api::Payment { account, reference, amount, at, who, .. } = payment;
+    let api::Payment { account, reference, amount, at, author: api::Author { who, .. }, .. } = payment;
     let by = if who.is_empty() { String::new() } else { format!(" by {who}") };
     match known {
         true => format!("`{reference}` was already posted at {at}{by}: nothing has changed; {account} has {balance}"),
@@ -137,7 +137,7 @@ mod tests {
             reference: "SEPA 1".into(),
             amount: "100.00".into(),
             at: "2026-01-01T00:00:00.000Z".into(),
-            who: "anna".into(),
+            author: api::Author::new("", "anna"),
             correction: String::new(),
         };
         let paid = api::Paid { payment, known: false, balance: "350.00".into() };

@@ -48,8 +48,32 @@ impl Most {
     }
 }
 
+/// Selects one page of a listing.
+#[derive(Args)]
+pub(crate) struct Page {
+    /// Only rows of this account.
+    #[arg(long, value_name = "NAME")]
+    account: Option<String>,
+    /// Continue the listing that printed this cursor.
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<String>,
+    #[command(flatten)]
+    most: Most,
+}
+
+impl Page {
+    /// The request for this page of a resource.
+    pub(super) fn path(&self, resource: &str) -> String {
+        let mut path = format!("{resource}?limit={}", self.most.limit);
+        for (name, value) in [("account", &self.account), ("after", &self.after)] {
+            path.extend(value.iter().map(|value| format!("&{name}={}", escape(value))));
+        }
+        path
+    }
+}
+
 /// Prints a listing as JSON, or as a table of rows formatted by `show`, followed by any notes.
-fn list(
+pub(super) fn list(
     client: &Client,
     path: &str,
     columns: &[Column],
@@ -81,7 +105,8 @@ pub(super) fn below(answer: &Value) -> Vec<String> {
         lines.push(format!("no answer from {named}: {what} is not shown"));
     }
     if answer.get("more") == Some(&Value::Bool(true)) {
-        lines.push("there are more; --limit shows more of them".to_owned());
+        let next = answer.get("next").and_then(Value::as_str).map(|next| format!(", and --after {next} the next page"));
+        lines.push(format!("there are more; --limit shows more of them{}", next.unwrap_or_default()));
     }
     lines
 }

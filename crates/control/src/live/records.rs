@@ -47,7 +47,7 @@ impl Control {
     pub(super) async fn records(&self, filter: api::CdrFilter) -> Result<api::Cdrs, Problem> {
         let limit = filter.limit.unwrap_or(api::LIMIT_DEFAULT);
         let known = filter.after.as_deref().map(Cursor::from_str).transpose().map_err(|()| {
-            let what = Problem::new(400, "this is not a valid CDR cursor").at("after");
+            let what = Problem::new(400, "this is not a valid CDR cursor").field("after");
             what.mend("use `next` from the previous response unchanged")
         })?;
         let is_newest = known.is_none() && filter.since.is_none();

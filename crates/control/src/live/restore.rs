@@ -95,8 +95,9 @@ async fn with_ledger(tables: &Handle, head: &Head, mut answer: api::Imported) ->
 
 fn damaged(file: &str, why: &str) -> Problem {
     let (at, what) = why.strip_prefix("line ").and_then(|rest| rest.split_once(": ")).unwrap_or(("", why));
+    let line = at.parse().unwrap_or(0);
     let at = if at.is_empty() { file.to_owned() } else { format!("{file}:{at}") };
-    Problem::new(422, what).at(at).mend("use another backup; nothing has changed")
+    Problem::new(422, what).at(at).line(line).mend("use another backup; nothing has changed")
 }
 
 fn batches(rows: Vec<Row>) -> impl Iterator<Item = Vec<Row>> + Send {

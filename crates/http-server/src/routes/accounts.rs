@@ -1,11 +1,11 @@
 //! Account balances and payments. Reading needs the same scope as CDRs; posting payments has its own.
 
 use super::{AppState, Route};
-use crate::auth::Scope;
 use crate::request::{Body, Parameters};
 use api::Problem;
 use api::now;
 use api::{Accounts, LIMIT_DEFAULT, LIMIT_MAX, Paid, Pay, Payments};
+use api::{Principal, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::Method;
@@ -73,6 +73,7 @@ async fn paid(
 async fn pay(
     State(state): State<AppState>,
     Path(name): Path<String>,
+    principal: Principal,
     Body(asked): Body<Pay>,
 ) -> Result<Json<Paid>, Problem> {
     let currency = currency(&state, &name)?;
@@ -83,7 +84,7 @@ async fn pay(
             Problem::new(409, what).mend("settle the remaining balance with a correction, or apply the account again")
         );
     }
-    let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).at(field);
+    let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).field(field);
     let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
     let wanted = Payment {
         account: name.as_str().into(),
@@ -91,6 +92,7 @@ async fn pay(
         amount: money,
         at: now().0,
         who: asked.who,
+        token: principal.token,
         correction: asked.correction.trim().to_owned(),
         request: 0,
     };
@@ -105,7 +107,7 @@ async fn pay(
                 shown(there.amount, currency),
                 shown(wanted.amount, currency)
             );
-            return Err(Problem::new(409, what).at("reference").mend("use a new reference for a different payment"));
+            return Err(Problem::new(409, what).field("reference").mend("use a new reference for a different payment"));
         }
         Outcome::Known(there) => (there, true),
         Outcome::NoAccount => return Err(unknown(state.tables.view().tables(), &name)),

@@ -1,9 +1,9 @@
 //! Cluster routes: status, drain, node removal and rescue.
 
 use super::{AppState, Route};
-use crate::auth::Scope;
 use crate::request::Body;
 use api::Problem;
+use api::Scope;
 use api::{Cluster, Drain, Rescue};
 use axum::Json;
 use axum::extract::{Path, State};

@@ -1,9 +1,9 @@
 //! Liveness, readiness and metrics routes.
 
 use super::{AppState, Route};
-use crate::auth::Scope;
 use crate::route::Content;
 use api::Problem;
+use api::Scope;
 use axum::extract::State;
 use axum::http::Method;
 use axum::http::header::CONTENT_TYPE;

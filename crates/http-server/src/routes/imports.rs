@@ -3,7 +3,6 @@
 mod parameters;
 
 use super::{AppState, IMPORT_MAX, Route, TIMEOUT_IMPORT};
-use crate::auth::Scope;
 use crate::request::{Parameters, negotiate, split_parameters};
 use crate::route::{Content, FILE};
 use crate::upload::upload;
@@ -12,9 +11,10 @@ use ::model::resource::Permits;
 use api::Problem;
 use api::show_time;
 use api::{Imported, Imports};
+use api::{Principal, Scope};
 use axum::Json;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::{FromRequestParts as _, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
@@ -27,7 +27,6 @@ use std::convert::Infallible;
 use std::fmt::Display;
 use std::str::FromStr;
 use std::time::SystemTime;
-use tables::Signature;
 use tokio::sync::{Semaphore, mpsc};
 
 /// The content type of a backup.
@@ -54,6 +53,7 @@ pub(super) fn routes() -> Vec<Route> {
         sheet(Route::new(Method::POST, "/api/v1/import/users", "Imports SIP users as one revision", users))
             .query::<OfUsers>(),
         import(Route::new(Method::POST, "/api/v1/restore", "Restores the tables from a backup", restore))
+            .scope(Scope::Secrets)
             .query::<OfBackup>(),
         Route::new(
             Method::GET,
@@ -61,7 +61,7 @@ pub(super) fn routes() -> Vec<Route> {
             "All tables with their secrets, as a file for /api/v1/restore",
             backup,
         )
-        .scope(Scope::Tables)
+        .scope(Scope::Secrets)
         .response_as(Content::binary(OF_A_BACKUP))
         .response_as(Content::binary(FILE)),
         Route::new(Method::GET, "/api/v1/imports", "Running and recent imports on this node", list)
@@ -89,7 +89,7 @@ fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Res
     let (pairs, asked) = split_parameters(request.uri(), options)?;
     let mut profile = Profile::default();
     for (option, value) in pairs {
-        profile.set(&option, &value).map_err(|error| Problem::new(400, error.what).at(option).mend(error.mend))?;
+        profile.set(&option, &value).map_err(|error| Problem::new(400, error.what).field(option).mend(error.mend))?;
     }
     Ok((profile, asked))
 }
@@ -109,7 +109,7 @@ async fn rates(state: State<AppState>, request: Request) -> Answered {
 /// Parses a parameter that is one of a few keywords.
 fn word<T>(name: &str, text: Option<String>, read: fn(&str) -> Option<T>, mend: &str) -> Result<Option<T>, Problem> {
     let known = |word: String| {
-        read(&word).ok_or_else(|| Problem::new(400, format!("`{word}` is not valid")).at(name).mend(mend))
+        read(&word).ok_or_else(|| Problem::new(400, format!("`{word}` is not valid")).field(name).mend(mend))
     };
     text.map(known).transpose()
 }
@@ -148,7 +148,7 @@ where
 {
     let read = |text: String| {
         text.parse().map_err(|error: T::Err| {
-            Problem::new(400, format!("`{text}` is not valid")).at(name).mend(error.to_string())
+            Problem::new(400, format!("`{text}` is not valid")).field(name).mend(error.to_string())
         })
     };
     text.map(read).transpose()
@@ -189,14 +189,15 @@ async fn list(State(state): State<AppState>) -> Json<Imports> {
 
 async fn import(State(state): State<AppState>, what: ImportOf, how: How, request: Request) -> Answered {
     let kind = if matches!(what, ImportOf::Backup) { OF_A_BACKUP } else { "text/csv" };
-    let body = sent_as(request, kind)?;
+    let (mut parts, body) = request.into_parts();
+    let principal = Principal::from_request_parts(&mut parts, &()).await?;
+    let body = sent_as(Request::from_parts(parts, body), kind)?;
     let How { profile, sheet, replace, dry_run, expect, file, who, comment, id } = how;
     let file = file.unwrap_or_else(|| "the body".to_owned());
-    let (who, id) = (who.unwrap_or_default(), id.unwrap_or_default());
-    let running = state.imports.begin(&id, &what, &file, &who)?;
+    let by = principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
+    let running = state.imports.begin(&id.unwrap_or_default(), &what, &file, &by)?;
     let progress = running.progress();
     let (upload, pump) = upload(body, IMPORT_MAX, progress.clone());
-    let by = Signature { who, comment: comment.unwrap_or_default() };
     let import = Import { what, file, sheet, profile, replace, dry_run, expect, by, upload, progress };
     // Run both concurrently: the import reads what the pump delivers, and an invalid file is still read to its end.
     let (moved, imported) = tokio::join!(pump.run(), state.control.import(import));
@@ -217,5 +218,5 @@ fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
 
 fn day_or_time(text: &str, profile: &Profile) -> Result<clock::Wall, Problem> {
     let mend = "write it as 2026-01-31 or 2026-01-31T12:00:00Z";
-    profile.date(text).ok_or_else(|| Problem::new(400, format!("`{text}` is not a date")).at("from").mend(mend))
+    profile.date(text).ok_or_else(|| Problem::new(400, format!("`{text}` is not a date")).field("from").mend(mend))
 }

@@ -1,17 +1,17 @@
 //! Routes for calls, trunks, registrations, nodes, DIDs and CDRs.
 
 use super::{AppState, Route, blocking};
-use crate::auth::Scope;
 use crate::request::Parameters;
 use api::Problem;
 use api::{
     Call, CallFilter, CallQuery, Calls, CdrFilter, Cdrs, LIMIT_DEFAULT, LIMIT_MAX, Nodes, Number, Numbers,
     Registrations, Trunks,
 };
+use api::{Principal, Scope};
 use api::{parse_time, show_time};
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, Method, StatusCode};
+use axum::http::{Method, StatusCode};
 use model::Destination;
 use routing::View;
 use schemars::JsonSchema;
@@ -51,13 +51,12 @@ async fn calls(State(state): State<AppState>, Parameters(mut filter): Parameters
 /// Returns one call. Message texts reveal more about the parties than the `read` scope allows.
 async fn call(
     State(state): State<AppState>,
-    headers: HeaderMap,
+    principal: Principal,
     Path(id): Path<String>,
     Parameters(asked): Parameters<CallQuery>,
 ) -> Answered<Call> {
-    if asked.messages {
-        let checked = state.guard.check(&headers, Scope::Calls);
-        checked.or_else(|_| state.guard.check(&headers, Scope::Records))?;
+    if asked.messages && !principal.has(Scope::Calls) {
+        principal.require(Scope::Records)?;
     }
     let found = state.control.call(CallQuery { id: id.clone(), ..asked }).await?;
     let none = || Problem::new(404, format!("there is no call `{id}`, either active or recently ended"));
@@ -167,7 +166,7 @@ async fn cdrs(State(state): State<AppState>, Parameters(mut filter): Parameters<
         if let Some(text) = time {
             let read = parse_time(text).ok_or_else(|| {
                 Problem::new(400, format!("`{text}` is not a valid time"))
-                    .at(name)
+                    .field(name)
                     .mend("write it as 2026-01-31T12:00:00Z")
             })?;
             *time = Some(show_time(read));
@@ -180,8 +179,8 @@ fn limit(asked: Option<usize>) -> Result<usize, Problem> {
     match asked {
         None => Ok(LIMIT_DEFAULT),
         Some(limit @ 1..=LIMIT_MAX) => Ok(limit),
-        Some(limit) => {
-            Err(Problem::new(400, format!("a limit of {limit}")).at("limit").mend(format!("ask for 1 to {LIMIT_MAX}")))
-        }
+        Some(limit) => Err(Problem::new(400, format!("a limit of {limit}"))
+            .field("limit")
+            .mend(format!("ask for 1 to {LIMIT_MAX}"))),
     }
 }

@@ -1,13 +1,13 @@
 //! Routes for exporting and changing the tables, and for their history.
 
 use super::{AppState, Route, TABLES_MAX, TIMEOUT_IMPORT, TIMEOUT_TABLES, blocking};
-use crate::auth::Scope;
 use crate::preview;
 use crate::request::{Body, Parameters, negotiate};
 use crate::route::Content;
 use api::Problem;
 use api::show_time;
 use api::{Applied, Apply, History, Revision, RevisionDetail, Rollback, RouteQuery};
+use api::{Author, Principal, Scope};
 use axum::Json;
 use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::header::CONTENT_TYPE;
@@ -23,7 +23,7 @@ use routing::{Touched, View};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::path::PathBuf;
-use tables::{RevisionInfo, Signature};
+use tables::RevisionInfo;
 use tokio::sync::Semaphore;
 
 type Answered<T> = Result<Json<T>, Problem>;
@@ -43,7 +43,7 @@ const DIGEST_HEADER: &str = "x-tandem-digest";
 pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/tables", "Exports the tables as TOML, including secrets", export)
-            .scope(Scope::Tables)
+            .scope(Scope::Secrets)
             .timeout(TIMEOUT_TABLES)
             .response_as(Content::text(TOML))
             .response_as(Content::text("text/plain"))
@@ -97,7 +97,7 @@ fn written(digest: u64) -> String {
 /// Parses comma-separated digests.
 fn digests(text: &str) -> Result<Vec<u64>, Problem> {
     let read = |digest: &str| {
-        let what = || Problem::new(400, format!("`{digest}` is not a valid table digest")).at("since");
+        let what = || Problem::new(400, format!("`{digest}` is not a valid table digest")).field("since");
         let whole = || what().mend("use the 16 digits from the x-tandem-digest header of `GET /api/v1/tables`");
         u64::from_str_radix(digest, 16).ok().filter(|_| digest.len() == 16).ok_or_else(whole)
     };
@@ -125,6 +125,7 @@ struct ApplyOptions {
 
 async fn apply(
     State(state): State<AppState>,
+    principal: Principal,
     Parameters(how): Parameters<ApplyOptions>,
     request: Request,
 ) -> Answered<Applied> {
@@ -180,7 +181,7 @@ async fn apply(
                 .to_owned(),
         );
     }
-    let apply = tables::Apply { prune, dry_run, by: Signature { who, comment }, expect, since };
+    let apply = tables::Apply { prune, dry_run, by: principal.sign(who, comment), expect, since };
     let applied = state.tables.apply(document, apply).await?;
     Ok(Json(Applied { warnings, losses, ..answered(&state, applied, dry_run, notes) }))
 }
@@ -209,9 +210,20 @@ impl Advice {
         let prices = routing::plan::advice(&view, document, now);
         let money = control::accounts::Advice::on(tables, &after, &handle.ledger(), now);
         let warnings = after.doubts(document).into_iter().chain(prices).chain(money.warnings).collect();
-        let losses = tables.losses(&after).into_iter().chain(money.losses).collect();
+        let losses =
+            tables.losses(&after).into_iter().chain(money.losses).chain(revoked_tokens(handle, &after)).collect();
         Ok(Self { notes, warnings, losses, after: Some(view) })
     }
+}
+
+/// One line for each active token whose account the change deletes.
+fn revoked_tokens(handle: &::tables::Handle, after: &model::Tables) -> Vec<String> {
+    let (stored, now) = (handle.tokens(), api::now());
+    let line = |token: &::tokens::Token| {
+        let account = token.account.as_deref().filter(|account| !after.accounts().contains_key(*account))?;
+        Some(format!("token {} is permanently revoked, because account {account} is deleted", token.name))
+    };
+    stored.after(None).filter(|token| token.is_active(now)).filter_map(line).collect()
 }
 
 fn answered(state: &AppState, applied: tables::Applied, dry_run: bool, notes: Vec<String>) -> Applied {
@@ -240,21 +252,26 @@ struct RollbackOptions {
     /// Undo only this revision and keep later changes.
     #[serde(default)]
     only: bool,
+    /// Only report what would change, like `dry_run` in the body.
+    #[serde(default)]
+    dry_run: bool,
 }
 
 async fn rollback(
     State(state): State<AppState>,
-    Parameters(RollbackOptions { expect, only }): Parameters<RollbackOptions>,
+    principal: Principal,
+    Parameters(RollbackOptions { expect, only, dry_run }): Parameters<RollbackOptions>,
     Body(asked): Body<Rollback>,
 ) -> Answered<Applied> {
-    let Rollback { revision, dry_run, who, comment } = asked;
+    let dry_run = dry_run || asked.dry_run;
+    let Rollback { revision, who, comment, .. } = asked;
     if only {
         let comment = if comment.is_empty() { format!("undoes {revision}") } else { comment };
-        let applied = state.tables.undo(revision, expect, Signature { who, comment }, dry_run).await?;
+        let applied = state.tables.undo(revision, expect, principal.sign(who, comment), dry_run).await?;
         return Ok(Json(answered(&state, applied, dry_run, Vec::new())));
     }
     let notes = taken_along(&state.tables.history(), revision);
-    let applied = state.tables.rollback_from(expect, revision, Signature { who, comment }, dry_run).await?;
+    let applied = state.tables.rollback_from(expect, revision, principal.sign(who, comment), dry_run).await?;
     Ok(Json(answered(&state, applied, dry_run, notes)))
 }
 
@@ -269,7 +286,8 @@ fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
     }
     let named = |info: &&RevisionInfo| {
         let why = if info.comment.is_empty() { String::new() } else { format!(" ({})", info.comment) };
-        format!("{} by {}{why}", info.revision, if info.who.is_empty() { "somebody" } else { info.who.as_str() })
+        let author = Some(info.author()).filter(|author| !author.is_empty());
+        format!("{} by {}{why}", info.revision, author.as_deref().unwrap_or("somebody"))
     };
     let mut all: Vec<String> = since.iter().rev().take(NAMED).map(named).collect();
     if since.len() > NAMED {
@@ -288,7 +306,17 @@ async fn route(State(state): State<AppState>, Parameters(query): Parameters<Rout
 }
 
 fn shown(info: RevisionInfo) -> Revision {
-    let RevisionInfo { revision, at, who, comment, added, changed, deleted, rollback_to, digest } = info;
+    let RevisionInfo { revision, at, who, token, comment, added, changed, deleted, rollback_to, digest } = info;
     let digest = digest.map(written);
-    Revision { revision, at: show_time(at), who, comment, added, changed, deleted, rollback_to, digest }
+    Revision {
+        revision,
+        at: show_time(at),
+        author: Author::new(&token, &who),
+        comment,
+        added,
+        changed,
+        deleted,
+        rollback_to,
+        digest,
+    }
 }

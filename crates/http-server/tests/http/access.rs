@@ -8,7 +8,7 @@ const READER: &str = "a-token-that-reads-only";
 const ADMIN: &str = "a-token-that-may-do-all";
 
 fn server() -> TestServer {
-    let token = |token: &str, scope: &str| Token { token: token.into(), scopes: vec![scope.into()] };
+    let token = |token: &str, scope: &str| Token { name: None, token: token.into(), scopes: vec![scope.into()] };
     TestServer::with(vec![token(READER, "read"), token(ADMIN, "admin")])
 }
 
@@ -47,7 +47,8 @@ fn every_operation_asks_for_its_scope() {
 
 #[test]
 fn the_text_of_messages_is_only_for_who_may_see_records_or_end_calls() {
-    let token = |token: &str, scope: &str| Token { token: token.into(), scopes: vec!["read".into(), scope.into()] };
+    let token =
+        |token: &str, scope: &str| Token { name: None, token: token.into(), scopes: vec!["read".into(), scope.into()] };
     let scopes = [("records", 200), ("calls", 200), ("metrics", 403)];
     let tokens = scopes.map(|(scope, _)| token(&format!("a-token-for-the-{scope}"), scope));
     let mut server = TestServer::with(tokens.to_vec());
@@ -87,7 +88,7 @@ fn the_interface_that_was_promised_is_there() {
 
 #[test]
 fn secrets_do_not_show() {
-    let token = Token { token: ADMIN.into(), scopes: vec!["admin".into()] };
+    let token = Token { name: None, token: ADMIN.into(), scopes: vec!["admin".into()] };
     let options = Options { listen: "127.0.0.1:0".parse().unwrap(), tokens: vec![token], tls: None };
     assert!(!format!("{options:?}").contains(ADMIN));
 }

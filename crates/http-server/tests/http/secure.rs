@@ -1,7 +1,7 @@
 //! HTTPS: who asks in the clear, and a certificate that is renewed.
 
 use crate::server::{TestServer, problem};
-use http_server::{Scope, Tls, Token};
+use http_server::{Tls, Token};
 use std::path::Path;
 use std::sync::Arc;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -35,7 +35,7 @@ const OLD: &str = "0123456789abcdef";
 const NEW: &str = "fedcba9876543210";
 
 fn token(text: &str) -> Token {
-    Token { token: text.to_owned(), scopes: vec![Scope::Read.as_str().to_owned()] }
+    Token { name: None, token: text.to_owned(), scopes: vec![api::Scope::Read.as_str().to_owned()] }
 }
 
 #[test]

@@ -11,6 +11,7 @@ use ractor::{Actor, ActorProcessingErr, ActorRef};
 use sip::{Builder, Message, Name};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 /// The idle time after which the actor stops. A challenge and its response reach the same actor; a refresh an hour
@@ -27,6 +28,8 @@ pub(super) enum Act {
     Register(Box<Registering>),
     /// A connection closed, identified by its node and ID.
     Closed(placement::NodeId, u64),
+    /// Remove all bindings, and report whether there were any.
+    Unregister(oneshot::Sender<bool>),
     /// The idle timeout expired.
     Sleep,
 }
@@ -60,6 +63,11 @@ impl Actor for AorActor {
             }
             Act::Closed(edge, connection) => {
                 state.closed(edge, connection);
+                state.rest(&myself);
+            }
+            Act::Unregister(reply) => {
+                // The requester may have timed out.
+                let _ = reply.send(state.unregister().await);
                 state.rest(&myself);
             }
             Act::Sleep => {
@@ -127,6 +135,23 @@ impl State {
             registrar.contacts.lacks_copy(self.aor.name());
             placed::tell_edges(registrar, &self.aor, &before);
         }
+    }
+
+    async fn unregister(&mut self) -> bool {
+        let registrar = &self.registrar;
+        placed::gather(registrar, self.aor.name()).await;
+        let now = supervise::now();
+        self.aor = registrar.contacts.wake(self.aor.name(), now);
+        if self.aor.contacts(now.mono).is_empty() {
+            return false;
+        }
+        let before = placed::edges(&self.aor);
+        self.aor.revoke();
+        // Storing an empty AoR cannot fail.
+        let _ = registrar.contacts.store(&self.aor, placed::turn(&registrar.cluster, self.aor.name()), now);
+        placed::tell_edges(registrar, &self.aor, &before);
+        tokio::join!(placed::protect(registrar, self.aor.name()), registrar.contacts.written());
+        true
     }
 
     /// Restarts the [`IDLE`] timer, after which the actor stops.

@@ -90,6 +90,10 @@ pub struct Listed {
     pub transport: &'static str,
     /// The User-Agent header.
     pub user_agent: String,
+    /// The source address of its last REGISTER.
+    pub source: SocketAddr,
+    /// Seconds since that REGISTER; at most the uptime of this node.
+    pub age: u64,
 }
 
 /// The clock for rows. Its wall time follows the monotonic clock, so a jump of the real clock neither ends nor extends
@@ -408,6 +412,19 @@ impl Contacts {
     /// follow. Scans every row of those shards.
     #[must_use]
     pub fn list(&self, after: Option<&str>, limit: usize, now: Now, shows: impl Fn(u16) -> bool) -> Vec<Address> {
+        self.list_matching(after, limit, now, shows, |_| true)
+    }
+
+    /// Like [`Contacts::list`], but only the AoRs for which `matches` is true.
+    #[must_use]
+    pub fn list_matching(
+        &self,
+        after: Option<&str>,
+        limit: usize,
+        now: Now,
+        shows: impl Fn(u16) -> bool,
+        matches: impl Fn(&str) -> bool,
+    ) -> Vec<Address> {
         // A max-heap, so the greatest name is evicted for a smaller one.
         let mut first: BinaryHeap<Arc<str>> = BinaryHeap::new();
         for shard in (0..placement::SHARDS).filter(|shard| shows(*shard)) {
@@ -415,7 +432,7 @@ impl Contacts {
             for (name, _) in rows.rows() {
                 let full = first.len() >= limit;
                 let fits = !full || first.peek().is_some_and(|greatest| name < greatest);
-                if fits && after.is_none_or(|after| &**name > after) {
+                if fits && after.is_none_or(|after| &**name > after) && matches(name) {
                     first.push(Arc::clone(name));
                     if full {
                         first.pop();
@@ -458,6 +475,8 @@ fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {
         expires: binding.seconds_left(now.mono),
         transport: binding.flow.transport.param(),
         user_agent: binding.user_agent.as_deref().unwrap_or("").to_owned(),
+        source: SocketAddr::new(binding.flow.remote.ip().to_canonical(), binding.flow.remote.port()),
+        age: now.mono.since(binding.refreshed_at).as_secs(),
     }
 }
 

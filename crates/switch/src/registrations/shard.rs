@@ -11,6 +11,7 @@ use sip::{Flow, Message};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use tokio::sync::oneshot;
 
 /// The interval for expiring rows. Calls never see an expired binding, however late the sweep is.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -38,6 +39,8 @@ pub(crate) enum Ask {
     Register(Box<Registering>),
     /// A connection has closed: address of record, its node, and the connection.
     Closed(Arc<str>, placement::NodeId, u64),
+    /// Remove all bindings of an address of record, and report whether it had any.
+    Unregister(Arc<str>, oneshot::Sender<bool>),
     /// Expire bindings and send NAT keepalives.
     Sweep,
 }
@@ -94,6 +97,7 @@ impl Actor for Shard {
             Ask::Register(registering) => {
                 state.deliver(&myself, Arc::clone(&registering.aor), Act::Register(registering))?
             }
+            Ask::Unregister(aor, reply) => state.deliver(&myself, aor, Act::Unregister(reply))?,
             Ask::Closed(aor, edge, connection) => state.deliver(&myself, aor, Act::Closed(edge, connection))?,
         }
         Ok(())

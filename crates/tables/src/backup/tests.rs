@@ -54,6 +54,7 @@ fn statement() -> Statement {
         at: 5,
         who: "anna".to_owned(),
         correction: String::new(),
+        token: String::new(),
         request: 7,
     };
     Statement { accounts: vec![("acme".into(), Money(30))], payments: vec![payment] }

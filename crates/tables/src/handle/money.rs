@@ -97,7 +97,26 @@ impl Handle {
     /// Fails if the payments cannot be read.
     pub async fn payments(&self, account: Option<&str>, limit: usize) -> Result<Vec<Payment>, Error> {
         let (replica, account) = (Arc::clone(&self.shared.core.replica), account.map(str::to_owned));
-        blocking(&self.shared.core.replica, move || replica.payments(account.as_deref(), limit)).await
+        blocking(&self.shared.core.replica, move || replica.payments(account.as_deref(), None, limit)).await
+    }
+
+    /// Like [`Handle::payments`], continuing after the account's payment with this reference; `None` if it has none.
+    ///
+    /// # Errors
+    /// The payments cannot be read.
+    pub async fn payments_after(
+        &self,
+        account: &str,
+        reference: &str,
+        limit: usize,
+    ) -> Result<Option<Vec<Payment>>, Error> {
+        let replica = Arc::clone(&self.shared.core.replica);
+        let (account, reference) = (account.to_owned(), reference.to_owned());
+        let read = move || {
+            let last = replica.payment(&account, &reference)?;
+            last.map(|last| replica.payments(Some(&account), Some(&last), limit)).transpose()
+        };
+        blocking(&self.shared.core.replica, read).await
     }
 
     /// The ledger as stored in a backup.

@@ -405,8 +405,8 @@ fn describe(metrics: &RaftMetrics<Types>, network: &Network) -> Leadership {
 fn write_failure(error: RaftError<Types, ClientWriteError<Types>>) -> Error {
     match error {
         RaftError::Fatal(fatal) => fatal_failure(fatal),
-        RaftError::APIError(ClientWriteError::ForwardToLeader(error) | ClientWriteError::LogEntryDiscarded(error)) => {
-            Error::NoQuorum(error.to_string())
+        RaftError::APIError(ClientWriteError::ForwardToLeader(_) | ClientWriteError::LogEntryDiscarded(_)) => {
+            Error::NoQuorum("the node is no longer the leader".into())
         }
         RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => Error::Membership(error.to_string()),
         RaftError::APIError(ClientWriteError::PreconditionFailed(error)) => Error::Membership(error.to_string()),
@@ -416,7 +416,7 @@ fn write_failure(error: RaftError<Types, ClientWriteError<Types>>) -> Error {
 fn read_failure(error: RaftError<Types, LinearizableReadError<Types>>) -> Error {
     match error {
         RaftError::Fatal(fatal) => fatal_failure(fatal),
-        RaftError::APIError(error) => Error::NoQuorum(error.to_string()),
+        RaftError::APIError(_) => Error::NoQuorum("no majority confirms the leader".into()),
     }
 }
 

@@ -7,7 +7,7 @@ use crate::error::Error;
 use crate::history::{Revision, RevisionInfo};
 use crate::outcome::{Answer, Outcome};
 use crate::raft_types::{Id, Members};
-use crate::store::{self, Batch, Engine, Family};
+use crate::store::{self, Batch, Family};
 use placement::ClusterChange;
 use routing::{Touched, View};
 use std::sync::Arc;
@@ -112,9 +112,12 @@ impl Replica {
                 effects.money = true;
                 self.enter(state, &mut effects.batch, &change).map(Ok)
             }
-            Command::Change { base, revisions, money: None } => {
+            Command::Change { tokens: Some(change), .. } => {
+                self.change_tokens(state, &mut effects.batch, &change).map(Ok)
+            }
+            Command::Change { base, revisions, money: None, tokens: None } => {
                 let rows = |Made { id, info, change }: Made| (id, info, Rows::Here(change));
-                commit(&self.engine, state, effects, base, revisions.into_iter().map(rows).collect())
+                commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }
             Command::Cluster { id, change } => cluster(state, effects, id, &change),
             Command::Stage { import, piece, body, .. } => {
@@ -122,7 +125,7 @@ impl Replica {
                 Ok(if taken { Ok(Outcome::Nothing) } else { Err(Error::Busy) })
             }
             Command::CommitStaged { id, import, pieces, base, info } => {
-                commit(&self.engine, state, effects, base, vec![(id, info, Rows::Staged { import, pieces })])
+                commit(self, state, effects, base, vec![(id, info, Rows::Staged { import, pieces })])
             }
             Command::Discard { import } => {
                 state.imports.close(&mut effects.batch, import);
@@ -135,7 +138,7 @@ impl Replica {
 /// Commits the revisions in order. Commits none if the base revision differs or one is already committed, in which case
 /// a retry finds the cached reply.
 fn commit(
-    engine: &Engine,
+    replica: &Replica,
     state: &mut State,
     effects: &mut Effects,
     base: Revision,
@@ -151,19 +154,20 @@ fn commit(
                 return Ok(Err(Error::Fault(format!("only {there} of {pieces} chunks are present"))));
             }
         }
-        make(engine, state, effects, id, info, rows)?;
+        make(replica, state, effects, id, info, rows)?;
     }
     Ok(Ok(Outcome::revision(state.revision)))
 }
 
 fn make(
-    engine: &Engine,
+    replica: &Replica,
     state: &mut State,
     effects: &mut Effects,
     id: RequestId,
     mut info: RevisionInfo,
     rows: Rows,
 ) -> Result<(), Error> {
+    let engine = &*replica.engine;
     let (batch, touched, before) = (&mut effects.batch, &mut effects.touched, (state.rows, state.sum));
     (state.rows, state.sum) = match rows {
         Rows::Here(change) => {
@@ -180,6 +184,7 @@ fn make(
         }
     };
     state.revision = info.revision;
+    replica.revoke_orphans(state, batch, &info)?;
     state.answers.put(batch, id, &Outcome::revision(info.revision))?;
     effects.made.push(info);
     Ok(())

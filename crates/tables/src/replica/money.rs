@@ -76,6 +76,16 @@ pub(super) fn read_mark(engine: &Engine) -> Result<u64, Error> {
     Ok(store::read(engine, Family::Cluster, MARK_KEY)?.unwrap_or(0))
 }
 
+impl State {
+    /// Mixes the entry that is being applied into the [mark](State::mark).
+    pub(super) fn advance_mark(&mut self, batch: &mut Batch) -> Result<(), Error> {
+        let entry = self.applied.map_or(0, |id| id.index ^ id.leader_id.term.rotate_left(32));
+        self.mark = splitmix::mix(self.mark ^ entry);
+        batch.put(Family::Cluster, MARK_KEY, store::encode(&self.mark)?);
+        Ok(())
+    }
+}
+
 /// Whether applying an entry reads payments, which may be in the same batch.
 pub(super) fn looks_at_payments(command: &Command) -> bool {
     let Command::Change { money: Some(change), .. } = command else { return false };
@@ -92,7 +102,7 @@ impl Replica {
         };
         let mut known = Vec::new();
         for payment in payments {
-            known.extend(payment_of(&self.engine, payment)?);
+            known.extend(self.payment(&payment.account, &payment.reference)?);
         }
         let mut ledger = self.money.ledger.write();
         let around = Around { tables: &state.tables, cluster: &state.cluster };
@@ -106,19 +116,22 @@ impl Replica {
         drop(ledger);
         if outcome == ledger::Outcome::Done {
             for payment in payments.iter().filter(|payment| !known.iter().any(|known| known.is_of(payment))) {
-                batch.put(Family::Cluster, key_of(payment), store::encode(payment)?);
+                batch.put(Family::Cluster, key_of(&payment.account, &payment.reference), store::encode(payment)?);
             }
         }
         if !changed.is_empty() {
-            let entry = state.applied.map_or(0, |id| id.index ^ id.leader_id.term.rotate_left(32));
-            state.mark = splitmix::mix(state.mark ^ entry);
-            batch.put(Family::Cluster, MARK_KEY, store::encode(&state.mark)?);
+            state.advance_mark(batch)?;
         }
         Ok(Outcome::Money(outcome))
     }
 
-    /// Up to `limit` payments of one account or of all, newest first.
-    pub(crate) fn payments(&self, account: Option<&str>, limit: usize) -> Result<Vec<Payment>, Error> {
+    /// Up to `limit` payments of one account or of all, newest first, and only those that follow `after` in that order.
+    pub(crate) fn payments(
+        &self,
+        account: Option<&str>,
+        after: Option<&Payment>,
+        limit: usize,
+    ) -> Result<Vec<Payment>, Error> {
         let from = account.map_or_else(|| PAYMENTS.to_vec(), |account| [PAYMENTS, account.as_bytes(), b"\0"].concat());
         let newest = |payments: &mut Vec<Payment>| {
             payments.sort_by(|a, b| (b.at, &b.reference).cmp(&(a.at, &a.reference)));
@@ -131,7 +144,9 @@ impl Replica {
             }
             let payment: Payment =
                 serde_json::from_slice(value).map_err(|error| self.engine.broken(format!("a payment: {error}")))?;
-            payments.push(payment);
+            if after.is_none_or(|after| (payment.at, &payment.reference) < (after.at, &after.reference)) {
+                payments.push(payment);
+            }
             if payments.len() > limit.saturating_mul(2) {
                 // There may be many years of payments.
                 newest(&mut payments);
@@ -141,15 +156,16 @@ impl Replica {
         newest(&mut payments);
         Ok(payments)
     }
-}
 
-fn payment_of(engine: &Engine, payment: &Payment) -> Result<Option<Payment>, Error> {
-    store::read(engine, Family::Cluster, &key_of(payment))
+    /// An account's payment with this reference.
+    pub(crate) fn payment(&self, account: &str, reference: &str) -> Result<Option<Payment>, Error> {
+        store::read(&self.engine, Family::Cluster, &key_of(account, reference))
+    }
 }
 
 /// The key of a payment. Account names never contain NUL.
-fn key_of(payment: &Payment) -> Vec<u8> {
-    [PAYMENTS, payment.account.as_bytes(), b"\0", payment.reference.as_bytes()].concat()
+fn key_of(account: &str, reference: &str) -> Vec<u8> {
+    [PAYMENTS, account.as_bytes(), b"\0", reference.as_bytes()].concat()
 }
 
 fn bytes_of(key: &Key) -> Vec<u8> {

@@ -191,7 +191,18 @@ mod tests {
         };
         let (who, comment, at) = Default::default();
         let (added, changed, deleted, rollback_to) = (0, 0, 0, None);
-        let info = RevisionInfo { revision, at, who, comment, added, changed, deleted, rollback_to, digest: None };
+        let info = RevisionInfo {
+            revision,
+            at,
+            who,
+            token: String::new(),
+            comment,
+            added,
+            changed,
+            deleted,
+            rollback_to,
+            digest: None,
+        };
         let id = RequestId { process: 2, number: revision };
         let commit = Command::CommitStaged { id, import, pieces: PIECES as u32, base: revision - 1, info };
         (0..PIECES).map(piece).chain([commit]).collect()

@@ -7,7 +7,7 @@ use tables::{Apply, Error, Options, Proposal, Signature};
 async fn a_restart_keeps_every_row_and_the_whole_history() {
     let dir = tempfile::tempdir().unwrap();
     let desk = Desk::open(dir.path()).await.unwrap();
-    let by = Signature { who: "ops".into(), comment: "first".into() };
+    let by = Signature { who: "ops".into(), token: String::new(), comment: "first".into() };
     let apply = Apply { by: by.clone(), ..Apply::default() };
     let applied = desk.handle.apply(document(EVERY_KIND), apply).await.unwrap();
     assert_eq!(applied.revision, 1);

@@ -270,7 +270,7 @@ async fn a_long_entry_passes_a_thin_line() {
 async fn a_text_in_place_of_a_comment_is_refused_and_the_next_change_made() {
     let fleet = Fleet::new(3, false).await;
     for node in fleet.up() {
-        let by = Signature { who: "portal".into(), comment: "+ line\n".repeat(800_000) };
+        let by = Signature { who: "portal".into(), token: String::new(), comment: "+ line\n".repeat(800_000) };
         let error = node.handle.apply(document(&account("a")), Apply { by, ..Apply::default() }).await.unwrap_err();
         assert!(error.to_string().starts_with("`comment` has 5600000 bytes"), "{error}");
     }

@@ -30,7 +30,7 @@ fn rates(count: u32, price: &str) -> impl Iterator<Item = Vec<Row>> + Send {
 }
 
 fn by() -> Signature {
-    Signature { who: "import".into(), comment: "list".into() }
+    Signature { who: "import".into(), token: String::new(), comment: "list".into() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -16,6 +16,7 @@ fn payment(reference: &str, units: i64) -> Payment {
         at: units.unsigned_abs(),
         who: "anna".to_owned(),
         correction: String::new(),
+        token: String::new(),
         request: 0,
     }
 }

@@ -4,7 +4,11 @@ use crate::desk::{Desk, account, document};
 use tables::{Apply, Error, Signature};
 
 fn by(who: &str, since: Vec<u64>) -> Apply {
-    Apply { by: Signature { who: who.to_owned(), comment: String::new() }, since, ..Apply::default() }
+    Apply {
+        by: Signature { who: who.to_owned(), token: String::new(), comment: String::new() },
+        since,
+        ..Apply::default()
+    }
 }
 
 fn plan(trunks: &str) -> String {

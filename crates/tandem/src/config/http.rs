@@ -30,9 +30,11 @@ pub(crate) struct Tls {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Token {
+    /// Its name in the audit trail.
+    pub name: Option<String>,
     /// The secret.
     pub token: String,
-    /// `read`, `records`, `tables`, `calls`, `metrics`, `cluster`, `accounts` or `admin`.
+    /// `read`, `records`, `tables`, `secrets`, `calls`, `metrics`, `cluster`, `accounts`, `tokens` or `admin`.
     pub scopes: Vec<String>,
 }
 

@@ -67,7 +67,18 @@ fn count(tables: &Tables) -> u64 {
 fn write(engine: &Engine, revision: Revision, from: &Tables, to: &Tables, ends: bool) -> usize {
     let (who, comment) = Default::default();
     let (at, added, changed, deleted, rollback_to) = (Wall(0), 0, 0, 0, None);
-    let mut info = RevisionInfo { revision, at, who, comment, added, changed, deleted, rollback_to, digest: None };
+    let mut info = RevisionInfo {
+        revision,
+        at,
+        who,
+        token: String::new(),
+        comment,
+        added,
+        changed,
+        deleted,
+        rollback_to,
+        digest: None,
+    };
     let (mut batch, mut touched) = (Batch::default(), Touched::default());
     let (before, difference) = ((count(from), Sum::of(from)), Between(from, to));
     let made = put_revision(engine, &mut batch, &mut info, before, &difference, &mut touched).expect("it is written");
@@ -202,8 +213,18 @@ fn a_revision_behind_others_of_its_batch_writes_no_row_before_them() {
         batch.put(Family::Cluster, b"other".to_vec(), Vec::new());
         let (who, comment) = Default::default();
         let (at, added, changed, deleted, rollback_to) = (Wall(0), 0, 0, 0, None);
-        let mut info =
-            RevisionInfo { revision: 2, at, who, comment, added, changed, deleted, rollback_to, digest: None };
+        let mut info = RevisionInfo {
+            revision: 2,
+            at,
+            who,
+            token: String::new(),
+            comment,
+            added,
+            changed,
+            deleted,
+            rollback_to,
+            digest: None,
+        };
         let held = (count(&before), Sum::of(&before));
         let difference = Between(&before, &after);
         put_revision(&engine, &mut batch, &mut info, held, &difference, &mut Touched::default())

@@ -1,0 +1,79 @@
+//! The middleware in front of every handler. It enforces what the route table declares: scope, access for an account's
+//! token, parameters, body size and timeout.
+
+use super::parameters::Declared;
+use super::{AppState, Route};
+use crate::auth::has_stored_form;
+use api::{Principal, Problem, Scope, now};
+use axum::extract::{Request, State};
+use axum::http::header::CONTENT_LENGTH;
+use axum::http::{HeaderMap, Method};
+use axum::middleware::Next;
+use axum::response::Response;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+
+/// How long a request with an unknown token waits for this node to catch up with the leader.
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// Limits the requests that wait so, because a client needs no valid token to cause one.
+static CATCHING_UP: Semaphore = Semaphore::const_new(4);
+
+/// The middleware's state for one route.
+pub(super) struct Gate {
+    state: AppState,
+    scope: Option<Scope>,
+    for_accounts: bool,
+    /// `None` outside the API: probes and scrapers add parameters, and a failed liveness probe would kill the node.
+    parameters: Option<Declared>,
+    body_max: usize,
+    timeout: Duration,
+}
+
+impl Gate {
+    pub(super) fn new(route: &Route, state: AppState) -> Arc<Self> {
+        let Route { scope, for_accounts, body_max, timeout, .. } = *route;
+        let parameters = route.path.starts_with("/api/").then(|| Declared::of(route));
+        Arc::new(Self { state, scope, for_accounts, parameters, body_max, timeout })
+    }
+}
+
+pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, next: Next) -> Result<Response, Problem> {
+    if let Some(scope) = gate.scope {
+        let principal = authenticate(&gate.state, request.headers()).await?;
+        if !gate.for_accounts {
+            principal.require_staff("this operation")?;
+        }
+        principal.require(scope)?;
+        request.extensions_mut().insert(principal);
+    }
+    if let Some(parameters) = &gate.parameters {
+        *request.uri_mut() = parameters.check(request.uri())?;
+    }
+    let length = request.headers().get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
+    if length.is_some_and(|length| length > gate.body_max) {
+        let what = format!("the body is longer than {} bytes", gate.body_max);
+        return Err(Problem::new(413, what).mend("send it in parts"));
+    }
+    let mend = match request.method() == Method::GET {
+        true => "try again, or ask for less",
+        false => "the change may still be applied: check before you retry",
+    };
+    let response = timeout(gate.timeout, next.run(request)).await;
+    response.map_err(|_| Problem::new(504, format!("no answer within {} s", gate.timeout.as_secs())).mend(mend))
+}
+
+/// Identifies the sender. A token that another node has just created works here at once, too.
+async fn authenticate(state: &AppState, headers: &HeaderMap) -> Result<Principal, Problem> {
+    let attempt = || state.guard.authenticate(headers, &state.tables.tokens(), now());
+    let first = attempt();
+    if first.is_ok() || !has_stored_form(headers) {
+        return first;
+    }
+    if let Ok(_permit) = CATCHING_UP.try_acquire() {
+        // Without a quorum, the local tokens decide.
+        let _ = timeout(CATCH_UP, state.tables.read_index()).await;
+    }
+    attempt()
+}
