@@ -10,6 +10,12 @@ use serde::{Deserialize, Serialize};
 pub struct Accounts {
     /// The accounts, sorted by name.
     pub accounts: Vec<Account>,
+    /// There are more than these.
+    #[serde(default)]
+    pub more: bool,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     /// Why charging is currently suspended; absent if it is not.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub waits: Option<String>,
@@ -103,4 +109,10 @@ pub struct Paid {
 pub struct Payments {
     /// The payments, newest first.
     pub payments: Vec<Payment>,
+    /// There are more than these.
+    #[serde(default)]
+    pub more: bool,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }

@@ -89,6 +89,9 @@ pub struct Member {
     pub version: Option<String>,
     /// Where other nodes reach it.
     pub address: String,
+    /// The host and port on which its HTTP API listens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub http: Option<String>,
 }
 
 /// A request to continue without all other nodes, which are permanently lost.

@@ -10,6 +10,7 @@ mod events;
 mod imports;
 mod ladder;
 mod live;
+pub mod pcap;
 mod principal;
 mod problem;
 mod tables;
@@ -26,8 +27,8 @@ pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use imports::{ImportColumn, ImportState, Imported, Imports};
 pub use ladder::{CallQuery, MediaSide, Move, Step};
 pub use live::{
-    Call, CallFilter, Calls, Cdr, CdrFilter, Cdrs, Gateway, GatewaySite, Missing, Node, Nodes, Number, Numbers,
-    Registration, Registrations, Share, Traffic, Trunk, Trunks,
+    Call, CallFilter, Calls, Cdr, CdrFilter, Cdrs, Gateway, GatewaySite, Listing, Missing, Node, Nodes, Number,
+    Numbers, Registration, Registrations, Share, Traffic, Trunk, Trunks,
 };
 
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};

@@ -22,13 +22,42 @@ pub struct CallFilter {
     /// Only calls from or to this trunk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub trunk: Option<String>,
-    /// Only calls after this ID, the last of the previous page.
+    /// From or to a trunk or SIP user of this account.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// Only calls after this ID, the `next` of the previous page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// Maximum number of calls to return; 1,000 by default.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
     pub limit: Option<usize>,
+}
+
+/// Selects a page of a listing.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Deserialize, JsonSchema)]
+pub struct Listing {
+    /// Only the rows of this account.
+    pub account: Option<String>,
+    /// Continue after this key, the `next` of the previous page.
+    pub after: Option<String>,
+    /// Maximum number of rows to return. By default 1,000; but all rows for accounts and trunks.
+    #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
+    pub limit: Option<usize>,
+}
+
+impl Listing {
+    /// Whether a row with this key, of this account, is selected.
+    #[must_use]
+    pub fn selects(&self, key: &str, account: Option<&str>) -> bool {
+        self.after.as_deref().is_none_or(|after| key > after) && self.includes(account)
+    }
+
+    /// Whether the rows of this account are selected.
+    #[must_use]
+    pub fn includes(&self, account: Option<&str>) -> bool {
+        self.account.is_none() || self.account.as_deref() == account
+    }
 }
 
 /// Live calls.
@@ -39,6 +68,9 @@ pub struct Calls {
     /// Whether more calls follow.
     #[serde(default)]
     pub more: bool,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     /// Nodes that did not respond. Their calls are missing.
     #[serde(default)]
     pub missing: Vec<Missing>,
@@ -56,10 +88,28 @@ pub struct Call {
     pub ingress_trunk: String,
     /// The egress trunk; empty for a SIP user, or before the first attempt.
     pub egress_trunk: String,
+    /// The account of the calling trunk or SIP user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ingress_account: Option<String>,
+    /// The account of the called trunk or SIP user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub egress_account: Option<String>,
+    /// The calling SIP user; only while the call is live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub ingress_user: Option<String>,
+    /// The called SIP user; only while the call is live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub egress_user: Option<String>,
     /// The caller as received.
     pub caller: String,
     /// The called number as received.
     pub called: String,
+    /// The caller ID that the callee is shown; absent if it is withheld, and after the call has ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub caller_out: Option<String>,
+    /// The called number as sent.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub called_out: Option<String>,
     /// When its INVITE was received.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "date-time"))]
@@ -114,11 +164,63 @@ pub struct Call {
     pub missing: Vec<Missing>,
 }
 
-/// All trunks.
+impl Call {
+    /// Whether the caller or the callee belongs to this account.
+    #[must_use]
+    pub fn involves(&self, account: &str) -> bool {
+        [&self.ingress_account, &self.egress_account].into_iter().any(|party| party.as_deref() == Some(account))
+    }
+
+    /// The call as this account may see it; `None` if it is not involved. Fields are copied one by one, so that a new
+    /// one stays hidden until it is added here.
+    #[must_use]
+    pub fn seen_by(self, account: &str) -> Option<Self> {
+        if !self.involves(account) {
+            return None;
+        }
+        let Self { id, state, started, answered, seconds, codec, node, site, ended, sip_code, q850, ended_by, .. } =
+            self;
+        let mut seen = Self {
+            id,
+            state,
+            started,
+            answered,
+            seconds,
+            codec,
+            node,
+            site,
+            ended,
+            sip_code,
+            q850,
+            ended_by,
+            ..Self::default()
+        };
+        if self.egress_account.as_deref() == Some(account) {
+            (seen.egress_account, seen.egress_trunk, seen.egress_user) =
+                (self.egress_account, self.egress_trunk, self.egress_user);
+            // As received, the numbers may have a carrier's prefix, or be withheld.
+            (seen.caller, seen.called) = (self.caller_out.unwrap_or_default(), self.called_out.unwrap_or_default());
+        }
+        if self.ingress_account.as_deref() == Some(account) {
+            (seen.ingress_account, seen.ingress_trunk, seen.ingress_user) =
+                (self.ingress_account, self.ingress_trunk, self.ingress_user);
+            (seen.caller, seen.called) = (self.caller, self.called);
+        }
+        Some(seen)
+    }
+}
+
+/// A page of trunks.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Trunks {
     /// The trunks, sorted by name.
     pub trunks: Vec<Trunk>,
+    /// There are more than these.
+    #[serde(default)]
+    pub more: bool,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     /// Nodes that did not respond. Their data is missing.
     #[serde(default)]
     pub missing: Vec<Missing>,
@@ -222,11 +324,14 @@ pub struct GatewaySite {
 /// The current registrations.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Registrations {
-    /// One entry per contact, sorted by name.
+    /// One entry per contact, in the order of the cursor. The contacts of one name are never split across pages.
     pub registrations: Vec<Registration>,
     /// Whether more registrations follow.
     #[serde(default)]
     pub more: bool,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     /// Nodes that did not respond. Their registrations are missing.
     #[serde(default)]
     pub missing: Vec<Missing>,
@@ -245,6 +350,15 @@ pub struct Registration {
     pub transport: String,
     /// Its User-Agent header.
     pub user_agent: String,
+    /// The account of the SIP user or trunk.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub account: Option<String>,
+    /// The IP address and port from which its last REGISTER came.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<String>,
+    /// Seconds since its last REGISTER; at most the uptime of the node that holds it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub age_seconds: Option<u64>,
     /// The node that holds it.
     pub node: String,
     /// The site of that node.
@@ -316,6 +430,9 @@ pub struct Numbers {
     /// Whether more DIDs follow.
     #[serde(default)]
     pub more: bool,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
     /// Nodes that did not respond, so the state of their destinations is unknown.
     #[serde(default)]
     pub missing: Vec<Missing>,

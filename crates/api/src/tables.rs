@@ -34,7 +34,8 @@ pub struct Applied {
     pub revision: u64,
     /// Whether this was a dry run.
     pub dry_run: bool,
-    /// The diff, one line per row, starting with `+`, `~` or `-`.
+    /// The diff, one line per row, starting with `+`, `~` or `-`. For an applied change of over 100,000 rows, only its
+    /// start and a last line `and N more`.
     pub changes: Vec<String>,
     /// Settings in the files that have no effect yet, and other notes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -55,6 +56,12 @@ pub struct Applied {
 pub struct History {
     /// The revisions, oldest first.
     pub revisions: Vec<Revision>,
+    /// There are more than these.
+    #[serde(default)]
+    pub more: bool,
+    /// The value of `after` for the next page; absent on the last page.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
 }
 
 /// One revision of the tables.

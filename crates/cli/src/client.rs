@@ -11,6 +11,7 @@ mod confirm;
 mod connect_error;
 pub(crate) mod drain;
 mod export_header;
+mod failover;
 pub(crate) mod imports;
 pub(crate) mod ladder;
 pub(crate) mod lists;
@@ -22,7 +23,7 @@ pub(crate) mod tables;
 mod text_table;
 pub(crate) mod tokens;
 
-use anyhow::{Context as _, anyhow, bail};
+use anyhow::{Context as _, bail};
 pub(crate) use arguments::ClientArgs;
 use certificates::trust::{self, Authorities};
 use serde_json::Value;
@@ -35,6 +36,7 @@ const UPLOAD: Duration = Duration::from_secs(920);
 const LARGE: usize = 1 << 20;
 
 /// An API client for one node, with the output format.
+#[derive(Clone)]
 pub struct Client {
     agent: ureq::Agent,
     base: String,
@@ -79,7 +81,15 @@ impl Client {
     /// # Errors
     /// Fails if the node is unreachable or rejects the request.
     pub fn get(&self, path: &str) -> anyhow::Result<Value> {
+        self.get_within(path, None)
+    }
+
+    /// Like [`Client::get`], optionally with another timeout.
+    fn get_within(&self, path: &str, timeout: Option<Duration>) -> anyhow::Result<Value> {
         let mut request = self.agent.get(self.url(path));
+        if timeout.is_some() {
+            request = request.config().timeout_global(timeout).build();
+        }
         if let Some(token) = &self.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
@@ -178,12 +188,13 @@ impl Client {
     }
 
     fn silent(&self, error: &ureq::Error) -> anyhow::Error {
-        anyhow!(connect_error::why(&self.base, error))
+        Unreachable(connect_error::why(&self.base, error)).into()
     }
 
     fn read(&self, sent: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> anyhow::Result<Value> {
         let mut response = sent.map_err(|error| self.silent(&error))?;
-        let text = response.body_mut().with_config().limit(1 << 30).read_to_string()?;
+        let text = response.body_mut().with_config().limit(1 << 30).read_to_string();
+        let text = text.map_err(|error| self.silent(&error))?;
         if !response.status().is_success() {
             return Err(refusal(response.status().as_u16(), &text));
         }
@@ -197,6 +208,8 @@ impl Client {
 struct Refused {
     status: u16,
     text: String,
+    /// The response, if it is JSON.
+    body: Option<Value>,
 }
 
 impl std::fmt::Display for Refused {
@@ -212,6 +225,30 @@ pub fn is_fault_of_node(error: &anyhow::Error) -> bool {
     error.chain().filter_map(|cause| cause.downcast_ref::<Refused>()).any(|refused| refused.status >= 500)
 }
 
+/// The error as a JSON object in the API's format: the node's response, or else one made from the message.
+#[must_use]
+pub fn error_as_json(error: &anyhow::Error) -> Value {
+    let response = error.chain().find_map(|cause| cause.downcast_ref::<Refused>()?.body.clone());
+    let code = if is_unreachable(error) { api::Code::Unavailable } else { api::Code::BadRequest };
+    response.unwrap_or_else(|| serde_json::json!({ "code": code, "error": format!("{error:#}") }))
+}
+
+/// A request that got no complete response.
+#[derive(Debug)]
+struct Unreachable(String);
+
+impl std::fmt::Display for Unreachable {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl std::error::Error for Unreachable {}
+
+fn is_unreachable(error: &anyhow::Error) -> bool {
+    error.is::<Unreachable>()
+}
+
 /// Whether the error is a 404.
 pub(crate) fn is_unknown(error: &anyhow::Error) -> bool {
     error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == 404)
@@ -219,16 +256,17 @@ pub(crate) fn is_unknown(error: &anyhow::Error) -> bool {
 
 /// Builds an error from the `error`, `where` and `mend` fields of a JSON response.
 fn refusal(status: u16, text: &str) -> anyhow::Error {
-    let text = match serde_json::from_str::<Value>(text) {
-        Ok(value) => {
+    let body = serde_json::from_str::<Value>(text).ok();
+    let text = match &body {
+        Some(value) => {
             let more = value.get("more").and_then(Value::as_array).cloned().unwrap_or_default();
-            std::iter::once(&value).chain(&more).map(problem).collect::<Vec<_>>().join("\n")
+            std::iter::once(value).chain(&more).map(problem).collect::<Vec<_>>().join("\n")
         }
-        Err(_) => format!("the node answered {status}"),
+        None => format!("the node answered {status}"),
     };
     // The node's message is worded for API clients, so add a CLI hint.
     let text = if status == 401 { format!("{text}; pass a token with --token or TANDEM_TOKEN") } else { text };
-    Refused { status, text }.into()
+    Refused { status, text, body }.into()
 }
 
 fn problem(value: &Value) -> String {

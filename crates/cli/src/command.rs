@@ -36,7 +36,13 @@ pub enum Command {
         reach: ClientArgs,
     },
     /// List trunks with their channels and gateway status.
-    Trunks(ClientArgs),
+    Trunks {
+        /// Only the trunks of this account.
+        #[arg(long, value_name = "NAME")]
+        account: Option<String>,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List account balances and today's spend, or manage payments.
     Accounts {
         #[command(subcommand)]
@@ -47,14 +53,16 @@ pub enum Command {
     /// List DIDs and their destinations.
     Numbers {
         #[command(flatten)]
-        most: client::lists::Most,
+        page: client::lists::Page,
         #[command(flatten)]
         reach: ClientArgs,
     },
-    /// List registered phones and PBXs.
+    /// List or delete the registrations of phones and PBXs.
     Registrations {
+        #[command(subcommand)]
+        action: Option<Registrations>,
         #[command(flatten)]
-        most: client::lists::Most,
+        page: client::lists::Page,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -98,6 +106,15 @@ pub(crate) enum Calls {
     Show(client::ladder::Show),
     /// Hang up one call, or all calls of a trunk.
     Hangup(client::lists::Ended),
+}
+
+#[derive(Subcommand)]
+pub(crate) enum Registrations {
+    /// Remove all contacts of a SIP user or trunk. The device can register again.
+    Delete {
+        /// The SIP user or trunk.
+        name: String,
+    },
 }
 
 #[derive(Subcommand)]
@@ -156,13 +173,16 @@ impl Command {
                 Some(Calls::Show(show)) => client::ladder::show(&reach.client(), &show),
                 Some(Calls::Hangup(which)) => client::lists::hangup(&reach.client(), &which),
             },
-            Self::Trunks(reach) => client::lists::trunks(&reach.client()),
+            Self::Trunks { account, reach } => client::lists::trunks(&reach.client(), account.as_deref()),
             Self::Accounts { what, reach } => match what {
                 None => client::accounts::list(&reach.client()),
                 Some(what) => client::accounts::run(&reach.client(), &what),
             },
-            Self::Numbers { most, reach } => client::lists::numbers(&reach.client(), &most),
-            Self::Registrations { most, reach } => client::lists::registrations(&reach.client(), &most),
+            Self::Numbers { page, reach } => client::lists::numbers(&reach.client(), &page),
+            Self::Registrations { action, page, reach } => match action {
+                None => client::lists::registrations(&reach.client(), &page),
+                Some(Registrations::Delete { name }) => client::lists::unregister(&reach.client(), &name),
+            },
             Self::Tokens { arguments, reach } => client::tokens::run(&reach.client(), &arguments),
             Self::Top(arguments) => top::run(&arguments),
             Self::Nodes(reach) => client::lists::nodes(&reach.client()),

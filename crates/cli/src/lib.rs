@@ -7,5 +7,5 @@ mod system;
 pub mod toml_input;
 mod top;
 
-pub use client::{Client, is_fault_of_node, rows};
+pub use client::{Client, error_as_json, is_fault_of_node, rows};
 pub use command::Command;

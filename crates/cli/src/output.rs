@@ -12,6 +12,12 @@ pub fn complain(error: &anyhow::Error) {
     within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), lines.as_bytes())));
 }
 
+/// Like [`complain`], as one line of JSON.
+pub fn complain_as_json(error: &anyhow::Error) {
+    let line = format!("{}\n", printable(&crate::error_as_json(error).to_string()));
+    within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
+}
+
 /// Prints a note to standard error.
 pub fn remark(line: &str) {
     let line = format!("tandem: {}\n", printable(line));
@@ -37,6 +43,12 @@ fn chain(error: &anyhow::Error) -> String {
 /// Prints a line of output, ignoring a closed pipe.
 pub fn say(line: &str) {
     say_styled(&printable(line));
+}
+
+/// As [`say`], but reports a closed pipe or a full disk.
+pub(crate) fn say_checked(line: &str) -> std::io::Result<()> {
+    use std::io::Write as _;
+    writeln!(std::io::stdout(), "{}", printable(line))
 }
 
 /// Escapes control characters other than tab and line feed, so that text from a caller or a file cannot steer the

@@ -13,11 +13,16 @@ use rating::exchange;
 
 const HOUR_MS: u64 = 3_600_000;
 
-/// All configured accounts, and removed accounts that still have a balance.
-pub fn all(tables: &Tables, ledger: &Ledger, now: Wall) -> Vec<api::Account> {
+/// The configured accounts, and removed accounts that still have a balance, whose names `selects` accepts.
+pub fn all(tables: &Tables, ledger: &Ledger, now: Wall, selects: impl Fn(&str) -> bool) -> Vec<api::Account> {
     let books = ledger.books();
-    let mut all: Vec<api::Account> = tables.accounts().values().map(|account| standing(account, ledger, now)).collect();
-    let removed = books.all().filter(|(name, _)| !tables.accounts().contains_key(*name));
+    let mut all: Vec<api::Account> = tables
+        .accounts()
+        .values()
+        .filter(|account| selects(&account.name))
+        .map(|account| standing(account, ledger, now))
+        .collect();
+    let removed = books.all().filter(|(name, _)| selects(name) && !tables.accounts().contains_key(*name));
     all.extend(removed.filter(|(_, book)| book.balance() != Money::ZERO).map(|(name, book)| api::Account {
         name: name.to_string(),
         billing: "removed".to_owned(),

@@ -110,6 +110,15 @@ impl Control {
         }
     }
 
+    /// Adds the accounts of a live call's trunks, which a node of an older release does not report.
+    fn add_accounts(&self, call: &mut api::Call) {
+        if call.ingress_account.is_none() && call.egress_account.is_none() {
+            let view = self.parts.tables.view();
+            let account = |trunk: &str| Some(view.trunk(trunk)?.account.as_deref()?.to_owned());
+            (call.ingress_account, call.egress_account) = (account(&call.ingress_trunk), account(&call.egress_trunk));
+        }
+    }
+
     /// Pairs unresponsive nodes with their IDs.
     fn numbered(&self, missing: Vec<api::Missing>) -> Vec<(NodeId, api::Missing)> {
         let replicated = self.parts.cluster.replicated();
@@ -177,7 +186,7 @@ impl ControlPlane for Control {
 
     fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls> {
         Box::pin(async move {
-            let api::CallFilter { trunk, after: begin, limit } = filter;
+            let api::CallFilter { trunk, account, after: begin, limit } = filter;
             let limit = limit.unwrap_or(api::LIMIT_DEFAULT);
             if let Some(id) = begin.as_ref().filter(|id| parse(id).is_none()) {
                 let what = format!("`{id}` is not a valid call ID");
@@ -185,13 +194,16 @@ impl ControlPlane for Control {
             }
             let question = |after: Option<String>, limit| Question::Calls {
                 trunk: trunk.clone(),
+                account: account.clone(),
                 after: after.or_else(|| begin.clone()),
                 limit,
             };
             let read = |told| if let Told::Calls(page) = told { Some(page) } else { None };
             let Heard { told, missing } = self.gather(limit, question, read).await?;
-            let (calls, more) = merge::calls(told.into_iter().map(|(_, page)| page), limit);
-            Ok(api::Calls { calls, more, missing })
+            let (mut calls, more) = merge::calls(told.into_iter().map(|(_, page)| page), limit);
+            calls.iter_mut().for_each(|call| self.add_accounts(call));
+            let next = calls.last().filter(|_| more).map(|call| call.id.clone());
+            Ok(api::Calls { calls, more, next, missing })
         })
     }
 
@@ -227,7 +239,11 @@ impl ControlPlane for Control {
         Box::pin(async move {
             let read = |told| if let Told::Trunks(page) = told { Some(page) } else { None };
             let Heard { told, missing } = self.gather(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
-            Ok(api::Trunks { trunks: merge::trunks(told.into_iter().map(|(_, page)| page)), missing })
+            Ok(api::Trunks {
+                trunks: merge::trunks(told.into_iter().map(|(_, page)| page)),
+                missing,
+                ..api::Trunks::default()
+            })
         })
     }
 
@@ -235,18 +251,16 @@ impl ControlPlane for Control {
         Box::pin(async move {
             let read = |told| if let Told::Trunks(page) = told { Some(page) } else { None };
             let page = self.own(usize::MAX, |_, after, _| Question::Trunks { after }, read).await?;
-            Ok(api::Trunks { trunks: merge::trunks([page]), missing: Vec::new() })
+            Ok(api::Trunks { trunks: merge::trunks([page]), ..api::Trunks::default() })
         })
     }
 
-    fn registrations(&self, limit: usize) -> Answer<'_, api::Registrations> {
-        Box::pin(async move {
-            let read = |told| if let Told::Registrations(page) = told { Some(page) } else { None };
-            let question = |after, limit| Question::Registrations { after, limit };
-            let Heard { told, missing } = self.gather(limit, question, read).await?;
-            let (registrations, more) = merge::registrations(told.into_iter().map(|(_, page)| page), limit);
-            Ok(api::Registrations { registrations, more, missing })
-        })
+    fn registrations(&self, listing: api::Listing) -> Answer<'_, api::Registrations> {
+        Box::pin(self.list_registrations(listing))
+    }
+
+    fn unregister(&self, party: Destination) -> Answer<'_, bool> {
+        Box::pin(async move { self.remove_bindings(&party).await })
     }
 
     fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {

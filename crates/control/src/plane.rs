@@ -23,6 +23,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn samples(&self) -> Vec<Sample>;
 
     /// The live calls that match, at most [`CallFilter::limit`](api::CallFilter::limit), which is always set.
+    /// Nodes of an older release also return those of other accounts.
     fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls>;
 
     /// One call with its SIP trace, including an ended call while a node still keeps it. `None` only if no node has it.
@@ -45,8 +46,11 @@ pub trait ControlPlane: Send + Sync + 'static {
         self.trunks()
     }
 
-    /// At most `limit` registration bindings.
-    fn registrations(&self, limit: usize) -> Answer<'_, api::Registrations>;
+    /// A page of registration bindings. Nodes of an older release also return those of other accounts.
+    fn registrations(&self, listing: api::Listing) -> Answer<'_, api::Registrations>;
+
+    /// Removes all bindings of a SIP user or trunk; `false` if it has none.
+    fn unregister(&self, party: Destination) -> Answer<'_, bool>;
 
     /// Whether each of these SIP users and trunks is registered. Those whose state is currently unknown are omitted.
     fn registered(&self, whom: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;

@@ -1,6 +1,7 @@
 //! Every route of the API in one table: the router and the OpenAPI document are both made from it.
 
 mod accounts;
+mod calls;
 mod cluster;
 mod gate;
 mod health;
@@ -50,6 +51,7 @@ type Route = crate::route::Route<AppState>;
 /// All routes.
 pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     let mut routes = health::routes();
+    routes.extend(calls::routes());
     routes.extend(live::routes());
     routes.extend(accounts::routes());
     routes.extend(tables::routes());

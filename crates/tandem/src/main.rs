@@ -36,7 +36,11 @@ fn main() -> ExitCode {
 
 /// Prints the error and returns the exit code.
 fn failed(error: &anyhow::Error) -> u8 {
-    cli::output::complain(error);
+    if std::env::args_os().any(|argument| argument == "--json") {
+        cli::output::complain_as_json(error);
+    } else {
+        cli::output::complain(error);
+    }
     let passes = cli::is_fault_of_node(error) || node_command::may_pass(error);
     if passes { 1 } else { 2 }
 }

@@ -1,6 +1,6 @@
 //! `tandem accounts`: balances and payments.
 
-use super::lists::Most;
+use super::lists::{Most, below};
 use super::{Client, escape, rows, text_table, who};
 use crate::output::say;
 use anyhow::Context as _;
@@ -18,6 +18,9 @@ pub(crate) enum What {
         /// The account.
         #[arg(value_name = "NAME")]
         name: String,
+        /// Continue the listing that printed this cursor.
+        #[arg(long, value_name = "CURSOR")]
+        after: Option<String>,
         #[command(flatten)]
         most: Most,
     },
@@ -90,12 +93,15 @@ fn with_span(row: &mut Value) {
 pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
     match what {
         What::Pay(pay) => book(client, pay),
-        What::Payments { name, most } => {
-            let answer = client.get(&format!("accounts/{}/payments?limit={}", escape(name), most.limit()))?;
+        What::Payments { name, after, most } => {
+            let after = after.as_deref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();
+            let answer = client.get(&format!("accounts/{}/payments?limit={}{after}", escape(name), most.limit()))?;
             if client.json {
                 say(&answer.to_string());
             } else {
+                let notes = below(&answer);
                 text_table::print(&PAYMENTS, &rows(answer, "payments")?, "no payment");
+                notes.iter().for_each(|line| say(line));
             }
             Ok(ExitCode::SUCCESS)
         }

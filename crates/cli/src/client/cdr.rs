@@ -1,16 +1,17 @@
 //! `tandem cdr`: lists CDRs from closed files, or follows new ones.
 
+use super::failover::Failover;
 use super::lists::below;
 use super::moment::moment;
 use super::{Client, collected, escape, rows, text_table};
 use crate::client::ClientArgs;
-use crate::output::{remark, say};
+use crate::output::{remark, say, say_checked};
 use anyhow::Context as _;
 use api::{parse_time, show_time};
 use clap::Args;
 use clock::Wall;
 use serde_json::Value;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 use switch::cdr::read::Filter;
@@ -49,9 +50,15 @@ pub(crate) struct Arguments {
     /// Print all matching CDRs. The exit code is 1 if a node does not respond.
     #[arg(long, conflicts_with_all = ["limit", "follow"])]
     all: bool,
-    /// Keep printing new CDRs.
+    /// Keep printing new CDRs, from another node if this one fails.
     #[arg(long)]
     follow: bool,
+    /// Only CDRs written after this cursor, from `--cursor-file` or from `next` in the API.
+    #[arg(long, value_name = "CURSOR", conflicts_with = "files")]
+    after: Option<String>,
+    /// Save the cursor in this file after each page, and resume from it if it exists.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["files", "after"])]
+    cursor_file: Option<PathBuf>,
     /// Search the CDR files in this directory instead of querying a node.
     #[arg(long, value_name = "DIR", conflicts_with = "follow")]
     files: Option<PathBuf>,
@@ -107,9 +114,11 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
     let is_table = !client.json && !arguments.csv;
-    let get = |place: Option<&str>| match &arguments.files {
-        Some(folder) => collected::answer(folder, &filter(arguments, now)?, place),
-        None => client.get(&path(arguments, now, place)),
+    let mut failover = arguments.follow.then(|| Failover::new(client));
+    let get = |place: Option<&str>| match (&arguments.files, &mut failover) {
+        (Some(folder), _) => collected::answer(folder, &filter(arguments, now)?, place),
+        (None, Some(failover)) => failover.get(&path(arguments, now, place)),
+        (None, None) => client.get(&path(arguments, now, place)),
     };
     let (payer, carrier) = (arguments.payer.clone(), arguments.carrier.clone());
     let table: &[text_table::Column] = match (&payer, &carrier) {
@@ -118,11 +127,16 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         (None, None) => &SHOWN,
     };
     let columns = export::columns(&Filter { payer, carrier, ..Filter::default() });
+    // The saved cursor must not pass rows that could not be written.
+    let try_say = |line: &str| match say_checked(line) {
+        Err(error) if arguments.cursor_file.is_some() => Err(error).context("failed to write the CDRs"),
+        Ok(()) | Err(_) => Ok(()),
+    };
     each(arguments, get, |shown, is_first| {
         if arguments.csv {
-            say(csv(&columns, shown, is_first)?.trim_end());
+            try_say(csv(&columns, shown, is_first)?.trim_end())?;
         } else if client.json {
-            shown.iter().for_each(|row| say(&row.to_string()));
+            shown.iter().try_for_each(|row| try_say(&row.to_string()))?;
         } else {
             text_table::print(table, shown, "no record");
         }
@@ -138,15 +152,20 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
 /// Fetches and prints as many pages as requested. Returns the last response without its rows.
 fn each(
     arguments: &Arguments,
-    get: impl Fn(Option<&str>) -> anyhow::Result<Value>,
+    mut get: impl FnMut(Option<&str>) -> anyhow::Result<Value>,
     show: impl Fn(&[Value], bool) -> anyhow::Result<()>,
 ) -> anyhow::Result<Value> {
-    let mut place: Option<String> = None;
+    let (mut place, mut is_first) = (first_cursor(arguments)?, true);
     loop {
         let mut answer = get(place.as_deref())?;
         let shown = rows(answer.get_mut("cdrs").map(Value::take).unwrap_or_default(), "cdrs")?;
-        if !shown.is_empty() || place.is_none() {
-            show(&shown, place.is_none())?;
+        if !shown.is_empty() || is_first {
+            show(&shown, is_first)?;
+        }
+        is_first = false;
+        let next = answer.get("next").and_then(Value::as_str);
+        if let Some((file, next)) = arguments.cursor_file.as_deref().zip(next).filter(|_| next != place.as_deref()) {
+            save_cursor(file, next)?;
         }
         let more = answer.get("more") == Some(&Value::Bool(true));
         if !(arguments.follow || arguments.all && more) {
@@ -154,13 +173,28 @@ fn each(
         }
         // When listing the newest rows, `more` refers to older ones, which were not requested.
         let goes_on = (place.is_some() || arguments.since.is_some() || arguments.all) && more;
-        let next = answer.get("next").and_then(Value::as_str);
         place =
             Some(next.context("the node runs an earlier release, which does not support following CDRs")?.to_owned());
         if !goes_on {
             std::thread::sleep(Duration::from_secs(1));
         }
     }
+}
+
+fn first_cursor(arguments: &Arguments) -> anyhow::Result<Option<String>> {
+    let Some(file) = &arguments.cursor_file else { return Ok(arguments.after.clone()) };
+    match std::fs::read_to_string(file) {
+        Ok(text) => Ok(Some(text.trim().to_owned()).filter(|cursor| !cursor.is_empty())),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error).with_context(|| format!("{}: cannot be read", file.display())),
+    }
+}
+
+/// Replaces the file atomically. The rows are printed first, so an interruption can repeat a page but never skips one.
+fn save_cursor(file: &Path, cursor: &str) -> anyhow::Result<()> {
+    let partial = file.with_added_extension("part");
+    let saved = std::fs::write(&partial, format!("{cursor}\n")).and_then(|()| std::fs::rename(&partial, file));
+    saved.with_context(|| format!("{}: cannot be written", file.display()))
 }
 
 /// Notes on what the listing omits and how to get it.

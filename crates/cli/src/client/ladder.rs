@@ -1,7 +1,6 @@
 //! `tandem calls show`: a call's SIP trace as a ladder diagram, JSON or a pcap file.
 
 mod drawing;
-mod pcap;
 mod row;
 
 use super::text_table::{harmless, terminal};
@@ -77,7 +76,7 @@ fn read(answer: Value) -> anyhow::Result<api::Call> {
 
 /// Writes the messages of a call to a file.
 fn capture(client: &Client, call: &api::Call, path: &Path) -> anyhow::Result<ExitCode> {
-    let (bytes, count) = pcap::write(&call.ladder);
+    let (bytes, count) = api::pcap::write(&call.ladder);
     if count == 0 {
         bail!("no SIP messages of `{}` are stored; see [ladder] in node.toml", call.id);
     }

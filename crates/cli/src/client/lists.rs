@@ -16,11 +16,8 @@ pub(crate) struct Which {
     /// Only calls from or to this trunk.
     #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
-    /// Continue a listing after this call ID.
-    #[arg(long, value_name = "ID")]
-    after: Option<String>,
     #[command(flatten)]
-    most: Most,
+    page: Page,
 }
 
 /// The calls to hang up.
@@ -119,19 +116,27 @@ pub(crate) fn calls(client: &Client, which: &Which) -> anyhow::Result<ExitCode> 
     let columns = [
         ("ID", "id"),
         ("STATE", "state"),
-        ("FROM", "ingress_trunk"),
+        ("ACCOUNT", "account"),
+        ("FROM", "from"),
         ("CALLER", "caller"),
-        ("TO", "egress_trunk"),
+        ("TO", "to"),
         ("CALLED", "called"),
         ("SECS", "seconds"),
         ("CODEC", "codec"),
         ("NODE", "node"),
     ];
-    let mut path = format!("calls?limit={}", which.most.limit);
-    for (name, value) in [("trunk", &which.trunk), ("after", &which.after)] {
-        path.extend(value.iter().map(|value| format!("&{name}={}", escape(value))));
-    }
-    list(client, &path, &columns, "no call", |_| {})
+    let mut path = which.page.path("calls");
+    path.extend(which.trunk.iter().map(|trunk| format!("&trunk={}", escape(trunk))));
+    list(client, &path, &columns, "no call", call_row)
+}
+
+/// Shows each party as its trunk or SIP user, and the caller's account, or else the callee's.
+fn call_row(call: &mut Value) {
+    let either =
+        |names: [&str; 2]| names.into_iter().filter_map(|name| call.get(name)).find(|value| *value != "").cloned();
+    let from = either(["ingress_trunk", "ingress_user"]);
+    let (to, account) = (either(["egress_trunk", "egress_user"]), either(["ingress_account", "egress_account"]));
+    (call["from"], call["to"], call["account"]) = (json!(from), json!(to), json!(account));
 }
 
 /// `tandem calls hangup`
@@ -194,7 +199,7 @@ fn hangup_all(client: &Client, trunk: &str) -> anyhow::Result<(Vec<String>, bool
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn trunks(client: &Client) -> anyhow::Result<ExitCode> {
+pub(crate) fn trunks(client: &Client, account: Option<&str>) -> anyhow::Result<ExitCode> {
     let columns = [
         ("TRUNK", "name"),
         ("ACCOUNT", "account"),
@@ -205,7 +210,8 @@ pub(crate) fn trunks(client: &Client) -> anyhow::Result<ExitCode> {
         ("GATEWAYS", "gateways"),
         ("REGISTERED", "registered"),
     ];
-    list(client, "trunks", &columns, "no trunk; apply a tables file", trunk_row)
+    let path = account.map_or_else(|| "trunks".to_owned(), |account| format!("trunks?account={}", escape(account)));
+    list(client, &path, &columns, "no trunk; apply a tables file", trunk_row)
 }
 
 /// Condenses a trunk's lists: the nodes that use it, and each gateway with the sites that see a different state.
@@ -237,10 +243,10 @@ fn gateway_text(gateway: &api::Gateway) -> String {
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn numbers(client: &Client, most: &Most) -> anyhow::Result<ExitCode> {
+pub(crate) fn numbers(client: &Client, page: &Page) -> anyhow::Result<ExitCode> {
     let columns =
         [("NUMBER", "number"), ("ACCOUNT", "account"), ("TO", "to"), ("STATE", "state"), ("ON FAILURE", "on_failure")];
-    list(client, &format!("numbers?limit={}", most.limit), &columns, "no number; apply a tables file", number_row)
+    list(client, &page.path("numbers"), &columns, "no number; apply a tables file", number_row)
 }
 
 /// Formats a DID's failover destinations, each with its condition if it has one.
@@ -256,16 +262,29 @@ fn number_row(number: &mut Value) {
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn registrations(client: &Client, most: &Most) -> anyhow::Result<ExitCode> {
+pub(crate) fn registrations(client: &Client, page: &Page) -> anyhow::Result<ExitCode> {
     let columns = [
         ("NAME", "name"),
         ("CONTACT", "contact"),
         ("EXPIRES", "expires_seconds"),
         ("VIA", "transport"),
         ("NODE", "node"),
+        ("ACCOUNT", "account"),
+        ("SOURCE", "source"),
+        ("AGE", "age_seconds"),
         ("USER AGENT", "user_agent"),
     ];
-    list(client, &format!("registrations?limit={}", most.limit), &columns, "nothing is registered", |_| {})
+    list(client, &page.path("registrations"), &columns, "nothing is registered", |_| {})
+}
+
+/// `tandem registrations delete`
+///
+/// # Errors
+/// The node cannot be reached, or the name is not registered.
+pub(crate) fn unregister(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
+    client.delete(&format!("registrations/{}", escape(name)))?;
+    say(&if client.json { json!({ "deleted": name }).to_string() } else { format!("{name} is no longer registered") });
+    Ok(ExitCode::SUCCESS)
 }
 
 /// `tandem nodes`

@@ -209,11 +209,29 @@ fn count(lines: &[Value]) -> u64 {
 /// Fails if the node is unreachable or rejects the request.
 pub(crate) fn export(client: &Client) -> anyhow::Result<ExitCode> {
     let (text, digest) = client.get_text("tables", "x-tandem-digest")?;
+    if client.json {
+        let tables: toml::Table = text.parse().context("the node's export is not valid TOML")?;
+        say(&json!({ "digest": digest, "tables": json_of(toml::Value::Table(tables)) }).to_string());
+        return Ok(ExitCode::SUCCESS);
+    }
     if let Some(line) = export_header::line(&digest) {
         say(&line);
     }
     say(text.trim_end());
     Ok(ExitCode::SUCCESS)
+}
+
+/// Converts by hand, because serde would write a TOML date as an object with a private key.
+fn json_of(value: toml::Value) -> Value {
+    match value {
+        toml::Value::Table(table) => table.into_iter().map(|(key, value)| (key, json_of(value))).collect(),
+        toml::Value::Array(values) => values.into_iter().map(json_of).collect(),
+        toml::Value::Datetime(time) => time.to_string().into(),
+        toml::Value::String(text) => text.into(),
+        toml::Value::Integer(number) => number.into(),
+        toml::Value::Float(number) => number.into(),
+        toml::Value::Boolean(flag) => flag.into(),
+    }
 }
 
 /// `tandem rollback`
@@ -252,6 +270,7 @@ pub(crate) fn history(client: &Client) -> anyhow::Result<ExitCode> {
         ("REV", "revision"),
         ("AT", "at"),
         ("WHO", "who"),
+        ("FOR", "on_behalf_of"),
         ("ADDED", "added"),
         ("CHANGED", "changed"),
         ("DELETED", "deleted"),

@@ -266,6 +266,7 @@ fn shown(cluster: &Cluster, member: &Member, role: &str, glimpse: Glimpse) -> ap
         digest: node.digest,
         version: node.version,
         address: member.mesh.to_string(),
+        http: (!member.http.is_empty()).then(|| member.http.to_string()),
     }
 }
 

@@ -323,6 +323,10 @@ const fn reply_words(reply: Reply) -> &'static str {
     }
 }
 
+pub(super) fn non_empty(text: &str) -> Option<String> {
+    (!text.is_empty()).then(|| text.to_owned())
+}
+
 /// An ended call, built from its final CDR.
 pub(super) fn ended(row: &Row) -> api::Call {
     api::Call {
@@ -330,6 +334,10 @@ pub(super) fn ended(row: &Row) -> api::Call {
         state: "ended".to_owned(),
         ingress_trunk: row.ingress_trunk.to_string(),
         egress_trunk: row.egress_trunk.to_string(),
+        ingress_account: non_empty(&row.ingress_account),
+        egress_account: non_empty(&row.egress_account),
+        // The row's `caller_out` is not used: it also holds a withheld number.
+        called_out: non_empty(&row.called_out),
         caller: row.caller_in.to_string(),
         called: row.called_in.to_string(),
         started: Some(show_time(row.started)),

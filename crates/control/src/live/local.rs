@@ -4,6 +4,7 @@
 
 use super::explain::{self, Teller};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
+use super::registered::account_of;
 use api::show_time;
 use call::CallId;
 use futures_util::future::join_all;
@@ -61,10 +62,12 @@ impl Local {
     pub(super) async fn answer(&self, question: Question) -> Answer {
         match question {
             Question::Node => Answer::Node { node: Box::new(self.node().await) },
-            Question::Calls { trunk, after, limit } => match after.map(|id| parse(&id).ok_or(id)).transpose() {
-                Ok(after) => Answer::Calls(self.calls(trunk.as_deref(), after, limit).await),
-                Err(_) => Answer::refused("does not know this ID"),
-            },
+            Question::Calls { trunk, account, after, limit } => {
+                match after.map(|id| parse(&id).ok_or(id)).transpose() {
+                    Ok(after) => Answer::Calls(self.calls(trunk.as_deref(), account.as_deref(), after, limit).await),
+                    Err(_) => Answer::refused("does not know this ID"),
+                }
+            }
             Question::Call { id, messages } => Answer::Call { call: self.call(&id, messages).await.map(Box::new) },
             Question::Hangup { id } => Answer::Hangup { found: self.hangup(&id) },
             Question::Records { which, limit } => match self.records(which, limit).await {
@@ -78,7 +81,13 @@ impl Local {
             Question::Deliveries { filter } => Answer::Deliveries(self.deliveries(&filter)),
             Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
             Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),
-            Question::Registrations { after, limit } => Answer::Registrations(self.registrations(after, limit).await),
+            Question::Registrations { account, after, limit } => {
+                Answer::Registrations(self.registrations(account, after, limit).await)
+            }
+            Question::Unregister { aor } => match self.parts.registrations.unregister(&aor).await {
+                Some(found) => Answer::Unregistered { found },
+                None => Answer::refused("does not hold the registration at the moment"),
+            },
             Question::Registered { aors } => Answer::Registered { aors: self.registered(aors) },
             Question::Unbilled { accounts } => Answer::Unbilled { accounts: self.unbilled(accounts).await },
         }
@@ -140,7 +149,13 @@ impl Local {
 
     /// A page of calls with IDs above `after`, in ID order. The next page starts after the last call examined, even if
     /// that was filtered out.
-    async fn calls(&self, trunk: Option<&str>, after: Option<CallId>, limit: usize) -> Page<api::Call> {
+    async fn calls(
+        &self,
+        trunk: Option<&str>,
+        account: Option<&str>,
+        after: Option<CallId>,
+        limit: usize,
+    ) -> Page<api::Call> {
         let parts = Arc::clone(&self.parts);
         let (ids, mut more) = blocking(move || ids_after(&parts, after)).await;
         let (mut rows, mut size, mut examined) = (Vec::new(), 0, None);
@@ -152,7 +167,9 @@ impl Local {
             let shown = join_all(some.iter().map(|id| tokio::time::timeout(PATIENCE, self.parts.calls.show_one(*id))));
             for summary in shown.await.into_iter().filter_map(|shown| shown.ok().flatten()) {
                 let passes = |trunk: &str| *summary.ingress_trunk == *trunk || *summary.egress_trunk == *trunk;
-                if trunk.is_none_or(passes) {
+                let is_party =
+                    |account: &str| *summary.ingress_account == *account || *summary.egress_account == *account;
+                if trunk.is_none_or(passes) && account.is_none_or(is_party) {
                     let row = self.row(&summary);
                     size += serde_json::to_vec(&row).map_or(0, |written| written.len());
                     rows.push((row.id.clone(), row));
@@ -243,6 +260,12 @@ impl Local {
             state: summary.state.to_owned(),
             ingress_trunk: summary.ingress_trunk.to_string(),
             egress_trunk: summary.egress_trunk.to_string(),
+            ingress_account: explain::non_empty(&summary.ingress_account),
+            egress_account: explain::non_empty(&summary.egress_account),
+            ingress_user: summary.ingress_user.as_deref().map(str::to_owned),
+            egress_user: summary.egress_user.as_deref().map(str::to_owned),
+            caller_out: explain::non_empty(&summary.caller_out),
+            called_out: explain::non_empty(&summary.called_out),
             caller: summary.caller.to_string(),
             called: summary.called.to_string(),
             started: summary.started.map(show_time),
@@ -300,29 +323,41 @@ impl Local {
     }
 
     /// A page of the registrations in this node's shards. An AoR's contacts are never split across pages.
-    async fn registrations(&self, after: Option<String>, limit: usize) -> Page<api::Registration> {
+    async fn registrations(
+        &self,
+        account: Option<String>,
+        after: Option<String>,
+        limit: usize,
+    ) -> Page<api::Registration> {
         let (parts, most) = (Arc::clone(&self.parts), limit.min(ADDRESSES));
+        let view = parts.tables.view();
         let look = move || {
             let (contacts, owned) = (&parts.contacts, parts.cluster.owned());
-            contacts.list(after.as_deref(), most, supervise::now(), owned)
+            let view = parts.tables.view();
+            let matches = |aor: &str| account.is_none() || account_of(&view, aor) == account.as_deref();
+            contacts.list_matching(after.as_deref(), most, supervise::now(), owned, matches)
         };
         let found = blocking(look).await;
         let more = found.len() >= most;
         let rows = found.into_iter().map(|address| {
-            let bindings: Vec<_> = address.bindings.into_iter().map(|one| self.registration(one)).collect();
+            let account = account_of(&view, &address.aor);
+            let bindings: Vec<_> = address.bindings.into_iter().map(|one| self.registration(account, one)).collect();
             (address.aor.to_string(), bindings)
         });
         let page = Page::fill(rows, limit, PAGE_BYTES, more);
         Page { rows: page.rows.into_iter().flatten().collect(), next: page.next }
     }
 
-    fn registration(&self, one: Listed) -> api::Registration {
+    fn registration(&self, account: Option<&str>, one: Listed) -> api::Registration {
         api::Registration {
             name: one.name,
             contact: one.contact,
             expires_seconds: one.expires,
             transport: one.transport.to_owned(),
             user_agent: one.user_agent,
+            account: account.map(str::to_owned),
+            source: Some(one.source.to_string()),
+            age_seconds: Some(one.age),
             node: self.name.clone(),
             site: self.site.clone(),
         }

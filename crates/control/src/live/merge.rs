@@ -2,6 +2,7 @@
 
 use super::local::parse;
 use super::question::Page;
+use super::registered::last_aor;
 
 /// Merges all nodes' calls by ID, up to `limit`, and returns whether there are more.
 pub(super) fn calls(told: impl IntoIterator<Item = Page<api::Call>>, limit: usize) -> (Vec<api::Call>, bool) {
@@ -10,15 +11,18 @@ pub(super) fn calls(told: impl IntoIterator<Item = Page<api::Call>>, limit: usiz
     cut(rows, more, limit)
 }
 
-/// Merges all nodes' registrations by name, up to `limit`, and returns whether there are more.
+/// Registrations of all nodes in the order of their AoRs, and whether there are more. A page ends between two names, so
+/// it exceeds `limit` only if its first name has more contacts than that.
 pub(super) fn registrations(
     told: impl IntoIterator<Item = Page<api::Registration>>,
     limit: usize,
 ) -> (Vec<api::Registration>, bool) {
     let (mut rows, more) = joined(told);
     // The contacts of one name stay in the order of their preference.
-    rows.sort_by(|one, other| one.name.cmp(&other.name));
-    cut(rows, more, limit)
+    rows.sort_by_cached_key(|row| last_aor(&row.name));
+    let ends = || (1..=rows.len()).filter(|end| rows.get(*end).is_none_or(|next| next.name != rows[end - 1].name));
+    let end = ends().take_while(|end| *end <= limit).last().or_else(|| ends().next()).unwrap_or(0);
+    cut(rows, more, end)
 }
 
 fn joined<T>(told: impl IntoIterator<Item = Page<T>>) -> (Vec<T>, bool) {
@@ -209,6 +213,14 @@ mod tests {
         let (rows, more) = registrations(told, 10);
         let seen: Vec<_> = rows.iter().map(|row| (&*row.name, &*row.contact)).collect();
         assert_eq!((seen, more), (vec![("alice", "b"), ("bob", "z"), ("bob", "a")], false));
+        let first = |limit: usize| {
+            let told =
+                [page(vec![one("a", "1"), one("a", "2")], None), page(vec![one("a.b", "3"), one("a.b", "4")], None)];
+            let (rows, more) = registrations(told, limit);
+            (rows.into_iter().map(|row| row.contact).collect::<String>(), more)
+        };
+        let pages = [("34".to_owned(), true), ("34".to_owned(), true), ("3412".to_owned(), false)];
+        assert_eq!([1, 3, 4].map(first), pages, "ordered as each node pages them, and never within a name");
     }
 
     fn trunk(node: &str, site: &str, used: u32, gateway: &str, registered: Option<bool>) -> api::Trunk {

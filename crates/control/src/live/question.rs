@@ -33,6 +33,9 @@ pub(super) enum Question {
         /// From or to this trunk.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         trunk: Option<String>,
+        /// Only of this account. A node before protocol 9 ignores it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
         /// Only those after this id.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,
@@ -60,11 +63,19 @@ pub(super) enum Question {
     },
     /// The registrations in the node's shards, ordered by AoR.
     Registrations {
+        /// Only of this account. A node before protocol 9 ignores it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        account: Option<String>,
         /// Only those after this address.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,
         /// Maximum number of rows.
         limit: usize,
+    },
+    /// Remove all bindings of an AoR in the node's shards. Requires protocol 9.
+    Unregister {
+        /// The address of record.
+        aor: String,
     },
     /// Which of these AoRs are registered on the node.
     Registered {
@@ -168,6 +179,11 @@ pub(super) enum Answer {
     Trunks(Page<api::Trunk>),
     /// The reply to [`Question::Registrations`].
     Registrations(Page<api::Registration>),
+    /// The reply to [`Question::Unregister`].
+    Unregistered {
+        /// The AoR had bindings.
+        found: bool,
+    },
     /// The reply to [`Question::Records`].
     Records(Page<Recorded>),
     /// The reply to [`Question::Registered`].
@@ -284,7 +300,7 @@ mod tests {
 
     #[test]
     fn questions_stand_on_the_wire_as_other_releases_read_them() {
-        let calls = Question::Calls { trunk: Some("alpha".into()), after: None, limit: 5 };
+        let calls = Question::Calls { trunk: Some("alpha".into()), account: None, after: None, limit: 5 };
         let written: Value = serde_json::from_slice(&calls.encode()).expect("JSON");
         assert_eq!(written, json!({ "version": 1, "ask": "calls", "trunk": "alpha", "limit": 5 }));
         let all = [
@@ -294,7 +310,7 @@ mod tests {
             Question::Call { id: "1.2.3".into(), messages: true },
             Question::Hangup { id: "1.2.3".into() },
             Question::Trunks { after: Some("a".into()) },
-            Question::Registrations { after: None, limit: 7 },
+            Question::Registrations { account: None, after: None, limit: 7 },
             Question::Registered { aors: vec!["sip:a@user.invalid".into()] },
             Question::Unbilled { accounts: vec!["acme".into()] },
             Question::Records { which: Records { failed: true, ..Records::default() }, limit: 7 },

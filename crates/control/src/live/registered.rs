@@ -1,14 +1,74 @@
-//! Looks up whether SIP users and trunks are registered. Each node is queried once for all the AoRs it holds.
+//! Lists, looks up and removes registrations on the nodes that hold them.
 
 use super::Control;
+use super::merge;
+use super::peers::Heard;
 use super::question::{AORS, Answer, Question};
+use api::Problem;
 use futures_util::future::join_all;
 use model::Destination;
 use placement::{NodeId, shard_of};
+use routing::View;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use switch::registrations::{trunk_aor, user_aor};
 
+/// The account of the SIP user or trunk with this AoR.
+pub(super) fn account_of<'v>(view: &'v View, aor: &str) -> Option<&'v str> {
+    match aor.strip_prefix("sip:")?.rsplit_once('@')? {
+        (name, "user.invalid") => view.user(name)?.account.as_deref(),
+        (name, _) => view.trunk(name)?.account.as_deref(),
+    }
+}
+
+/// The position of a name among the AoRs, by which nodes page: that of its user, which follows that of its trunk.
+pub(super) fn last_aor(name: &str) -> String {
+    format!("sip:{name}@user.invalid")
+}
+
 impl Control {
+    /// A page of the registrations of all nodes.
+    pub(super) async fn list_registrations(&self, listing: api::Listing) -> Result<api::Registrations, Problem> {
+        let (limit, begin) = (listing.limit.unwrap_or(api::LIMIT_DEFAULT), listing.after.as_deref().map(last_aor));
+        let read = |told| if let Answer::Registrations(page) = told { Some(page) } else { None };
+        let question = |after: Option<String>, limit| Question::Registrations {
+            account: listing.account.clone(),
+            after: after.or_else(|| begin.clone()),
+            limit,
+        };
+        // One more, so that a trunk and a user of the same name stay together.
+        let Heard { told, missing } = self.gather(limit + 1, question, read).await?;
+        let (mut registrations, more) = merge::registrations(told.into_iter().map(|(_, page)| page), limit);
+        let view = self.parts.tables.view();
+        // A node of an older release reports neither source nor account. A name of both kinds stays without an account.
+        for row in registrations.iter_mut().filter(|row| row.source.is_none()) {
+            let account = match (view.user(&row.name), view.trunk(&row.name)) {
+                (Some(user), None) => user.account.as_deref(),
+                (None, Some(trunk)) => trunk.account.as_deref(),
+                (Some(_), Some(_)) | (None, None) => None,
+            };
+            row.account = account.map(str::to_owned);
+        }
+        let next = registrations.last().filter(|_| more).map(|row| row.name.clone());
+        Ok(api::Registrations { registrations, more, next, missing })
+    }
+
+    /// Removes a party's bindings on the node that owns its AoR, and returns whether it had any.
+    pub(super) async fn remove_bindings(&self, party: &Destination) -> Result<bool, Problem> {
+        let Some(aor) = self.aor(party) else { return Ok(false) };
+        let failed =
+            |why: &str| Problem::new(503, format!("the registration was not removed: {why}")).mend("try again");
+        let replicated = self.parts.cluster.replicated();
+        let owner = self.holder(&aor).and_then(|node| replicated.member(node)).cloned();
+        let owner = owner.ok_or_else(|| failed("no node holds it at the moment"))?;
+        let read = |told| if let Answer::Unregistered { found } = told { Some(found) } else { None };
+        let question = Question::Unregister { aor };
+        let found = match owner.id == self.parts.cluster.me() {
+            true => read(self.local.answer(question).await).ok_or_else(|| "does not hold it at the moment".to_owned()),
+            false => self.peers.one(&owner, &question, read).await,
+        };
+        found.map_err(|why| failed(&format!("node {}: {why}", owner.name)))
+    }
+
     /// The node to query for an AoR: the shard's owner, or else its standby.
     fn holder(&self, aor: &str) -> Option<NodeId> {
         let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated());

@@ -1,10 +1,11 @@
 //! Account balances and payments. Reading needs the same scope as CDRs; posting payments has its own.
 
+use super::paging::{self, Selected};
 use super::{AppState, Route};
 use crate::request::{Body, Parameters};
 use api::Problem;
 use api::now;
-use api::{Accounts, LIMIT_DEFAULT, LIMIT_MAX, Paid, Pay, Payments};
+use api::{Accounts, LIMIT_MAX, Listing, Paid, Pay, Payments};
 use api::{Principal, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -19,10 +20,13 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/accounts", "Accounts with their balance and today's spend", all)
             .scope(Scope::Records)
+            .for_accounts()
+            .query::<Listing>()
             .response::<Accounts>(),
         Route::new(Method::GET, "/api/v1/accounts/{name}/payments", "Payments of an account, the newest first", paid)
             .scope(Scope::Records)
-            .query::<Limit>()
+            .for_accounts()
+            .query::<PaymentsPage>()
             .response::<Payments>(),
         Route::new(
             Method::POST,
@@ -36,10 +40,13 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn all(State(state): State<AppState>) -> Json<Accounts> {
+async fn all(State(state): State<AppState>, Selected(listing): Selected) -> Result<Json<Accounts>, Problem> {
+    let limit = paging::limit_or_all(listing.limit)?;
     let (view, waits) = (state.tables.view(), state.tables.keeps_ledger().err());
-    let accounts = accounts::all(view.tables(), &state.tables.ledger(), now());
-    Json(Accounts { accounts, waits: waits.map(|why| why.to_string()) })
+    let selected =
+        accounts::all(view.tables(), &state.tables.ledger(), now(), |name| listing.selects(name, Some(name)));
+    let (accounts, next) = paging::page(selected.into_iter(), limit, |account| account.name.clone());
+    Ok(Json(Accounts { accounts, more: next.is_some(), next, waits: waits.map(|why| why.to_string()) }))
 }
 
 /// An account's currency; `None` if it was removed from the tables but is still in the ledger.
@@ -53,7 +60,9 @@ fn currency(state: &AppState, name: &str) -> Result<Option<Currency>, Problem> {
 }
 
 #[derive(Deserialize, JsonSchema)]
-struct Limit {
+struct PaymentsPage {
+    /// Continue after the payment with this reference, the `next` of the previous page.
+    after: Option<String>,
     /// Maximum number of rows to return; 1,000 by default.
     #[schemars(range(min = 1, max = LIMIT_MAX))]
     limit: Option<usize>,
@@ -62,12 +71,27 @@ struct Limit {
 async fn paid(
     State(state): State<AppState>,
     Path(name): Path<String>,
-    Parameters(Limit { limit }): Parameters<Limit>,
+    principal: Principal,
+    Parameters(PaymentsPage { after, limit }): Parameters<PaymentsPage>,
 ) -> Result<Json<Payments>, Problem> {
+    if !principal.sees(Some(&name)) {
+        // Without the usual suggestion of a similar name.
+        return Err(Problem::new(404, format!("there is no account `{name}`")));
+    }
     let currency = currency(&state, &name)?;
-    let limit = limit.unwrap_or(LIMIT_DEFAULT).clamp(1, LIMIT_MAX);
-    let payments = state.tables.payments(Some(&name), limit).await?;
-    Ok(Json(Payments { payments: payments.iter().map(|one| payment(one, currency)).collect() }))
+    let limit = limit.unwrap_or(api::LIMIT_DEFAULT).clamp(1, LIMIT_MAX);
+    let found = match &after {
+        None => state.tables.payments(Some(&name), limit + 1).await?,
+        Some(after) => {
+            state.tables.payments_after(&name, after, limit + 1).await?.ok_or_else(paging::invalid_cursor)?
+        }
+    };
+    let visible = |one: &Payment| match principal.account {
+        Some(_) => api::Payment { author: api::Author::default(), ..payment(one, currency) },
+        None => payment(one, currency),
+    };
+    let (payments, next) = paging::page(found.iter().map(visible), limit, |payment| payment.reference.clone());
+    Ok(Json(Payments { payments, more: next.is_some(), next }))
 }
 
 async fn pay(

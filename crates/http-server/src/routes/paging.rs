@@ -1,6 +1,9 @@
 //! Cuts a sorted listing into pages.
 
-use api::{LIMIT_DEFAULT, LIMIT_MAX, Problem};
+use crate::request::Parameters;
+use api::{LIMIT_DEFAULT, LIMIT_MAX, Listing, Principal, Problem};
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
 
 /// Validates the parameter `limit`.
 pub(super) fn limit(requested: Option<usize>) -> Result<usize, Problem> {
@@ -12,6 +15,11 @@ pub(super) fn limit(requested: Option<usize>) -> Result<usize, Problem> {
     }
 }
 
+/// Like [`limit`], for a listing that is complete by default.
+pub(super) fn limit_or_all(requested: Option<usize>) -> Result<usize, Problem> {
+    if requested.is_some() { limit(requested) } else { Ok(usize::MAX) }
+}
+
 /// The first `limit` rows, and the key of the last one if more follow.
 pub(super) fn page<T>(
     mut rows: impl Iterator<Item = T>,
@@ -21,4 +29,22 @@ pub(super) fn page<T>(
     let page: Vec<T> = rows.by_ref().take(limit).collect();
     let next = rows.next().and(page.last()).map(key);
     (page, next)
+}
+
+/// The error for an `after` that no page of this listing has returned.
+pub(super) fn invalid_cursor() -> Problem {
+    Problem::parameter("after", "this is not a valid cursor").mend("use `next` from the previous page unchanged")
+}
+
+/// The parameters of a listing, with `account` set to the token's account if it has one.
+pub(super) struct Selected(pub(super) Listing);
+
+impl<S: Send + Sync> FromRequestParts<S> for Selected {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
+        let principal = Principal::from_request_parts(parts, state).await?;
+        let Parameters(listing) = Parameters::<Listing>::from_request_parts(parts, state).await?;
+        Ok(Self(Listing { account: principal.account_filter(listing.account)?, ..listing }))
+    }
 }

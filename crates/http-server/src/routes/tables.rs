@@ -1,6 +1,6 @@
 //! Routes for exporting and changing the tables, and for their history.
 
-use super::{AppState, Route, TABLES_MAX, TIMEOUT_IMPORT, TIMEOUT_TABLES, blocking};
+use super::{AppState, Route, TABLES_MAX, TIMEOUT_IMPORT, TIMEOUT_TABLES, blocking, paging};
 use crate::preview;
 use crate::request::{Body, Parameters, negotiate};
 use crate::route::Content;
@@ -57,7 +57,9 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<ApplyOptions>()
             .body::<Apply>()
             .response::<Applied>(),
-        Route::new(Method::GET, "/api/v1/history", "The configuration revisions", history).response::<History>(),
+        Route::new(Method::GET, "/api/v1/history", "The configuration revisions", history)
+            .query::<HistoryPage>()
+            .response::<History>(),
         Route::new(Method::GET, "/api/v1/history/{revision}", "One revision and what it changed", revision)
             .timeout(TIMEOUT_TABLES)
             .response::<RevisionDetail>(),
@@ -183,7 +185,7 @@ async fn apply(
     }
     let apply = tables::Apply { prune, dry_run, by: principal.sign(who, comment), expect, since };
     let applied = state.tables.apply(document, apply).await?;
-    Ok(Json(Applied { warnings, losses, ..answered(&state, applied, dry_run, notes) }))
+    Ok(Json(Applied { warnings, losses, ..answered(&state, applied, dry_run, notes).await }))
 }
 
 /// Notes and warnings for the operator who applies a document.
@@ -226,13 +228,35 @@ fn revoked_tokens(handle: &::tables::Handle, after: &model::Tables) -> Vec<Strin
     stored.after(None).filter(|token| token.is_active(now)).filter_map(line).collect()
 }
 
-fn answered(state: &AppState, applied: tables::Applied, dry_run: bool, notes: Vec<String>) -> Applied {
+/// The most omitted lines of a diff that are read back from the history.
+const DIFF_REST_MAX: usize = 90_000;
+
+async fn answered(state: &AppState, mut applied: tables::Applied, dry_run: bool, notes: Vec<String>) -> Applied {
+    // The leader's reply holds only the start of a long diff, while a dry run has all of it.
+    let rest = |last: &String| last.strip_prefix("and ")?.strip_suffix(" more")?.parse::<usize>().ok();
+    if applied.lines.last().and_then(rest).is_some_and(|rest| rest <= DIFF_REST_MAX)
+        && let Ok(lines) = state.tables.show(applied.revision).await
+    {
+        applied.lines = lines;
+    }
     let digest = state.tables.digest(applied.revision).map(written);
     Applied { revision: applied.revision, dry_run, changes: applied.lines, notes, digest, ..Applied::default() }
 }
 
-async fn history(State(state): State<AppState>) -> Json<History> {
-    Json(History { revisions: state.tables.history().into_iter().map(shown).collect() })
+#[derive(Deserialize, JsonSchema)]
+struct HistoryPage {
+    /// Only revisions after this one, the `next` of the previous page.
+    after: Option<String>,
+    /// Maximum number of revisions to return; all by default.
+    #[schemars(range(min = 1, max = api::LIMIT_MAX))]
+    limit: Option<usize>,
+}
+
+async fn history(State(state): State<AppState>, Parameters(page): Parameters<HistoryPage>) -> Answered<History> {
+    let after: u64 = page.after.map_or(Ok(0), |after| after.parse()).map_err(|_| paging::invalid_cursor())?;
+    let later = state.tables.history().into_iter().filter(|info| info.revision > after).map(shown);
+    let (revisions, next) = paging::page(later, paging::limit_or_all(page.limit)?, |one| one.revision.to_string());
+    Ok(Json(History { revisions, more: next.is_some(), next }))
 }
 
 async fn revision(State(state): State<AppState>, Path(number): Path<String>) -> Answered<RevisionDetail> {
@@ -268,11 +292,11 @@ async fn rollback(
     if only {
         let comment = if comment.is_empty() { format!("undoes {revision}") } else { comment };
         let applied = state.tables.undo(revision, expect, principal.sign(who, comment), dry_run).await?;
-        return Ok(Json(answered(&state, applied, dry_run, Vec::new())));
+        return Ok(Json(answered(&state, applied, dry_run, Vec::new()).await));
     }
     let notes = taken_along(&state.tables.history(), revision);
     let applied = state.tables.rollback_from(expect, revision, principal.sign(who, comment), dry_run).await?;
-    Ok(Json(answered(&state, applied, dry_run, notes)))
+    Ok(Json(answered(&state, applied, dry_run, notes).await))
 }
 
 /// The most revisions listed when a rollback also reverts others.

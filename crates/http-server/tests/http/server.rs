@@ -72,10 +72,14 @@ impl ControlPlane for FakeControl {
             vec![api::Gateway { address: "192.0.2.1:5060".into(), state: "up".into(), ..api::Gateway::default() }];
         let trunks = vec![api::Trunk { name: "alpha".into(), gateways, ..api::Trunk::default() }];
         let missing = vec![api::Missing { node: "n2".into(), site: "s2".into(), why: "down".into() }];
-        answer(api::Trunks { trunks, missing })
+        answer(api::Trunks { trunks, missing, ..api::Trunks::default() })
     }
 
-    fn registrations(&self, _: usize) -> Answer<'_, api::Registrations> {
+    fn unregister(&self, party: Destination) -> Answer<'_, bool> {
+        answer(party.to_string() == "user:alice")
+    }
+
+    fn registrations(&self, _: api::Listing) -> Answer<'_, api::Registrations> {
         let registrations = vec![api::Registration { name: "alice".into(), ..api::Registration::default() }];
         answer(api::Registrations { registrations, ..api::Registrations::default() })
     }

@@ -20,6 +20,7 @@ const EXAMPLES: &[&str] = &[
     "tandem accounts payments acme --limit 10",
     "tandem numbers --limit 500",
     "tandem registrations --limit 500",
+    "tandem registrations delete alice",
     "tandem tokens --account acme",
     "tandem tokens create acme-portal --role customer --account acme --expires 90d",
     "tandem tokens revoke acme-portal",

@@ -1,7 +1,7 @@
 //! Exports a call's messages in libpcap format, as raw IP packets with valid headers and checksums. TCP messages become
 //! segments with consecutive sequence numbers and no handshake. A truncated message becomes a truncated packet.
 
-use api::Step;
+use crate::Step;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +16,8 @@ const HOPS: u8 = 64;
 const TCP_FLAGS: [u8; 2] = [0x50, 0x18];
 
 /// Returns the pcap file and its packet count.
-pub(super) fn write(steps: &[Step]) -> (Vec<u8>, usize) {
+#[must_use]
+pub fn write(steps: &[Step]) -> (Vec<u8>, usize) {
     let mut out = Vec::new();
     for word in [0xa1b2_c3d4, 0x0004_0002, 0, 0, SNAP_LENGTH, RAW_IP] {
         out.extend_from_slice(&u32::to_le_bytes(word));

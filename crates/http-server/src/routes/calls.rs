@@ -1,0 +1,157 @@
+//! Routes for live calls, their traces, and CDRs.
+
+use super::{AppState, Route, paging};
+use crate::request::{Parameters, negotiate};
+use crate::route::{Content, FILE};
+use api::{Call, CallFilter, CallQuery, Calls, Cdr, CdrFilter, Cdrs, Principal, Problem, Scope, parse_time, show_time};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::http::{HeaderMap, Method, StatusCode};
+use axum::response::IntoResponse;
+
+type Answered<T> = Result<Json<T>, Problem>;
+
+const PCAP: &str = "application/vnd.tcpdump.pcap";
+
+pub(super) fn routes() -> Vec<Route> {
+    vec![
+        Route::new(Method::GET, "/api/v1/calls", "Active calls", calls)
+            .for_accounts()
+            .query::<CallFilter>()
+            .response::<Calls>(),
+        Route::new(Method::GET, "/api/v1/calls/{id}", "One active or recently ended call, with its SIP trace", call)
+            .for_accounts()
+            .query::<CallQuery>()
+            .response::<Call>(),
+        Route::new(Method::GET, "/api/v1/calls/{id}/pcap", "The SIP messages of a call as a pcap file", pcap)
+            .scope(Scope::Records)
+            .response_as(Content::binary(PCAP))
+            .response_as(Content::binary(FILE)),
+        Route::new(Method::DELETE, "/api/v1/calls/{id}", "Ends a call", hangup).scope(Scope::Calls).for_accounts(),
+        Route::new(Method::GET, "/api/v1/cdrs", "CDRs from completed files, in the order they were written", cdrs)
+            .scope(Scope::Records)
+            .for_accounts()
+            .query::<CdrFilter>()
+            .response::<Cdrs>(),
+    ]
+}
+
+async fn calls(
+    State(state): State<AppState>,
+    principal: Principal,
+    Parameters(filter): Parameters<CallFilter>,
+) -> Answered<Calls> {
+    check_trunk(&state, &principal, filter.trunk.as_deref())?;
+    let (account, limit) = (principal.account_filter(filter.account)?, Some(paging::limit(filter.limit)?));
+    let page = state.control.calls(CallFilter { account: account.clone(), limit, ..filter }).await?;
+    let selected = page.calls.into_iter().filter(|call| account.as_deref().is_none_or(|name| call.involves(name)));
+    Ok(Json(Calls { calls: selected.filter_map(|call| visible(&principal, call)).collect(), ..page }))
+}
+
+/// Keeps an account's token from finding its calls' carriers by filtering for them.
+fn check_trunk(state: &AppState, principal: &Principal, trunk: Option<&str>) -> Result<(), Problem> {
+    let view = state.tables.view();
+    if trunk.is_none_or(|name| principal.sees(view.trunk(name).and_then(|trunk| trunk.account.as_deref()))) {
+        return Ok(());
+    }
+    principal.require_staff("this trunk").map_err(|problem| problem.field("trunk"))
+}
+
+fn visible(principal: &Principal, call: Call) -> Option<Call> {
+    match &principal.account {
+        Some(account) => call.seen_by(account),
+        None => Some(call),
+    }
+}
+
+async fn find(state: &AppState, principal: &Principal, id: &str, messages: bool) -> Result<Call, Problem> {
+    let found = state.control.call(CallQuery { id: id.to_owned(), messages }).await?;
+    found.and_then(|call| visible(principal, call)).ok_or_else(|| {
+        Problem::new(404, format!("there is no call `{id}`, either active or recently ended"))
+            .mend("`tandem calls` lists active calls and `tandem cdr` ended ones")
+    })
+}
+
+async fn call(
+    State(state): State<AppState>,
+    principal: Principal,
+    Path(id): Path<String>,
+    Parameters(CallQuery { messages, .. }): Parameters<CallQuery>,
+) -> Answered<Call> {
+    // Message texts reveal more about the parties than the `read` scope allows.
+    if messages {
+        principal.require_staff("the SIP trace").map_err(|problem| problem.field("messages"))?;
+        principal.require(Scope::Calls).or_else(|_| principal.require(Scope::Records))?;
+    }
+    find(&state, &principal, &id, messages).await.map(Json)
+}
+
+async fn pcap(
+    State(state): State<AppState>,
+    principal: Principal,
+    headers: HeaderMap,
+    Path(id): Path<String>,
+) -> Result<impl IntoResponse, Problem> {
+    let call = find(&state, &principal, &id, true).await?;
+    let (file, packets) = api::pcap::write(&call.ladder);
+    if packets == 0 {
+        let what = format!("no SIP messages of `{id}` are stored");
+        return Err(Problem::new(404, what).mend("see [ladder] in node.toml"));
+    }
+    let disposition = format!("attachment; filename=\"{}.pcap\"", call.id);
+    Ok(([(CONTENT_TYPE, negotiate(&headers, PCAP, FILE).to_owned()), (CONTENT_DISPOSITION, disposition)], file))
+}
+
+async fn hangup(
+    State(state): State<AppState>,
+    principal: Principal,
+    Path(id): Path<String>,
+) -> Result<StatusCode, Problem> {
+    if principal.account.is_some() {
+        find(&state, &principal, &id, false).await?;
+    }
+    if state.control.hangup(id.clone()).await? {
+        return Ok(StatusCode::NO_CONTENT);
+    }
+    Err(Problem::new(404, format!("there is no live call `{id}`")).mend("`tandem calls` lists the live calls"))
+}
+
+async fn cdrs(
+    State(state): State<AppState>,
+    principal: Principal,
+    Parameters(mut filter): Parameters<CdrFilter>,
+) -> Answered<Cdrs> {
+    filter.limit = Some(paging::limit(filter.limit)?);
+    for (name, time) in [("since", &mut filter.since), ("until", &mut filter.until)] {
+        if let Some(text) = time {
+            let wrong = || Problem::parameter(name, format!("`{text}` is not a valid time"));
+            let read = parse_time(text).ok_or_else(|| wrong().mend("write it as 2026-01-31T12:00:00Z"))?;
+            *time = Some(show_time(read));
+        }
+    }
+    if principal.account.is_none() {
+        return Ok(Json(state.control.cdrs(filter).await?));
+    }
+    check_trunk(&state, &principal, filter.trunk.as_deref())?;
+    if filter.carrier.is_some() {
+        principal.require_staff("a carrier's export").map_err(|problem| problem.field("carrier"))?;
+    }
+    principal.account_filter(filter.account.take())?;
+    // The export for a payer has only the columns that a customer may see.
+    filter.payer = principal.account_filter(filter.payer.take())?;
+    let number = filter.number.clone();
+    let mut page = state.control.cdrs(filter).await?;
+    page.cdrs.retain(|cdr| number.as_deref().is_none_or(|number| shows_number(cdr, number)));
+    Ok(Json(page))
+}
+
+/// Whether the number is in a visible column. A match in a hidden one would confirm a withheld caller ID.
+fn shows_number(cdr: &Cdr, number: &str) -> bool {
+    let digits = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>();
+    let wanted = digits(number);
+    let matches = |value: &String| {
+        value == number || !wanted.is_empty() && digits(value).ends_with(wanted.trim_start_matches('0'))
+    };
+    ["caller_in", "called_in", "called_out"].into_iter().filter_map(|column| cdr.get(column)).any(matches)
+}
