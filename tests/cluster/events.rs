@@ -11,7 +11,7 @@ use clients::{Receiver, SECRET, Stream};
 use serde_json::{Value, json};
 use tests::process::{holds_within, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
-use tests::{Agent, Lab, Node};
+use tests::{Agent, Lab, Node, Page};
 
 use crate::calls::wide;
 use crate::records::{remove, wait_copied};
@@ -115,6 +115,14 @@ fn each_type_is_delivered_and_the_manual_verifies_the_signature() {
     assert_eq!(wait_event(&stream, "trunk.up")["trunk"], "spare");
     wait_until("the webhook has all", WAIT, || stream.events().iter().all(|event| receiver.events().contains(event)));
     assert!(!format!("{}{}", node.cli(&["export"]).1, node.log()).contains(&SECRET[6..]));
+
+    let manual = Page::read("operate/events.md");
+    let curl = format!("{} --noproxy '*' --max-time 1", manual.commands("Read the stream")[0]);
+    let output = Command::new("sh").args(["-c", &curl]).env("TANDEM_NODE", node.url()).output().expect("sh runs");
+    assert!(output.stdout.starts_with(b"retry: 1000\nid: 0"), "{output:?}");
+    let command = manual.commands("Retries and the delivery log").remove(0);
+    let (status, listed) = node.cli(&command.split(' ').skip(1).collect::<Vec<_>>());
+    assert!(status == Some(0) && listed.contains("no matching webhook request"), "{listed}");
 
     let page = include_str!("../../docs/operate/events.md");
     let check = page.split("```python\n").nth(1).and_then(|rest| rest.split("```").next()).expect("an example");

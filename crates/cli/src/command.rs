@@ -73,6 +73,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List recent webhook requests and their results.
+    Deliveries {
+        #[command(flatten)]
+        arguments: client::deliveries::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List the cluster's nodes.
     Nodes(ClientArgs),
     /// Show a live view of nodes, trunks and calls.
@@ -184,6 +191,7 @@ impl Command {
                 Some(Registrations::Delete { name }) => client::lists::unregister(&reach.client(), &name),
             },
             Self::Tokens { arguments, reach } => client::tokens::run(&reach.client(), &arguments),
+            Self::Deliveries { arguments, reach } => client::deliveries::run(&reach.client(), &arguments),
             Self::Top(arguments) => top::run(&arguments),
             Self::Nodes(reach) => client::lists::nodes(&reach.client()),
             Self::Cluster { what, reach } => match what {

@@ -3,6 +3,7 @@
 mod accounts;
 mod calls;
 mod cluster;
+mod events;
 mod gate;
 mod health;
 mod imports;
@@ -24,6 +25,7 @@ use control::Imports;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub(crate) use self::events::Streams;
 pub(crate) use health::ALIVE;
 
 /// The size limit for a tables document, in bytes.
@@ -44,6 +46,7 @@ pub(crate) struct AppState {
     pub(crate) recorder: Recorder,
     pub(crate) guard: Arc<Guard>,
     pub(crate) imports: Imports,
+    pub(crate) streams: Streams,
 }
 
 type Route = crate::route::Route<AppState>;
@@ -53,6 +56,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     let mut routes = health::routes();
     routes.extend(calls::routes());
     routes.extend(live::routes());
+    routes.extend(events::routes());
     routes.extend(accounts::routes());
     routes.extend(tables::routes());
     routes.extend(imports::routes());

@@ -5,7 +5,7 @@ use crate::auth::{Guard, Token};
 use crate::connection::{Asking, CONNECTIONS, Connection, Door, Guest, HEAD, LongLived, STREAMS};
 use crate::https::{Https, Tls};
 use crate::recorder::Recorder;
-use crate::routes::{ALIVE, AppState, TIMEOUT_IMPORT, router};
+use crate::routes::{ALIVE, AppState, Streams, TIMEOUT_IMPORT, router};
 use api::Problem;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
@@ -155,7 +155,14 @@ impl PendingServer {
     pub fn open(self, control: Arc<dyn ControlPlane>, tables: tables::Handle) {
         let Self { opened, recorder, guard } = self;
         // Sending fails only if the server has already stopped.
-        let _ = opened.send(Some(router(AppState { control, tables, recorder, guard, imports: Imports::default() })));
+        let _ = opened.send(Some(router(AppState {
+            control,
+            tables,
+            recorder,
+            guard,
+            imports: Imports::default(),
+            streams: Streams::default(),
+        })));
     }
 }
 

@@ -24,6 +24,7 @@ const EXAMPLES: &[&str] = &[
     "tandem tokens --account acme",
     "tandem tokens create acme-portal --role customer --account acme --expires 90d",
     "tandem tokens revoke acme-portal",
+    "tandem deliveries portal --failed",
     "tandem nodes --json",
     "tandem top --once --columns 120",
     "tandem cluster status --node http://192.0.2.11:8060",
