@@ -4,6 +4,7 @@
 //! derived from these types, so a doc comment here is also the description that API users read.
 
 mod accounts;
+mod cdr;
 mod cluster;
 mod code;
 mod events;

@@ -506,6 +506,7 @@ pub struct CdrFilter {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct Cdrs {
     /// The CDRs, oldest first. Each node's are in the order in which it wrote them.
+    #[schemars(with = "Vec<crate::cdr::CdrSchema>")]
     pub cdrs: Vec<Cdr>,
     /// There are more: newer ones after `next` or, if the newest were requested, older ones.
     #[serde(default)]

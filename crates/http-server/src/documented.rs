@@ -54,6 +54,16 @@ fn every_reference_of_the_openapi_document_resolves_and_operation_ids_are_unique
 }
 
 #[test]
+fn the_reference_page_has_every_operation_and_its_links_resolve() {
+    let page = openapi::page::render(&openapi::document(&routes()));
+    assert_eq!(page.matches("<span class=\"method ").count(), routes().len());
+    for link in page.split("href=\"#").skip(1) {
+        let target = link.split('"').next().unwrap();
+        assert_eq!(page.matches(&format!(" id=\"{target}\"")).count(), 1, "{target}");
+    }
+}
+
+#[test]
 fn every_field_and_query_parameter_has_a_description() {
     let document = openapi::document(&routes());
     let mut missing = Vec::new();

@@ -1,5 +1,7 @@
 //! The OpenAPI document, derived from the route table and the types that it names.
 
+pub(crate) mod page;
+
 use crate::route::{Content, Header, Route};
 use api::Problem;
 use axum::http::StatusCode;
