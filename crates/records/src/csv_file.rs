@@ -8,6 +8,7 @@ use clock::Wall;
 use csv::ByteRecord;
 use jiff::Timestamp;
 use jiff::tz::Offset;
+use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
@@ -137,7 +138,7 @@ fn fill<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a Finished>)
 }
 
 /// A row's values by column name, as a file would have them.
-pub(super) fn columns(own: &Origin, row: &Finished) -> crate::read::Columns {
+pub(super) fn columns(own: &Origin, row: &Finished) -> BTreeMap<String, String> {
     let mut line = Line::default();
     let values = line.of(own, row).iter().map(|value| String::from_utf8_lossy(value).into_owned());
     COLUMNS.into_iter().map(str::to_owned).zip(values).collect()
