@@ -25,6 +25,7 @@ mod overload;
 mod phones;
 mod raw;
 mod records;
+mod rows;
 mod runbooks;
 mod sites;
 mod strangers;

@@ -14,6 +14,7 @@ mod live;
 pub mod pcap;
 mod principal;
 mod problem;
+mod rows;
 mod tables;
 mod time;
 mod tokens;
@@ -34,6 +35,7 @@ pub use live::{
 
 pub use principal::{Author, Principal, Role, Scope, UNNAMED_TOKEN};
 pub use problem::Problem;
+pub use rows::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, RowAction, RowChange};
 pub use time::{now, parse_time, show_time, span_ms};
 pub use tokens::{CreatedToken, NewToken, Token, Tokens};
 

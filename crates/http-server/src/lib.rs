@@ -5,6 +5,7 @@
 //! it.
 
 mod auth;
+mod columns;
 mod connection;
 #[cfg(test)]
 mod documented;

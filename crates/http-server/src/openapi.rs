@@ -114,6 +114,9 @@ fn operation<S>(route: &Route<S>, generators: &mut Generators) -> Value {
         operation["security"] = json!([{ "token": [scope.as_str()] }]);
         operation["x-account-tokens"] = json!(route.for_accounts);
     }
+    if route.for_customers {
+        operation["x-customer-role"] = json!(true);
+    }
     if !route.body.is_empty() {
         operation["requestBody"] =
             json!({ "required": true, "content": content(&route.body, &mut generators.requests) });

@@ -54,6 +54,8 @@ pub(crate) struct Route<S> {
     pub(crate) scope: Option<Scope>,
     /// Whether a token that is limited to an account may use the route.
     pub(crate) for_accounts: bool,
+    /// Whether the role `customer` may use the route without having its scope.
+    pub(crate) for_customers: bool,
     /// Object schemas whose properties are the query parameters.
     pub(crate) query: Vec<MakeSchema>,
     /// Optional request headers.
@@ -85,6 +87,7 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
             summary: summary.into(),
             scope: Some(Scope::Read),
             for_accounts: false,
+            for_customers: false,
             query: Vec::new(),
             headers: Vec::new(),
             body: Vec::new(),
@@ -110,9 +113,19 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
         Self { for_accounts: true, ..self }
     }
 
+    /// Like [`Route::for_accounts`], and also open to the role `customer` whatever the scope.
+    pub(crate) fn for_customers(self) -> Self {
+        Self { for_accounts: true, for_customers: true, ..self }
+    }
+
     /// Declares the fields of `T` as query parameters.
     pub(crate) fn query<T: JsonSchema + 'static>(mut self) -> Self {
         self.query.push(Box::new(T::json_schema));
+        self
+    }
+
+    pub(crate) fn header(mut self, header: Header) -> Self {
+        self.headers.push(header);
         self
     }
 

@@ -11,6 +11,7 @@ mod live;
 mod paging;
 mod parameters;
 mod reference;
+mod rows;
 mod tables;
 mod tokens;
 
@@ -62,6 +63,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     routes.extend(imports::routes());
     routes.extend(cluster::routes());
     routes.extend(tokens::routes());
+    routes.extend(rows::routes(&routes));
     routes.extend(reference::routes());
     routes
 }

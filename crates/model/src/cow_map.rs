@@ -4,7 +4,6 @@
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
-use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 /// Maximum entries per chunk.
@@ -72,15 +71,6 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
     pub fn iter_from<'m>(&'m self, from: Option<&K>) -> impl Iterator<Item = (&'m K, &'m V)> + use<'m, K, V> {
         let (chunk, Ok(at) | Err(at)) = from.map_or((0, Ok(0)), |key| self.search(key));
         self.chunks[chunk..].iter().flat_map(|chunk| chunk.entries.iter()).skip(at).map(|(key, value)| (key, value))
-    }
-
-    /// The entries with keys in `range`.
-    pub fn range(&self, range: (Bound<K>, Bound<K>)) -> impl Iterator<Item = (&K, &V)> {
-        let from = if let Bound::Included(key) | Bound::Excluded(key) = &range.0 { Some(key) } else { None };
-        let (entries, start) = (self.iter_from(from), range.0);
-        let entries = entries.skip_while(move |(key, _)| start.as_ref() == Bound::Excluded(*key));
-        entries
-            .take_while(move |(key, _)| RangeBounds::<K>::contains(&(Bound::<&K>::Unbounded, range.1.as_ref()), *key))
     }
 
     /// The keys in order.

@@ -1,6 +1,7 @@
 //! Account balances and payments. Reading needs the same scope as CDRs; posting payments has its own.
 
 use super::paging::{self, Selected};
+use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route};
 use crate::request::{Body, Parameters};
 use api::Problem;
@@ -12,7 +13,7 @@ use axum::extract::{Path, State};
 use axum::http::Method;
 use control::accounts::{self, payment, unknown};
 use ledger::{Outcome, Payment, shown};
-use model::Currency;
+use model::{Currency, Kind};
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -22,7 +23,8 @@ pub(super) fn routes() -> Vec<Route> {
             .scope(Scope::Records)
             .for_accounts()
             .query::<Listing>()
-            .response::<Accounts>(),
+            .query::<RowOptions>()
+            .response_as(rows_in_schema::<Accounts, api::Account>(Kind::Account)),
         Route::new(Method::GET, "/api/v1/accounts/{name}/payments", "Payments of an account, the newest first", paid)
             .scope(Scope::Records)
             .for_accounts()
@@ -40,13 +42,19 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn all(State(state): State<AppState>, Selected(listing): Selected) -> Result<Json<Accounts>, Problem> {
+async fn all(
+    State(state): State<AppState>,
+    Selected(listing): Selected,
+    options: RowOptions,
+) -> Result<Json<serde_json::Value>, Problem> {
     let limit = paging::limit_or_all(listing.limit)?;
     let (view, waits) = (state.tables.view(), state.tables.keeps_ledger().err());
-    let selected =
-        accounts::all(view.tables(), &state.tables.ledger(), now(), |name| listing.selects(name, Some(name)));
+    let selected = accounts::all(view.tables(), &state.tables.ledger(), now(), |name| {
+        listing.selects(name, Some(name)) && options.selects(view.tables(), Kind::Account, name)
+    });
     let (accounts, next) = paging::page(selected.into_iter(), limit, |account| account.name.clone());
-    Ok(Json(Accounts { accounts, more: next.is_some(), next, waits: waits.map(|why| why.to_string()) }))
+    let page = Accounts { accounts, more: next.is_some(), next, waits: waits.map(|why| why.to_string()) };
+    Ok(options.respond(view.tables(), Kind::Account, &page))
 }
 
 /// An account's currency; `None` if it was removed from the tables but is still in the ledger.

@@ -25,6 +25,7 @@ pub(super) struct Gate {
     state: AppState,
     scope: Option<Scope>,
     for_accounts: bool,
+    for_customers: bool,
     /// `None` outside the API: probes and scrapers add parameters, and a failed liveness probe would kill the node.
     parameters: Option<Declared>,
     body_max: usize,
@@ -33,9 +34,9 @@ pub(super) struct Gate {
 
 impl Gate {
     pub(super) fn new(route: &Route, state: AppState) -> Arc<Self> {
-        let Route { scope, for_accounts, body_max, timeout, .. } = *route;
+        let Route { scope, for_accounts, for_customers, body_max, timeout, .. } = *route;
         let parameters = route.path.starts_with("/api/").then(|| Declared::of(route));
-        Arc::new(Self { state, scope, for_accounts, parameters, body_max, timeout })
+        Arc::new(Self { state, scope, for_accounts, for_customers, parameters, body_max, timeout })
     }
 }
 
@@ -45,7 +46,9 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
         if !gate.for_accounts {
             principal.require_staff("this operation")?;
         }
-        principal.require(scope)?;
+        if !(gate.for_customers && principal.role == Some(api::Role::Customer)) {
+            principal.require(scope)?;
+        }
         request.extensions_mut().insert(principal);
     }
     if let Some(parameters) = &gate.parameters {

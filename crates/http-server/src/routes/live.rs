@@ -1,15 +1,16 @@
 //! Routes for trunks, registrations, nodes and DIDs.
 
 use super::paging::{self, Selected};
+use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route, blocking};
 use api::{Listing, Nodes, Number, Numbers, Principal, Problem, Registrations, Scope, Trunks};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
-use model::{Destination, E164};
+use model::{Destination, Kind, Row, RowKey};
 use routing::View;
+use serde_json::Value;
 use std::collections::{HashMap, HashSet};
-use std::ops::Bound;
 use std::sync::Arc;
 
 type Answered<T> = Result<Json<T>, Problem>;
@@ -23,7 +24,8 @@ pub(super) fn routes() -> Vec<Route> {
             "Trunks with their channel usage and gateway status",
             trunks,
         ))
-        .response::<Trunks>(),
+        .query::<RowOptions>()
+        .response_as(rows_in_schema::<Trunks, api::Trunk>(Kind::Trunk)),
         listing(Route::new(Method::GET, "/api/v1/registrations", "Registered phones and PBXs", registrations))
             .response::<Registrations>(),
         Route::new(
@@ -36,16 +38,19 @@ pub(super) fn routes() -> Vec<Route> {
         .for_accounts(),
         Route::new(Method::GET, "/api/v1/nodes", "The nodes of the cluster", nodes).response::<Nodes>(),
         listing(Route::new(Method::GET, "/api/v1/numbers", "DIDs and the status of their destinations", numbers))
-            .response::<Numbers>(),
+            .query::<RowOptions>()
+            .response_as(rows_in_schema::<Numbers, Number>(Kind::Number)),
     ]
 }
 
-async fn trunks(State(state): State<AppState>, Selected(listing): Selected) -> Answered<Trunks> {
+async fn trunks(State(state): State<AppState>, Selected(listing): Selected, options: RowOptions) -> Answered<Value> {
     let limit = paging::limit_or_all(listing.limit)?;
     let Trunks { trunks, missing, .. } = state.control.trunks().await?;
     let selected = trunks.into_iter().filter(|trunk| listing.selects(&trunk.name, trunk.account.as_deref()));
+    let view = state.tables.view();
+    let selected = selected.filter(|trunk| options.selects(view.tables(), Kind::Trunk, &trunk.name));
     let (trunks, next) = paging::page(selected, limit, |trunk| trunk.name.clone());
-    Ok(Json(Trunks { trunks, more: next.is_some(), next, missing }))
+    Ok(options.respond(view.tables(), Kind::Trunk, &Trunks { trunks, more: next.is_some(), next, missing }))
 }
 
 async fn registrations(State(state): State<AppState>, Selected(mut listing): Selected) -> Answered<Registrations> {
@@ -86,28 +91,34 @@ async fn numbers(
     State(state): State<AppState>,
     principal: Principal,
     Selected(listing): Selected,
-) -> Answered<Numbers> {
+    options: RowOptions,
+) -> Answered<Value> {
     let view = state.tables.view();
-    let scanned = Arc::clone(&view);
-    let (rows, next) = blocking(move || page_of_numbers(&scanned, &listing)).await?;
+    let (rows, next) = page_of_numbers(&view, &listing, options.external_id.as_deref())?;
     let Trunks { trunks, missing, .. } = state.control.trunks().await?;
     let states = trunks.into_iter().map(|trunk| (trunk.name.clone(), state_of_trunk(&trunk))).collect();
     let registered = state.control.registered(registering(&rows, &states)).await?;
-    let is_visible =
-        move |to: &Destination| matches!(to, Destination::Number(_)) || principal.sees(account_of(&view, to));
-    let numbers = blocking(move || Ok(numbers_of(&rows, &states, &registered, is_visible))).await?;
-    Ok(Json(Numbers { numbers, more: next.is_some(), next, missing }))
+    blocking(move || {
+        let is_visible =
+            |to: &Destination| matches!(to, Destination::Number(_)) || principal.sees(account_of(&view, to));
+        let numbers = numbers_of(&rows, &states, &registered, is_visible);
+        Ok(options.respond(view.tables(), Kind::Number, &Numbers { numbers, more: next.is_some(), next, missing }))
+    })
+    .await
 }
 
 type NumberRows = Vec<Arc<model::Number>>;
 
-/// With a filter by account, this may scan all DIDs.
-fn page_of_numbers(view: &View, listing: &Listing) -> Result<(NumberRows, Option<String>), Problem> {
-    // An unescaped `+` arrives as a space.
-    let read = |after: &str| format!("+{}", after.trim_start_matches([' ', '+'])).parse::<E164>();
-    let after = listing.after.as_deref().map(read).transpose().map_err(|_| paging::invalid_cursor())?;
-    let rows = view.tables().numbers().range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded));
-    let selected = rows.map(|(_, row)| row).filter(|row| listing.includes(row.account.as_deref())).cloned();
+fn page_of_numbers(
+    view: &View,
+    listing: &Listing,
+    external_id: Option<&str>,
+) -> Result<(NumberRows, Option<String>), Problem> {
+    let after =
+        listing.after.as_deref().map(|id| RowKey::of_id(Kind::Number, None, id).ok_or_else(paging::invalid_cursor));
+    let after = after.transpose()?;
+    let rows = view.tables().list((Kind::Number, None), after.as_ref(), (listing.account.as_deref(), external_id));
+    let selected = rows.filter_map(|row| if let Row::Number(number) = row { Some(number) } else { None });
     Ok(paging::page(selected, paging::limit(listing.limit)?, |row| row.number.to_string()))
 }
 

@@ -1,5 +1,6 @@
 //! Routes for exporting and changing the tables, and for their history.
 
+use super::rows::{IDEMPOTENCY_KEY, idempotency_key};
 use super::{AppState, Route, TABLES_MAX, TIMEOUT_IMPORT, TIMEOUT_TABLES, blocking, paging};
 use crate::preview;
 use crate::request::{Body, Parameters, negotiate};
@@ -19,6 +20,7 @@ use control::explain;
 use control::upload_memory;
 use model::Document;
 use model::document::{Preview, Wrong};
+use model::resource::Permits;
 use routing::{Touched, View};
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -55,6 +57,7 @@ pub(super) fn routes() -> Vec<Route> {
             .timeout(TIMEOUT_IMPORT)
             .body_max(TABLES_MAX)
             .query::<ApplyOptions>()
+            .header(IDEMPOTENCY_KEY)
             .body::<Apply>()
             .response::<Applied>(),
         Route::new(Method::GET, "/api/v1/history", "The configuration revisions", history)
@@ -135,7 +138,9 @@ async fn apply(
         || READING.try_acquire().map_err(|_| Problem::new(503, "other large documents are being read; try again"));
     // Take the permit before reading the body, if its length is declared.
     let early = preview::is_large(&request).then(place).transpose()?;
+    let (headers, query) = (request.headers().clone(), request.uri().query().map(str::to_owned));
     let Body(asked) = Body::<Apply>::from_request(preview::look(request, TABLES_MAX).await?, &()).await?;
+    let key = idempotency_key(&headers, &principal, &(query, &asked.files))?;
     let Apply { files, who, comment } = asked;
     let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
     let is_large = bytes >= LARGE;
@@ -184,7 +189,7 @@ async fn apply(
         );
     }
     let apply = tables::Apply { prune, dry_run, by: principal.sign(who, comment), expect, since };
-    let applied = state.tables.apply(document, apply).await?;
+    let applied = state.tables.apply_once(document, apply, key).await?;
     Ok(Json(Applied { warnings, losses, ..answered(&state, applied, dry_run, notes).await }))
 }
 
@@ -211,7 +216,10 @@ impl Advice {
         let (view, now) = (View::rebuild(view, &after, &Touched::by(&change), view.revision), api::now());
         let prices = routing::plan::advice(&view, document, now);
         let money = control::accounts::Advice::on(tables, &after, &handle.ledger(), now);
-        let warnings = after.doubts(document).into_iter().chain(prices).chain(money.warnings).collect();
+        // A document may move rows between accounts, but a mistyped name or number does so too.
+        let moves = tables.check_ownership(&after, Permits { foreign: true, ..Permits::default() }, false).err();
+        let moves = moves.into_iter().flatten().map(|moved| format!("{}, and moves to another one", moved.what));
+        let warnings = after.doubts(document).into_iter().chain(moves).chain(prices).chain(money.warnings).collect();
         let losses =
             tables.losses(&after).into_iter().chain(money.losses).chain(revoked_tokens(handle, &after)).collect();
         Ok(Self { notes, warnings, losses, after: Some(view) })

@@ -6,6 +6,7 @@ mod access;
 mod cluster;
 mod imports;
 mod live;
+mod rows;
 mod rude;
 mod secure;
 mod server;

@@ -125,7 +125,8 @@ pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let realm = written.or_else(|| domain.filter(|_| fields.has("password")).map(Name::from));
     let ha1 = secret(fields, login, realm.as_deref().unwrap_or(REALM));
     if ha1.is_none() && !fields.has("password") && !fields.has("ha1") {
-        fields.wrong("password", "it has neither `password` nor `ha1`", "write `password = \"…\"`");
+        fields.misses("password");
+        fields.wrong("name", "it has neither `password` nor `ha1`", "write `password = \"…\"`");
     }
     let row = User {
         external_id: fields.get("external_id", words),

@@ -123,6 +123,11 @@ impl<'t, 'i> Fields<'t, 'i> {
         Self::of_value(self.source, owner, value)
     }
 
+    /// Attributes the next error to `key`, which is not written. JSON has no lines, so its errors name a field.
+    pub(super) fn misses(&self, key: &str) {
+        self.source.misses(key);
+    }
+
     /// Reports conflicting keys, at `key` or else at the table.
     pub(super) fn wrong(&self, key: &str, what: &str, mend: &str) {
         if !self.has(key) {

@@ -6,7 +6,6 @@ use super::source::{Found, Source};
 use super::{Above, Document};
 use crate::error::Error;
 use crate::export::quote;
-use crate::resource::{Code, Refusal};
 use crate::row::{Kind, Row};
 use crate::rows::Name;
 use serde_json::Value;
@@ -14,18 +13,32 @@ use std::path::Path;
 use std::sync::Arc;
 use toml::de::DeTable;
 
+/// An error in a row given as JSON.
+pub(crate) struct Mistake {
+    /// The path of the field; empty for the whole row.
+    pub(crate) field: String,
+    pub(crate) what: String,
+    pub(crate) mend: String,
+}
+
+impl Mistake {
+    fn new(field: &str, what: &str, mend: &str) -> Self {
+        Self { field: field.into(), what: what.into(), mend: mend.into() }
+    }
+}
+
 /// Reads one row, followed by the routes or rates nested in it. `parent` is the plan of a route or the deck of a rate.
-pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec<Row>, Vec<Refusal>> {
+pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec<Row>, Vec<Mistake>> {
     let mut lines = Lines::default();
     let (open, close) = match kind.parent() {
         Some(above) => (format!("{above} = {{ {kind} = ["), "] }"),
         None => (format!("{kind} = ["), "]"),
     };
-    lines.value("", &open, row).map_err(|refusal| vec![*refusal])?;
+    lines.value("", &open, row).map_err(|mistake| vec![mistake])?;
     lines.line("", close);
     let file: Arc<Path> = Path::new("body").into();
     let source = Source::new(&file, &lines.text, 1);
-    let unreadable = |_| vec![Refusal::new(Code::Invalid, "the row is nested too deeply", "send only its own fields")];
+    let unreadable = |_| vec![Mistake::new("", "the row is nested too deeply", "send only its own fields")];
     let tables = DeTable::parse(&lines.text).map_err(unreadable)?;
     let mut document = Document { last: (Above::of(parent), Above::of(parent)), ..Document::default() };
     match kind.parent() {
@@ -39,14 +52,14 @@ pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec
     if errors.is_empty() {
         return Ok(document.rows().cloned().collect());
     }
-    let refusal = |(index, error): (usize, Error)| {
+    let mistake = |(index, error): (usize, Error)| {
         let Error::Written { place, what, mend } = error else { return None };
         let path = lines.paths.get(place.line as usize - 1).map_or("", String::as_str);
         let absent = missing.iter().find(|(of, _)| *of == index).map(|(_, key)| key);
         let field = absent.map_or_else(|| path.to_owned(), |key| joined(path, key));
-        Some(Refusal::new(Code::Invalid, what, mend.replace(" = …`", "`")).field(field))
+        Some(Mistake { field, what, mend: mend.replace(" = …`", "`") })
     };
-    Err(errors.into_iter().enumerate().filter_map(refusal).collect())
+    Err(errors.into_iter().enumerate().filter_map(mistake).collect())
 }
 
 fn joined(path: &str, key: &str) -> String {
@@ -68,10 +81,10 @@ impl Lines {
     }
 
     /// Writes `lead`, the value and a comma. A null field counts as absent.
-    fn value(&mut self, path: &str, lead: &str, value: &Value) -> Result<(), Box<Refusal>> {
+    fn value(&mut self, path: &str, lead: &str, value: &Value) -> Result<(), Mistake> {
         match value {
             Value::Null => {
-                return Err(Refusal::new(Code::Invalid, "a list contains null", "remove it").field(path).into());
+                return Err(Mistake::new(path, "a list contains null", "remove it"));
             }
             Value::Bool(_) | Value::Number(_) => self.line(path, &format!("{lead}{value},")),
             Value::String(text) => self.line(path, &format!("{lead}{},", quote(text))),

@@ -288,7 +288,8 @@ fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> R
     {
         row["realm"] = account.digest_realm().into();
     }
-    json::read(kind, parent, &row)
+    let refusal = |json::Mistake { field, what, mend }| Refusal::new(Code::Invalid, what, mend).field(field);
+    json::read(kind, parent, &row).map_err(|mistakes| mistakes.into_iter().map(refusal).collect())
 }
 
 /// Checks that the request's fields are an object, and that its passwords are long enough. A carrier chooses the

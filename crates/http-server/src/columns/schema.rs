@@ -1,0 +1,135 @@
+//! JSON Schemas of rows.
+
+use super::{Column, SECRETS, Section, Type};
+use schemars::{Schema, SchemaGenerator, json_schema};
+use serde_json::{Value, json};
+
+/// The format that the beginning of a type cell implies.
+const FORMATS: [(&str, &str); 9] = [
+    ("amount", "decimal"),
+    ("positive decimal", "decimal"),
+    ("phone number", "e164"),
+    ("time", "date-time"),
+    ("currency", "iso-4217"),
+    ("two letters", "iso-3166-alpha-2"),
+    ("IP addresses", "cidr"),
+    ("HTTP or HTTPS URL", "uri"),
+    ("host name", "hostname"),
+];
+
+/// The unit that the beginning of a type cell implies.
+const UNITS: [(&str, &str); 4] = [
+    ("seconds", "seconds"),
+    ("calls per second", "calls per second"),
+    ("amount per minute", "currency units per minute"),
+    ("amount", "currency units"),
+];
+
+/// The three JSON forms of a row.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// The body of POST.
+    New,
+    /// The body of PATCH: every field is optional, and null restores its default.
+    Patch,
+    /// A response: without secrets, and with defaults.
+    Row,
+}
+
+/// A reference to the schema of a section, which is added to the generator's definitions.
+pub(crate) fn schema(section: &Section, form: Form, generator: &mut SchemaGenerator) -> Schema {
+    let words = section.heading.split(|sign: char| !sign.is_ascii_alphabetic()).filter(|word| !word.is_empty());
+    let title: String = words.map(|word| word[..1].to_uppercase() + &word[1..]).collect();
+    let name = match form {
+        Form::New => format!("New{title}"),
+        Form::Patch => format!("{title}Patch"),
+        Form::Row => format!("{title}Row"),
+    };
+    if !generator.definitions().contains_key(&name) {
+        let columns = section.columns.iter().filter(|column| form != Form::Row || !SECRETS.contains(&column.key));
+        let required = columns.clone().filter(|column| column.is_required && form != Form::Patch);
+        let required: Vec<&str> = required.map(|column| column.key).collect();
+        let properties: Value = columns.map(|column| (column.key, property(column, form, generator))).collect();
+        let mut object = json!({ "type": "object", "properties": properties });
+        if !required.is_empty() {
+            object["required"] = required.into();
+        }
+        if form != Form::Row {
+            object["additionalProperties"] = false.into();
+        }
+        generator.definitions_mut().insert(name.clone(), object);
+    }
+    json_schema!({ "$ref": format!("#/components/schemas/{name}") })
+}
+
+fn property(column: &Column, form: Form, generator: &mut SchemaGenerator) -> Value {
+    let mut value = match column.kind() {
+        Type::Text => text(column, form),
+        Type::Integer => integer(column.written),
+        Type::Boolean => json!({ "type": "boolean" }),
+        // A merge patch replaces a list as a whole.
+        Type::Object(inner) if column.is_list => {
+            let item = schema(inner, if form == Form::Row { form } else { Form::New }, generator);
+            if inner.has_short_form() { json!({ "anyOf": [item, { "type": "string" }] }) } else { item.into() }
+        }
+        Type::Object(inner) => schema(inner, form, generator).into(),
+    };
+    if column.is_list {
+        value = json!({ "type": "array", "items": value });
+    }
+    if form != Form::Row && !column.is_required {
+        value = json!({ "anyOf": [value, { "type": "null" }] });
+    }
+    // Generated clients send a schema's `default`, which would overwrite the stored value in a patch.
+    let default = column.default.as_ref().map(|default| format!(". Default: `{default}`")).unwrap_or_default();
+    value["description"] = format!("{}. Type: {}{default}", plain(column.meaning), plain(column.written)).into();
+    if let Some((_, unit)) = UNITS.iter().find(|(start, _)| column.written.starts_with(start)) {
+        value["x-unit"] = (*unit).into();
+    }
+    if SECRETS.contains(&column.key) {
+        value["writeOnly"] = true.into();
+    }
+    value
+}
+
+fn text(column: &Column, form: Form) -> Value {
+    let mut value = json!({ "type": "string" });
+    let words: Vec<&str> = column.written.split('"').skip(1).step_by(2).collect();
+    if column.written.starts_with("`\"") && !words.iter().any(|word| word.contains(':')) {
+        value["enum"] = words.into();
+    } else if let Some((_, format)) = FORMATS.iter().find(|(start, _)| column.written.starts_with(start)) {
+        // A request may give a date for a time.
+        if *format != "date-time" || form == Form::Row {
+            value["format"] = (*format).into();
+        }
+    }
+    value
+}
+
+/// Reads a range such as `1 to 300`, `up to 3600` or `90 to 86400, or 0`.
+fn integer(written: &str) -> Value {
+    let words: Vec<&str> = written.split([' ', ',']).collect();
+    let to = words.iter().position(|word| *word == "to");
+    let number = |at: Option<usize>| words.get(at?)?.parse::<u32>().ok();
+    let least = number(to.and_then(|at| at.checked_sub(1))).filter(|_| !written.ends_with("or 0"));
+    json!({ "type": "integer", "minimum": least.unwrap_or(0), "maximum": number(to.map(|at| at + 1)).unwrap_or(u32::MAX) })
+}
+
+/// Replaces Markdown links by their text, since they point into the manual.
+fn plain(markdown: &str) -> String {
+    let mut text = markdown.to_owned();
+    while let Some(middle) = text.find("](") {
+        let end = text[middle..].find(')').map_or(text.len(), |end| middle + end + 1);
+        text.replace_range(middle..end, "");
+        // The text may itself contain brackets, as in [`[sip.tls]`](…).
+        let mut depth = 0;
+        let opens = |(_, sign): &(usize, char)| {
+            depth += i32::from(*sign == ']') - i32::from(*sign == '[');
+            depth < 0
+        };
+        if let Some((start, _)) = text[..middle].char_indices().rev().find(opens) {
+            text.remove(start);
+        }
+    }
+    text
+}

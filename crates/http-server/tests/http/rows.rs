@@ -1,0 +1,295 @@
+//! Table rows as REST resources.
+
+use crate::server::TestServer;
+use serde_json::{Value, json};
+
+const PASSWORD: &str = "a \"quoted\" password";
+
+struct Reply {
+    status: u16,
+    body: Value,
+    headers: ureq::http::HeaderMap,
+}
+
+impl Reply {
+    fn header(&self, name: &str) -> &str {
+        self.headers.get(name).map_or("", |value| value.to_str().unwrap())
+    }
+
+    #[track_caller]
+    fn is(self, status: u16) -> Self {
+        assert_eq!(self.status, status, "{}", self.body);
+        self
+    }
+
+    #[track_caller]
+    fn fails(&self, status: u16, code: &str, field: &str) {
+        let found = (self.status, self.body["code"].as_str(), self.body["field"].as_str().unwrap_or_default());
+        assert_eq!(found, (status, Some(code), field), "{}", self.body);
+    }
+}
+
+/// `request` is a method and a path below `/api/v1/`. A string `body` is sent as it is.
+fn send_with(server: &TestServer, request: &str, headers: &[(&str, &str)], body: &Value) -> Reply {
+    let (method, path) = request.split_once(' ').unwrap();
+    let agent: ureq::Agent = ureq::Agent::config_builder().http_status_as_error(false).build().into();
+    let mut builder =
+        ureq::http::Request::builder().method(method).uri(format!("http://{}/api/v1/{path}", server.address));
+    let kind = match method {
+        "PATCH" => "application/merge-patch+json",
+        _ if body.is_string() => "text/csv",
+        _ => "application/json",
+    };
+    let bearer = server.token.map(|token| format!("Bearer {token}"));
+    for (name, value) in headers.iter().copied().chain(bearer.as_deref().map(|value| ("authorization", value))) {
+        builder = builder.header(name, value);
+    }
+    let text = body.as_str().map_or_else(|| body.to_string(), str::to_owned);
+    let response = match body.is_null() {
+        true => agent.run(builder.body(()).unwrap()),
+        false => agent.run(builder.header("content-type", kind).body(text).unwrap()),
+    };
+    let (parts, mut body) = response.unwrap().into_parts();
+    let body = serde_json::from_str(&body.read_to_string().unwrap()).unwrap_or_default();
+    Reply { status: parts.status.as_u16(), body, headers: parts.headers }
+}
+
+fn send(server: &TestServer, request: &str, body: Value) -> Reply {
+    send_with(server, request, &[], &body)
+}
+
+fn ask(server: &TestServer, request: &str) -> Reply {
+    send(server, request, Value::Null)
+}
+
+/// A server with a carrier, and the customers `a` and `b` with a PBX, a user and a DID each.
+fn two_customers() -> TestServer {
+    let server = TestServer::new();
+    let create = |table: &str, row: Value| json!({ "action": "create", "table": table, "row": row });
+    let register = json!({ "registrar": "carrier.test", "username": "us", "password": "short" });
+    let mut changes = vec![
+        create("plans", json!({ "name": "p", "route": [{ "prefix": "", "trunks": ["carrier"] }] })),
+        create("decks", json!({ "name": "sell", "currency": "EUR", "rate": [{ "prefix": "44", "rate": "0.02" }] })),
+        create("decks", json!({ "name": "buy", "currency": "EUR" })),
+        create(
+            "trunks",
+            json!({ "name": "carrier", "egress": { "gateways": ["192.0.2.9"], "buy_deck": "buy", "register": register } }),
+        ),
+    ];
+    for (name, digit) in [("a", 1), ("b", 2)] {
+        let (user, number) = (format!("user-{name}"), format!("+44207123000{digit}"));
+        let ingress = json!({ "from": [format!("10.0.{digit}.0/24")], "plan": "p" });
+        changes.extend([
+            create("users", json!({ "name": user, "account": name, "password": PASSWORD, "caller": number })),
+            create("accounts", json!({ "name": name, "currency": "EUR", "sell_deck": "sell", "plan": "p", "channels": 5 })),
+            create("trunks", json!({ "name": format!("pbx-{name}"), "account": name, "ingress": ingress })),
+            create("numbers", json!({ "number": number, "account": name, "to": format!("user:{user}"), "external_id": digit.to_string() })),
+        ]);
+    }
+    assert_eq!(send(&server, "POST changes", json!({ "changes": changes })).is(200).body["revision"], 1);
+    server
+}
+
+#[test]
+fn a_row_is_created_read_patched_and_deleted() {
+    let server = two_customers();
+    let user = json!({ "name": "carol", "password": PASSWORD, "external_id": "crm-7" });
+    send(&server, "POST users?account=a&dry_run=true", user.clone()).is(201);
+    ask(&server, "GET users/carol").fails(404, "not_found", "");
+    let created = send(&server, "POST users?account=a", user.clone()).is(201);
+    assert_eq!((created.header("location"), created.header("x-tandem-revision")), ("/api/v1/users/carol", "2"));
+    let expected = json!({ "name": "carol", "account": "a", "external_id": "crm-7", "channels": 10, "digest": "MD5", "srtp": "off" });
+    assert_eq!((&created.body, &ask(&server, "GET users/carol").body), (&expected, &expected));
+    send(&server, "POST users?account=b", user).fails(409, "already_exists", "name");
+
+    let (etag, stored) =
+        ([("if-match", created.header("etag"))], || server.tables.view().user("carol").unwrap().ha1.clone());
+    let before = stored();
+    assert_eq!(send_with(&server, "PATCH users/carol", &etag, &json!({ "channels": 2 })).is(200).body["account"], "a");
+    assert_eq!(stored(), before);
+    send_with(&server, "PATCH users/carol", &etag, &json!({ "channels": 3 })).fails(412, "precondition_failed", "");
+    send_with(&server, "DELETE users/carol", &etag, &Value::Null).fails(412, "precondition_failed", "");
+    send(&server, "PATCH users/carol", json!({ "password": "another long one" })).is(200);
+    assert_ne!(stored(), before);
+
+    assert_eq!(ask(&server, "GET users?external_id=crm-7").body["users"][0]["channels"], 2);
+    let first = ask(&server, "GET users?account=a&limit=1").body;
+    let second = ask(&server, &format!("GET users?account=a&limit=1&after={}", first["next"].as_str().unwrap())).body;
+    assert_eq!(
+        (&first["users"][0]["name"], &second["users"][0]["name"], &second["more"]),
+        (&json!("carol"), &json!("user-a"), &json!(false))
+    );
+    let numbers = ask(&server, "GET numbers?external_id=2&include_row=true").body["numbers"].take();
+    assert_eq!((numbers.as_array().map(Vec::len), &numbers[0]["row"]["account"]), (Some(1), &json!("b")));
+    ask(&server, "DELETE users/carol?account=b").is(404);
+    ask(&server, "DELETE users/carol").is(204);
+    ask(&server, "DELETE users/carol").is(404);
+}
+
+#[test]
+fn a_carriers_password_is_kept_by_a_patch_and_never_returned() {
+    let server = two_customers();
+    let patched =
+        send(&server, "PATCH trunks/carrier", json!({ "egress": { "register": { "expires": 600 } } })).is(200);
+    assert_eq!(
+        patched.body["egress"]["register"],
+        json!({ "registrar": "carrier.test", "username": "us", "expires": 600 })
+    );
+    assert!(server.tables.export().contains("password = \"short\", expires = 600"));
+}
+
+#[test]
+fn bad_input_names_its_field_and_changes_nothing() {
+    let server = two_customers();
+    for (request, body, field) in [
+        ("POST accounts", json!({ "name": "c" }), "currency"),
+        ("POST accounts", json!({ "name": "c", "currency": "EUR", "chanels": 1 }), "chanels"),
+        ("POST accounts", json!({ "name": "c", "currency": "EUR", "credit_limit": 1.5 }), "credit_limit"),
+        ("POST users", json!({ "name": "c" }), "password"),
+        ("POST users", json!({ "name": "c", "password": "1" }), "password"),
+        ("POST users", json!({ "name": "c", "password": "long enough\"\naccount = \"b" }), "password"),
+        ("POST users", json!({ "name": "c@b.test", "account": "a", "password": PASSWORD }), "name"),
+        ("PATCH accounts/a", json!({ "name": "c" }), "name"),
+        ("PATCH accounts/a", json!({ "channels": -1 }), "channels"),
+        ("PATCH trunks/pbx-a", json!({ "ingress": { "plan": "none" } }), "ingress.plan"),
+        ("PATCH trunks/pbx-a", json!({ "ingress": { "from": ["10.1.1.1", "x"] } }), "ingress.from[1]"),
+        ("PATCH trunks/carrier", json!({ "egress": { "gateways": [{ "weight": 1 }] } }), "egress.gateways[0].address"),
+        ("POST decks/sell/rates", json!({ "prefix": "49", "rate": "cheap" }), "rate"),
+        (
+            "POST changes",
+            json!({ "changes": [
+                { "action": "patch", "table": "accounts", "key": "a", "row": { "cps": 1 } },
+                { "action": "patch", "table": "numbers", "key": "+442071230001", "row": { "to": "user:none" } },
+            ] }),
+            "changes[1].row.to",
+        ),
+    ] {
+        send(&server, request, body).fails(422, "invalid", field);
+    }
+    assert_eq!(server.tables.revision(), 1);
+}
+
+#[test]
+fn removing_a_limit_or_price_needs_confirmation() {
+    let server = two_customers();
+    let stopped = send(&server, "PATCH accounts/a", json!({ "daily_spend_limit": "0" })).is(200);
+    assert_eq!((&stopped.body["sell_deck"], &stopped.body["plan"]), (&json!("sell"), &json!("p")));
+    for (request, body) in [
+        ("PATCH accounts/a?who=x", json!({ "sell_deck": null })),
+        ("PATCH accounts/a?who=x", json!({ "channels": 0 })),
+        ("DELETE decks/sell/rates/44?who=x", Value::Null),
+    ] {
+        send(&server, request, body.clone()).fails(409, "confirmation_required", "");
+        assert!(send(&server, &format!("{request}&confirm=true"), body).status < 300);
+    }
+}
+
+#[test]
+fn single_rates_routes_and_list_entries_change_alone() {
+    let server = two_customers();
+    let rate =
+        send(&server, "POST decks/sell/rates", json!({ "prefix": "44", "rate": "0.03", "from": "2030-01-01" })).is(201);
+    let path = rate.header("location").trim_start_matches("/api/v1/");
+    send(&server, &format!("PATCH {path}"), json!({ "rate": "0.04" })).is(200);
+    send(&server, "PATCH decks/sell", json!({ "external_id": "x" })).is(200);
+    let rates = ask(&server, "GET decks/sell/rates").body["rates"].take();
+    assert_eq!((&rates[0]["rate"], &rates[1]["rate"]), (&json!("0.02"), &json!("0.04")));
+    assert_eq!(ask(&server, "GET decks/sell").body["rate"], rates);
+    send(&server, "POST decks/none/rates", json!({ "prefix": "44", "rate": "1" })).is(404);
+    assert_eq!(ask(&server, "GET plans/p/routes/default").body["trunks"], json!(["carrier"]));
+    send(&server, "POST screens", json!({ "name": "s", "block_caller": ["1", "2"] })).is(201);
+    send(&server, "POST screens/s/entries", json!({ "field": "block_caller", "add": ["2", "3"], "remove": ["1"] }))
+        .is(204);
+    assert_eq!(ask(&server, "GET screens/s").body["block_caller"], json!(["2", "3"]));
+}
+
+#[test]
+fn a_customer_is_deleted_with_its_rows_only_on_request() {
+    let server = two_customers();
+    ask(&server, "DELETE users/user-a").fails(409, "in_use", "to");
+    ask(&server, "DELETE accounts/a").fails(409, "in_use", "account");
+    ask(&server, "DELETE accounts/a?cascade=true").is(204);
+    let left = server.tables.export();
+    assert!(!left.contains("\"a\"") && left.contains("user-b") && left.contains("+442071230002"), "{left}");
+}
+
+#[test]
+fn rows_and_numbers_of_another_account_are_refused() {
+    let server = two_customers();
+    let number = "PATCH numbers/+442071230002";
+    send(&server, number, json!({ "account": "a", "to": "user:user-a" })).fails(409, "other_account", "account");
+    send(&server, number, json!({ "on_busy": "user:user-a" })).fails(422, "foreign_reference", "on_busy");
+    send(&server, "PATCH users/user-a?move=true", json!({ "account": "b", "caller": null })).fails(
+        422,
+        "foreign_reference",
+        "to",
+    );
+    for caller in ["+442071230002", "+12025550100"] {
+        send(&server, "PATCH users/user-a", json!({ "caller": caller })).fails(422, "foreign_reference", "caller");
+    }
+    let taken = json!({ "account": "a", "to": "user:user-a" });
+    send(&server, &format!("{number}?move=true"), taken.clone()).fails(422, "foreign_reference", "caller");
+    assert_eq!(server.tables.revision(), 1);
+    send(&server, "PATCH users/user-b?allow_foreign=true", json!({ "caller": "+12025550100" })).is(200);
+    send(&server, "PATCH users/user-b", json!({ "channels": 2 })).is(200);
+    send(&server, &format!("{number}?move=true"), taken).is(200);
+}
+
+#[test]
+fn a_repeated_idempotency_key_returns_the_first_result() {
+    let server = two_customers();
+    let (key, row) = ([("idempotency-key", "k1")], json!({ "name": "c", "currency": "EUR" }));
+    let first = send_with(&server, "POST accounts", &key, &row).is(201);
+    send(&server, "PATCH accounts/c", json!({ "cps": 1 })).is(200);
+    let again = send_with(&server, "POST accounts", &key, &row).is(201);
+    assert_eq!((&again.body, again.header("idempotent-replayed"), server.tables.revision()), (&first.body, "true", 3));
+    send_with(&server, "POST accounts", &key, &json!({ "name": "d", "currency": "EUR" })).fails(
+        422,
+        "idempotency_key_reused",
+        "",
+    );
+    let files = json!({ "files": [{ "name": "t.toml", "text": "[[account]]\nname = 'e'\ncurrency = 'EUR'" }] });
+    for _ in 0..2 {
+        assert_eq!(
+            send_with(&server, "PUT tables?expect=3", &[("idempotency-key", "k2")], &files).is(200).body["revision"],
+            4
+        );
+    }
+}
+
+#[test]
+fn a_customer_changes_only_its_forwarding_addresses_and_passwords() {
+    let mut server = two_customers();
+    let created = send(&server, "POST tokens", json!({ "name": "portal-a", "role": "customer", "account": "a" }));
+    server.token = Some(created.is(201).body["token"].as_str().unwrap().to_owned().leak());
+    assert_eq!(ask(&server, "GET decks").body["decks"].as_array().map(Vec::len), Some(1));
+    assert_eq!(ask(&server, "GET decks/sell/rates/44").is(200).body["rate"], "0.02");
+    assert!(ask(&server, "GET accounts/a").is(200).body.get("plan").is_none());
+    for path in ["decks/buy", "decks/buy/rates", "trunks/carrier", "users/user-b", "accounts/b"] {
+        ask(&server, &format!("GET {path}")).is(404);
+    }
+    let (number, pbx) = ("PATCH numbers/+442071230001", "PATCH trunks/pbx-a");
+    let from = |block: &str| json!({ "ingress": { "from": [block] } });
+    for (request, body, status) in [
+        ("PATCH accounts/a", json!({ "channels": 50 }), 403),
+        ("PATCH users/user-a", json!({ "channels": 50 }), 403),
+        ("PATCH users/user-a", json!({ "account": "b" }), 403),
+        ("PATCH users/user-b", json!({ "password": "taken over by a" }), 404),
+        ("DELETE users/user-a", Value::Null, 403),
+        (pbx, json!({ "ingress": { "plan": null } }), 403),
+        (pbx, json!({ "ingress": null, "egress": { "gateways": ["h"] } }), 403),
+        (pbx, from("10.0.2.7"), 403),
+        (pbx, from("11.0.0.0/8"), 403),
+        (number, json!({ "to": "trunk:carrier" }), 422),
+        (number, json!({ "to": "plan:p" }), 422),
+        (number, json!({ "to": "user:user-b" }), 422),
+        (pbx, from("10.0.3.7"), 200),
+        (number, json!({ "on_busy": "number:+447700900123" }), 200),
+        ("PATCH users/user-a", json!({ "password": "chosen by the customer" }), 200),
+    ] {
+        let reply = send(&server, request, body.clone());
+        assert_eq!(reply.status, status, "{request} {body}: {}", reply.body);
+    }
+    let last = server.tables.history().pop().unwrap();
+    assert_eq!((last.revision, &*last.token), (4, "portal-a"));
+}
