@@ -285,6 +285,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "deliveries",
             "registrations",
             "relay",
+            "releases",
             "tables",
             "udp_send",
             "workbook",

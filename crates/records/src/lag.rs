@@ -12,9 +12,6 @@ use std::time::Duration;
 
 /// After this timeout a row is exported without a replica, because an isolated site must keep writing CDRs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
-/// The export timeout when no other node is reachable. A node needs three seconds to detect that it is isolated, and
-/// until then the others may write duplicates of the CDRs that it has just closed.
-const ALONE: Duration = Duration::from_secs(4);
 /// Backlog limits, in changes and bytes. Beyond them the replica is rebuilt.
 const CHANGES: usize = 200_000;
 const BYTES: usize = 64 << 20;
@@ -90,8 +87,7 @@ impl Lag {
     }
 
     fn is_lacking_for_long(&self, now: Instant) -> bool {
-        let patience = if self.stage == Stage::Nobody { ALONE } else { PATIENCE };
-        self.since.is_none_or(|since| now.since(since) >= patience)
+        self.since.is_none_or(|since| now.since(since) >= PATIENCE)
     }
 
     /// Starts rebuilding the replica from this point.
@@ -237,7 +233,7 @@ mod tests {
         lag.stop(true);
         log.put(&mut lag, 1);
         assert_eq!((lag.bound(later(0)), lag.confirmed(), lag.lack(1, later(0)).0), (0, 0, 1));
-        assert_eq!(lag.bound(later(4_100)), u64::MAX);
+        assert_eq!(lag.bound(later(2_100)), u64::MAX);
         lag.stop(false);
         let alone = (lag.bound(later(0)), lag.confirmed(), lag.lack(1, later(0)).0);
         assert_eq!(alone, (u64::MAX, u64::MAX, 0), "a cluster of one lacks nothing");

@@ -153,26 +153,39 @@ impl Handle {
         self.outbox.abandon(call);
     }
 
-    /// Keeps finished rows from number `first` on out of the files and the ledger, so that they can still be reopened.
-    /// `None` releases them.
-    pub fn withhold(&self, first: Option<u64>) {
-        self.outbox.withheld.store(first.unwrap_or(u64::MAX), std::sync::atomic::Ordering::Release);
+    /// Stores a final row as an open one, because a standby may still take the call over. It stays open until
+    /// [`Handle::finalise`] or [`Handle::abandon`].
+    ///
+    /// # Errors
+    /// As [`Handle::put`].
+    pub fn defer(&self, row: Box<call::record::Row>) -> Result<(), Error> {
+        self.outbox.defer(row)
     }
 
-    /// The number that the next finished row will have, for [`Handle::reopen`].
+    /// Closes the deferred row of a call that no other node can take over. Does nothing if the call was abandoned.
+    ///
+    /// # Errors
+    /// As [`Handle::put`].
+    pub fn finalise(&self, call: call::CallId) -> Result<(), Error> {
+        self.outbox.finalise(call)
+    }
+
+    /// Whether the call has ended here and its final row is deferred.
+    #[must_use]
+    pub fn is_deferred(&self, call: call::CallId) -> bool {
+        self.outbox.state().deferred.contains_key(&call)
+    }
+
+    /// The number of deferred rows.
+    #[must_use]
+    pub fn deferred_len(&self) -> usize {
+        self.outbox.state().deferred.len()
+    }
+
+    /// The number that the next finished row will have.
     #[must_use]
     pub fn next_row(&self) -> u64 {
         self.outbox.next_row()
-    }
-
-    /// Reopens the CDRs closed from row `first` on, after this node lost contact with the cluster. Other nodes may have
-    /// missed the end of those calls and close them too, so the rows wait like those of an abandoned call. Returns
-    /// their count.
-    ///
-    /// # Errors
-    /// [`Error::Storage`]; some rows then stay closed.
-    pub async fn reopen(&self, first: u64) -> Result<usize, Error> {
-        apart(Arc::clone(&self.outbox), move |outbox| outbox.reopen(first)).await.map_err(error::failed)?
     }
 
     /// Whether these nodes have been queried for replicas of the CDRs from this node's earlier incarnations. None of

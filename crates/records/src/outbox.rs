@@ -12,7 +12,6 @@ pub(crate) mod kept;
 pub(crate) mod orphans;
 mod past;
 pub(crate) mod reader;
-mod reopened;
 
 use super::Options;
 use super::folder::Folder;
@@ -60,8 +59,6 @@ pub(crate) struct Outbox {
     opened: Now,
     /// When the heartbeat was last written, in seconds.
     pub(super) beaten: AtomicU64,
-    /// See [`crate::Handle::withhold`]; `u64::MAX` if no row is withheld.
-    pub(super) withheld: AtomicU64,
 }
 
 /// The outbox's mutable state.
@@ -71,6 +68,8 @@ pub(crate) struct State {
     pub(crate) lag: Lag,
     /// The open rows.
     open: Open,
+    /// Final rows that are stored as open ones until their standbys confirm the end of the call.
+    pub(crate) deferred: FxHashMap<CallId, Box<Row>>,
     /// Open rows of calls that this process does not carry.
     pub(crate) orphans: Orphans,
     /// Calls that this process has taken over and still has.
@@ -141,7 +140,6 @@ impl Outbox {
             refuses,
             opened: supervise::now(),
             beaten: AtomicU64::new(0),
-            withheld: AtomicU64::new(u64::MAX),
         };
         outbox.begin_first()?;
         if outbox.disk.blocks() {
@@ -182,9 +180,15 @@ impl Outbox {
         self.options.data_dir.join("cdr")
     }
 
-    /// The number of finished rows not yet exported.
+    /// The number that the next finished row will have.
+    pub(crate) fn next_row(&self) -> u64 {
+        self.state().log.next_row()
+    }
+
+    /// The number of finished and deferred rows not yet exported.
     pub(crate) fn pending(&self) -> u64 {
-        self.state().log.pending()
+        let state = self.state();
+        state.log.pending() + state.deferred.len() as u64
     }
 
     pub(crate) fn put_open(&self, row: &Row) -> Result<(), Error> {
@@ -216,35 +220,25 @@ impl Outbox {
 
     /// See [`crate::Handle::hold`].
     pub(crate) fn put_held(&self, row: &Row) -> Result<(), Error> {
-        let (mut state, mut batch) = (self.state(), Batch::default());
-        let place = state.open.place(name_of(row));
-        (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
-        batch.put(open_key(place.number), written(row)?);
-        if let Some((number, open)) = state.open.after_attempt(row) {
-            batch.put(open_key(number), written(&open)?);
-        }
-        state.note_if_taken(&mut batch, row)?;
-        state.write(batch)
+        self.state().hold(row)
+    }
+
+    /// See [`crate::Handle::defer`].
+    pub(crate) fn defer(&self, row: Box<Row>) -> Result<(), Error> {
+        let mut state = self.state();
+        let held = state.hold(&row);
+        state.deferred.insert(row.call, row);
+        held
+    }
+
+    /// See [`crate::Handle::finalise`].
+    pub(crate) fn finalise(&self, call: CallId) -> Result<(), Error> {
+        let mut state = self.state();
+        state.deferred.remove(&call).map_or(Ok(()), |row| state.close(&row))
     }
 
     pub(crate) fn put_closed(&self, row: &Row) -> Result<(), Error> {
-        let mut state = self.state();
-        let (mut batch, name) = (Batch::default(), name_of(row));
-        // A failed attempt has an open row only if it was held.
-        let is_its = |open: &OpenRow| row.is_final || row.answered.is_some() || !open.is_answered;
-        let open = state.open.rows.get(&name).copied().filter(is_its);
-        if let Some(open) = open {
-            batch.delete(open_key(open.number));
-        }
-        if let Some((number, open)) = state.open.after_attempt(row) {
-            batch.put(open_key(number), written(&open)?);
-        }
-        state.append_own(batch, row)?;
-        // Only after the write succeeds; on failure, the open row remains for the next process.
-        if open.is_some() {
-            state.open.rows.remove(&name);
-        }
-        Ok(())
+        self.state().close(row)
     }
 }
 
@@ -282,6 +276,7 @@ impl State {
             log,
             lag,
             open: Open::default(),
+            deferred: FxHashMap::default(),
             orphans: Orphans::default(),
             retaken: Retaken::default(),
             kept: Kept::default(),
@@ -318,6 +313,39 @@ impl State {
         for entry in self.log.unwritten() {
             self.lag.note(entry, &changes(entry));
         }
+    }
+
+    /// Writes a finished row as an open one.
+    fn hold(&mut self, row: &Row) -> Result<(), Error> {
+        let mut batch = Batch::default();
+        let place = self.open.place(name_of(row));
+        (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
+        batch.put(open_key(place.number), written(row)?);
+        if let Some((number, open)) = self.open.after_attempt(row) {
+            batch.put(open_key(number), written(&open)?);
+        }
+        self.note_if_taken(&mut batch, row)?;
+        self.write(batch)
+    }
+
+    /// Writes a finished row in place of its open one.
+    fn close(&mut self, row: &Row) -> Result<(), Error> {
+        let (mut batch, name) = (Batch::default(), name_of(row));
+        // A failed attempt has an open row only if it was held.
+        let is_its = |open: &OpenRow| row.is_final || row.answered.is_some() || !open.is_answered;
+        let open = self.open.rows.get(&name).copied().filter(is_its);
+        if let Some(open) = open {
+            batch.delete(open_key(open.number));
+        }
+        if let Some((number, open)) = self.open.after_attempt(row) {
+            batch.put(open_key(number), written(&open)?);
+        }
+        self.append_own(batch, row)?;
+        // Only after the write succeeds; on failure, the open row remains for the next process.
+        if open.is_some() {
+            self.open.rows.remove(&name);
+        }
+        Ok(())
     }
 
     /// Records, together with a row, that this process has taken the call over, if it has. Older waiting rows of the
@@ -376,6 +404,7 @@ impl State {
 
     /// Removes a call's open rows from the index, so this process does not close them. Returns their keys.
     pub(crate) fn forget_open(&mut self, call: CallId) -> Vec<[u8; 9]> {
+        self.deferred.remove(&call);
         let rows = (FINAL..=MAX_OPEN).filter_map(|attempt| self.open.rows.remove(&(call, attempt)));
         rows.map(|row| open_key(row.number)).collect()
     }
@@ -426,8 +455,8 @@ pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
     match row.answered {
         _ if &*row.reason == DIED => return false,
         Some(_) if !row.reason.is_empty() => return false,
-        // A held or reopened row already has its end time. One written by [`Open::after_attempt`] has neither an egress
-        // leg nor a duration.
+        // A held row already has its end time. One written by [`Open::after_attempt`] has neither an egress leg nor a
+        // duration.
         None if !row.egress_call_id.is_empty() || row.ended != row.started => return false,
         Some(answered) => {
             row.duration_ms += last_alive.0.saturating_sub(row.ended.0);

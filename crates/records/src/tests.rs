@@ -104,26 +104,33 @@ fn a_final_row_closes_the_open_one() {
     );
 }
 
-/// A partitioned node keeps closing calls for another second, and other nodes close them too after taking them over.
+/// Four calls end. The standby confirms the first; the node is fenced before it confirms the others.
 #[test]
-fn what_others_may_close_as_well_is_open_again() {
+fn a_deferred_row_is_exported_once_and_only_if_no_other_node_has_the_call() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    let end = |call| {
+    let id = |call| row(call, 1).call;
+    for call in 1..=4 {
         outbox.put_open(&row(call, 1)).expect("kept");
-        outbox.put_closed(&row(call, 1)).expect("kept");
-    };
-    end(1);
-    let first = outbox.next_row();
-    end(2);
-    end(3);
-    assert_eq!(outbox.reopen(first).expect("reopened"), 2);
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 1, "the others wait");
-    let resolve = |call, is_ours| outbox.state().resolve(row(call, 1).call, is_ours).expect("resolved");
-    assert_eq!((resolve(2, false), resolve(3, true)), (1, 1));
-    assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 1);
-    assert_eq!(outbox.reopen(0).expect("nothing"), 0, "what is in a file stays there");
-    assert_eq!(all(dir.path()).len(), 2);
+        outbox.defer(Box::new(Row { reason: "bye".into(), ..row(call, 1) })).expect("kept");
+    }
+    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), outbox.pending()), (0, 4));
+    outbox.finalise(id(1)).expect("kept");
+    for (call, is_ours) in [(2, false), (3, true)] {
+        outbox.abandon(id(call));
+        // A confirmation that arrives too late.
+        outbox.finalise(id(call)).expect("nothing");
+        assert_eq!(outbox.state().resolve(id(call), is_ours).expect("resolved"), 1);
+    }
+    assert_eq!((outbox.export(Pace::hurried()).expect("exports"), outbox.pending()), (2, 1));
+    outbox.sync().expect("synced");
+    drop(outbox);
+    let outbox = Outbox::open(options(dir.path())).expect("opens again");
+    assert_eq!(close_orphans(&outbox), 1, "the fourth survives a crash");
+    outbox.export(Pace::hurried()).expect("exports");
+    let mut rows: Vec<_> = all(dir.path()).iter().map(|row| format!("{} {}", row["id"], row["reason"])).collect();
+    rows.sort();
+    assert_eq!(rows, ["7.1.1-1 bye", "7.1.3-1 bye", "7.1.4-1 bye"]);
 }
 
 /// A call rings on a node that is cut off and fails there, while another node places it again.
@@ -138,8 +145,8 @@ fn rows_of_an_unanswered_call_wait_until_it_is_known_who_writes_them() {
         outbox.put_held(&failed(call, 2, true)).expect("kept");
     }
     // Closed just before the node noticed the cut.
-    outbox.put_closed(&failed(4, 1, true)).expect("kept");
-    assert_eq!(outbox.reopen(0).expect("reopened"), 1);
+    outbox.defer(Box::new(failed(4, 1, true))).expect("kept");
+    outbox.abandon(row(4, 1).call);
     assert_eq!(outbox.export(Pace::hurried()).expect("exports"), 0);
     // The first call resumes here, the second and fourth were taken over, and the third is still held when the process dies.
     outbox.put_closed(&failed(1, 1, false)).expect("kept");
@@ -174,7 +181,7 @@ fn a_node_that_takes_its_own_call_back_and_dies_again_writes_one_row() {
 
 /// That this process had taken a call over is no sign that it writes another row of it.
 #[test]
-fn a_call_that_was_taken_over_before_it_ended_is_open_again_as_any_other() {
+fn a_deferred_row_of_a_taken_over_call_is_abandoned_like_any_other() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let taken = Row { takeovers: 1, ..row(1, 1) };
@@ -182,9 +189,9 @@ fn a_call_that_was_taken_over_before_it_ended_is_open_again_as_any_other() {
     outbox.put_open(&row(1, 1)).expect("kept");
     outbox.abandon(taken.call);
     outbox.put_open(&taken).expect("kept");
-    outbox.put_closed(&taken).expect("kept");
+    outbox.defer(Box::new(taken.clone())).expect("kept");
     assert!(has_retaken(&outbox, taken.call), "so far nobody else can have it");
-    assert_eq!(outbox.reopen(0).expect("reopened"), 1);
+    outbox.abandon(taken.call);
     assert!(!has_retaken(&outbox, taken.call) && has_taken(&outbox, taken.call));
     assert_eq!(outbox.state().resolve(taken.call, true).expect("resolved"), 1);
     outbox.export(Pace::hurried()).expect("exports");

@@ -128,6 +128,14 @@ impl Waiter for Waiting {
     }
 }
 
+/// Logs and counts a CDR that could not be stored.
+pub(crate) fn check_stored(result: Result<(), cdr::Error>) {
+    if let Err(error) = result {
+        tracing::error!(%error, "cdr: failed to store a CDR; it is lost");
+        metrics::counter!("tandem_cdr_failed_total").increment(1);
+    }
+}
+
 impl CallEffects {
     /// Executes one effect of a call.
     ///
@@ -176,10 +184,8 @@ impl CallEffects {
                 false => Performed::Answer(Input::MediaFreed(Box::default())),
             },
             Effect::Record(record) => {
-                self.traces.recorded(trace, now, &record);
-                self.record(&record);
-                slot.unbilled(|legs| legs.follow(&record, now.mono));
-                self.done(|| self.charge(slot, &record))
+                check_stored(self.records.put(&record));
+                self.done(|| self.account((slot, trace), now, &record))
             }
             Effect::Event(Event::Guessed { source }) => {
                 self.registrar.guessed(source, "");
@@ -202,15 +208,15 @@ impl CallEffects {
         Performed::Done
     }
 
-    fn record(&self, record: &Record) {
+    /// Applies a CDR to the trace, the trunk statistics and the call's credit.
+    pub(crate) fn account(&self, (slot, trace): (&CallSlot, &mut CallTrace), now: Now, record: &Record) {
+        self.traces.recorded(trace, now, record);
         self.trunks.measure(record);
         if let Record::Open(row) = record {
             self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));
         }
-        if let Err(error) = self.records.put(record) {
-            tracing::error!(%error, "cdr: failed to store a CDR; it is lost");
-            metrics::counter!("tandem_cdr_failed_total").increment(1);
-        }
+        slot.unbilled(|legs| legs.follow(record, now.mono));
+        self.charge(slot, record);
     }
 
     fn send(

@@ -232,7 +232,8 @@ impl Node {
         self.parts.calls.stopping.store(true, Ordering::Relaxed);
         calls::hangup_all(&self.parts.calls, "shutdown");
         let deadline = tokio::time::Instant::now() + patience;
-        while !self.parts.calls.directory.is_empty() && tokio::time::Instant::now() < deadline {
+        let is_busy = || !self.parts.calls.directory.is_empty() || self.parts.cdr.deferred_len() > 0;
+        while is_busy() && tokio::time::Instant::now() < deadline {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         self.events.end();

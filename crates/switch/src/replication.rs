@@ -4,6 +4,7 @@
 //! waits here beyond its timeout: without a responding standby, it continues unreplicated and is counted.
 
 mod backups;
+mod releases;
 mod replica;
 pub(crate) mod store;
 mod stream;
@@ -20,6 +21,7 @@ use bytes::Bytes;
 use clock::{Instant, Now};
 use parking_lot::Mutex;
 use placement::NodeId;
+use releases::Releases;
 pub(crate) use replica::Replica;
 use replica::{Wants, Written, is_awaited};
 use std::collections::BTreeMap;
@@ -40,6 +42,8 @@ type Streams = BTreeMap<NodeId, (Arc<Stream>, AbortHandle)>;
 pub(crate) struct Replication {
     /// The checkpoints held for other nodes' calls.
     pub(crate) kept: Arc<Store>,
+    /// The checkpoints of this node's calls that other nodes have yet to delete.
+    pub(crate) releases: Releases,
     /// Lock-free, because each call looks up a stream several times.
     streams: ArcSwap<Streams>,
     /// Held while starting a stream.
@@ -61,6 +65,7 @@ impl Replication {
     pub(crate) fn new(kept: Arc<Store>) -> Self {
         Self {
             kept,
+            releases: Releases::default(),
             streams: ArcSwap::default(),
             beginning: Mutex::default(),
             backups: ArcSwap::default(),
@@ -143,8 +148,8 @@ impl Replication {
     /// Asks a node to drop a call's checkpoint.
     fn forget_at(&self, here: &Arc<Calls>, id: CallId, node: Option<NodeId>) {
         let Some(node) = node else { return };
-        let since = supervise::now().mono;
-        let item = Item { whose: None, what: Sent::Forget, since, urgency: Urgency::Gathered };
+        let (since, ticket) = (supervise::now().mono, self.releases.expect(here, id, node));
+        let item = Item { whose: None, what: Sent::Forget(ticket), since, urgency: Urgency::Gathered };
         self.put(here, node, id, item);
     }
 
@@ -173,7 +178,9 @@ impl Replication {
         if std::mem::replace(&mut *self.life.lock(), incarnation) != incarnation {
             self.kept.clear();
         }
-        let backups = backups(&here.cluster, &mesh.peers());
+        let peers = mesh.peers();
+        self.releases.follow(here, &peers);
+        let backups = backups(&here.cluster, &peers);
         let moved = **self.backups.load() != backups;
         if moved {
             self.backups.store(Arc::new(backups));

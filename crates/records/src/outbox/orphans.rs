@@ -16,7 +16,8 @@ use std::time::Duration;
 /// How long this node remembers that it took a call over (key `t` + call). The previous owner asks within this time.
 const REMEMBERED: Duration = Duration::from_hours(7 * 24);
 
-/// A call closed this shortly before a crash may still look open to its standby.
+/// A call closed this shortly before a crash may still look open to its standby, if a release before protocol 9 closed
+/// it. Later releases [defer](crate::Handle::defer) the row instead.
 pub(crate) const LAST_MOMENTS: Duration = Duration::from_secs(3);
 /// How long a call that another node took from this one is reported as undecided. A node querying all members in turn
 /// may have asked the new owner too early.

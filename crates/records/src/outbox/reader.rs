@@ -75,8 +75,7 @@ impl Outbox {
             if state.is_held_up(self.age()) {
                 return Ok(0);
             }
-            let withheld = self.withheld.load(std::sync::atomic::Ordering::Acquire);
-            let copied = if waits { state.lag.bound(supervise::now().mono).min(withheld) } else { u64::MAX };
+            let copied = if waits { state.lag.bound(supervise::now().mono) } else { u64::MAX };
             copied.min(state.log.next_row())
         };
         self.force()?;

@@ -3,7 +3,7 @@
 //! There are two locks. One is held for a whole turn (the processing of one input) and must not be acquired while
 //! holding any other lock. The other guards data that other threads access during a turn, when a trunk grants a
 //! channel, an account grants credit or a standby confirms a checkpoint. It is held briefly, and only a standby's queue
-//! may be locked under it. Values needed for every message are atomics.
+//! and the unconfirmed releases may be locked under it. Values needed for every message are atomics.
 
 use super::crash::CrashState;
 use super::directory::{InviteKey, Keys};

@@ -437,7 +437,7 @@ impl Turn<'_> {
         let voice = self.voice(now);
         if voice == Voice::Free {
             for row in std::mem::take(&mut self.memory.held_rows) {
-                self.perform(now, Effect::Record(Record::Close(Box::new(row))));
+                self.close_row(now, Box::new(row));
             }
         }
         while voice != Voice::Mute && self.slot.held_until().is_none() {
@@ -460,6 +460,7 @@ impl Turn<'_> {
                 Effect::Record(Record::Close(row)) if voice != Voice::Free && self.may_be_written_twice(&row) => {
                     self.hold_row(*row);
                 }
+                Effect::Record(Record::Close(row)) => self.close_row(now, row),
                 Effect::Checkpoint(point) => self.checkpoint(now, point),
                 Effect::Send { bytes, to, outline, .. } if to.is_between_calls() => {
                     let sent = trace::Sent { bytes: &bytes, to: &to, outline, handed: true };
@@ -505,6 +506,16 @@ impl Turn<'_> {
             self.here.effects.feed.report(|| row().map(Box::new).map(Report::Offered));
         }
         self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, effect)
+    }
+
+    /// Stores a finished row. The final row of a replicated call waits until no standby can take the call over.
+    fn close_row(&mut self, now: Now, row: Box<Row>) {
+        let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), Record::Close(row));
+        let Some(incarnation) = replicated_in else { return drop(self.perform(now, Effect::Record(record))) };
+        self.here.effects.account((self.slot, &mut self.memory.trace), now, &record);
+        if let Record::Close(row) = record {
+            self.here.replication.releases.close(self.here, incarnation, row);
+        }
     }
 
     /// Whether a node that takes the call over would write a CDR row with the same `id`. That does not apply to a leg

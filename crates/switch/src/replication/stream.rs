@@ -4,6 +4,7 @@
 //!
 //! A slow standby costs only the memory of one checkpoint per call, because a newer checkpoint replaces a queued one.
 
+use super::releases::Ticket;
 use super::store::millis;
 use super::wire::{Kept, Life, Message, Piece, What};
 use crate::calls::Calls;
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use clock::Instant;
 use mesh::Kind;
 use parking_lot::Mutex;
-use placement::{Liveness, NodeId};
+use placement::NodeId;
 use rustc_hash::FxHashMap;
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -110,7 +111,7 @@ pub(super) enum Sent {
     /// Keepalive: the call is unchanged.
     Alive,
     /// Delete the replica.
-    Forget,
+    Forget(Ticket),
 }
 
 impl Sent {
@@ -127,7 +128,7 @@ impl Sent {
     fn bytes(&self) -> usize {
         match self {
             Self::State { bytes, .. } | Self::Second { bytes, .. } => bytes.as_ref().map_or(TYPICAL, Bytes::len),
-            Self::Acknowledged { .. } | Self::Alive | Self::Forget => 0,
+            Self::Acknowledged { .. } | Self::Alive | Self::Forget(_) => 0,
         }
     }
 }
@@ -155,7 +156,9 @@ impl Stream {
         if known.is_some() && matches!(item.what, Sent::Alive) {
             return true;
         }
-        if known.is_none() && waiting.items.len() >= WAITING {
+        // A CDR may be waiting for a release, and releases have their own limit.
+        let is_expected = matches!(item.what, Sent::Forget(ticket) if ticket != Ticket::default());
+        if known.is_none() && waiting.items.len() >= WAITING && !is_expected {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints").increment(1);
             return false;
         }
@@ -296,6 +299,11 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
     awaited.for_each(|(_, item)| stream.waits.record(waited(item)));
     let mut driven = 0;
     for (call, item) in batch {
+        if let Sent::Forget(ticket) = item.what
+            && !not.contains(&call)
+        {
+            here.replication.releases.confirm(&here, call, ticket);
+        }
         let Some(whose) = item.whose else { continue };
         match item.what {
             Sent::State { number, .. } | Sent::Second { number, .. } | Sent::Acknowledged { number, .. }
@@ -312,7 +320,7 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
                 whose.slot.replica(|replica| replica.lost(stream.node));
                 stream.lost.store(true, Ordering::Relaxed);
             }
-            Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive | Sent::Forget => {}
+            Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive | Sent::Forget(_) => {}
         }
     }
 }
@@ -332,12 +340,12 @@ fn go_on(here: &Arc<Calls>, call: CallId, whose: &CallRef, driven: &mut usize) {
 async fn lose(here: &Calls, stream: &Stream, batch: Vec<(CallId, Item)>) {
     metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
     stream.lost.store(true, Ordering::Relaxed);
-    let replicated = here.cluster.replicated();
-    let remembers = replicated.member(stream.node).is_some_and(|member| member.liveness != Liveness::Fenced);
-    let over = batch.into_iter().filter(|(_, item)| remembers && matches!(item.what, Sent::Forget));
-    over.for_each(|(call, item)| {
-        stream.put(call, item);
-    });
+    for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.what, Sent::Forget(_))) {
+        // This replaces any later release in the queue, so it must carry the latest ticket.
+        if let Some(ticket) = here.replication.releases.expected(here, call, stream.node) {
+            stream.put(call, Item { what: Sent::Forget(ticket), ..item });
+        }
+    }
     tokio::time::sleep(AGAIN).await;
 }
 
@@ -357,7 +365,7 @@ fn told(item: &Item, now: Instant) -> Option<What> {
         }
         Sent::Acknowledged { number, .. } => What::Acknowledged { number: *number },
         Sent::Alive => What::Alive,
-        Sent::Forget => What::Forget,
+        Sent::Forget(_) => What::Forget,
     })
 }
 
@@ -388,9 +396,9 @@ mod tests {
         assert_eq!(numbers, [(1, true), (2, false)], "in the order in which they came, each once");
         assert!(stream.batch(Instant::ORIGIN).is_empty());
         stream.put(id(1), state(3, 10));
-        stream.put(id(1), item(Sent::Forget));
+        stream.put(id(1), item(Sent::Forget(Ticket::default())));
         assert!(
-            matches!(stream.batch(Instant::ORIGIN)[..], [(_, Item { what: Sent::Forget, .. })]),
+            matches!(stream.batch(Instant::ORIGIN)[..], [(_, Item { what: Sent::Forget(_), .. })]),
             "an end is never taken back"
         );
     }

@@ -236,7 +236,9 @@ impl Claims {
             // A drained call is returning while this node still relays its media, which will end shortly.
             return if place.slot().has_left() { Took::NotYet } else { Took::Before };
         }
-        if self.has(id) {
+        // A call that has left the directory without being abandoned has ended here, so the checkpoint is outdated.
+        let records = &here.effects.records;
+        if self.has(id) || records.is_deferred(id) || records.has_retaken(id) {
             return Took::Before;
         }
         let mut call = match here.contexts.restore(&entry.state(), now.mono.since(entry.written), now) {

@@ -11,7 +11,6 @@ use mesh::Kind;
 use parking_lot::Mutex;
 use placement::{Member, NodeId};
 use rustc_hash::FxHashSet;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -25,49 +24,9 @@ const COMPLAIN: Duration = Duration::from_secs(60);
 /// Retry interval.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The period before the last lease in which a call's end may not have reached its standby. Detecting a missing node
-/// takes a second, and checking a lease takes a fraction of one.
-const LAST_MOMENTS: Duration = Duration::from_secs(3);
-
-/// Tracks which CDR rows were closed so shortly before this node lost contact that the other nodes may not know of it.
-#[derive(Debug, Default)]
-struct Moments {
-    life: u64,
-    /// Times at which a lease was held, each with the next row number at that time.
-    leased: VecDeque<(Instant, u64)>,
-}
-
-/// This node's view of its cluster membership.
-#[derive(Clone, Copy, Debug)]
-struct Sight {
-    life: u64,
-    leased: bool,
-    is_alone: bool,
-}
-
-impl Moments {
-    /// Call several times per second. Returns the first affected row once this node is isolated or has a new
-    /// incarnation.
-    fn look(&mut self, now: Instant, sight: Sight, next_row: u64) -> Option<u64> {
-        if sight.life != self.life || sight.is_alone {
-            self.life = sight.life;
-            return self.leased.drain(..).next().map(|(_, row)| row);
-        }
-        if sight.leased {
-            self.leased.push_back((now, next_row));
-            while self.leased.get(1).is_some_and(|(at, _)| now.since(*at) >= LAST_MOMENTS) {
-                self.leased.pop_front();
-            }
-        }
-        None
-    }
-}
-
 /// Resolves pending CDRs by querying the other nodes.
 #[derive(Default)]
 pub(super) struct Records {
-    moments: Mutex<Moments>,
-    is_reopening: AtomicBool,
     is_asking: AtomicBool,
     next: Mutex<Option<Instant>>,
     complained: Mutex<Option<Instant>>,
@@ -84,51 +43,13 @@ impl Records {
         may
     }
 
-    /// Reopens CDRs that other nodes may also finalise.
-    fn look_back(&self, here: &Arc<Calls>, now: Instant) {
-        let (life, leased, is_alone) =
-            (here.cluster.incarnation(), here.cluster.holds_lease(now), here.cluster.is_alone());
-        let next_row = here.effects.records.next_row();
-        let first = self.moments.lock().look(now, Sight { life, leased, is_alone }, next_row);
-        let Some(first) = first.filter(|first| *first < next_row) else {
-            // In a one-way partition this node still receives from its peers, so nothing else would delay the CSV
-            // export until the outcome is known.
-            if !self.is_reopening.load(Ordering::Acquire) {
-                let at_risk = self.moments.lock().leased.front().map(|(_, row)| *row);
-                here.effects.records.withhold(at_risk.filter(|_| !leased));
-            }
-            return;
-        };
-        self.is_reopening.store(true, Ordering::Release);
-        here.effects.records.withhold(Some(first));
-        let here = Arc::clone(here);
-        tokio::spawn(async move {
-            let reopened = here.effects.records.reopen(first).await;
-            here.takeover.records.is_reopening.store(false, Ordering::Release);
-            match reopened {
-                Ok(0) => {}
-                Ok(rows) => {
-                    tracing::info!(
-                        rows,
-                        "takeover: other nodes may not know how these calls ended; their CDRs are deferred"
-                    )
-                }
-                Err(error) => {
-                    tracing::error!(%error, "takeover: failed to defer CDRs that another node may also write")
-                }
-            }
-        });
-    }
-
     /// Queries the other nodes if any CDRs are pending.
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
-        if here.cluster.mesh().is_some() {
-            self.look_back(here, now);
-        }
-        metrics::gauge!("tandem_cdr_undecided")
-            .set(f64::from(u32::try_from(here.effects.records.waiting_len()).unwrap_or(u32::MAX)));
-        // Without a lease this node may be about to be fenced, and its calls could then be taken over after the decision.
-        if here.effects.records.waiting_len() == 0 || !here.cluster.is_settled() || !here.cluster.holds_lease(now) {
+        let (records, is_leased) = (&here.effects.records, here.cluster.holds_lease(now));
+        // With a lease, a deferred row waits only for one round trip.
+        let undecided = records.waiting_len() + if is_leased { 0 } else { records.deferred_len() };
+        metrics::gauge!("tandem_cdr_undecided").set(f64::from(u32::try_from(undecided).unwrap_or(u32::MAX)));
+        if records.waiting_len() == 0 || !here.cluster.is_settled() {
             return;
         }
         {
@@ -151,7 +72,11 @@ impl Records {
 async fn decide(here: &Arc<Calls>) -> Result<(), crate::Error> {
     let waiting = here.effects.records.waiting(usize::MAX);
     for calls in waiting.chunks(PAGE) {
-        let Some((mut taken, undecided)) = ask_all(here, calls).await else { return Ok(()) };
+        // Members do not report the checkpoints of this incarnation, from which they take over if it is fenced later.
+        let is_unconfirmed = |call: &CallId| here.replication.releases.is_unconfirmed(here, *call);
+        let unconfirmed: Vec<_> = calls.iter().copied().filter(is_unconfirmed).collect();
+        let Some((mut taken, mut undecided)) = ask_all(here, calls).await else { return Ok(()) };
+        undecided.extend(unconfirmed);
         let replicated = here.cluster.replicated();
         if !here.effects.records.knows_its_past(others(here, &replicated).map(|member| member.id)) {
             return Ok(());
@@ -250,24 +175,6 @@ async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<Call
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn what_was_closed_shortly_before_the_others_were_lost_is_looked_at_once() {
-        let at = |ms: u64| Instant::from_micros(1_000_000 + ms * 1_000);
-        let (with, without) =
-            (Sight { life: 1, leased: true, is_alone: false }, Sight { life: 1, leased: false, is_alone: false });
-        let alone = Sight { is_alone: true, ..without };
-        let mut moments = Moments::default();
-        let mut look = |ms, sight| moments.look(at(ms), sight, ms);
-        for ms in (0..=10_000).step_by(200) {
-            assert_eq!(look(ms, with), None);
-        }
-        assert_eq!(look(11_000, without), None, "a moment without a leader");
-        assert_eq!(look(13_000, alone), Some(7_000));
-        assert_eq!(look(13_200, alone), None);
-        assert_eq!(look(20_000, with), None);
-        assert_eq!(look(20_200, Sight { life: 2, ..with }), Some(20_000), "it was fenced before it knew");
-    }
 
     #[test]
     fn a_call_that_somebody_has_taken_is_decided_though_another_node_keeps_its_state() {

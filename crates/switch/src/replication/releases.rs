@@ -1,0 +1,206 @@
+//! Tracks the checkpoints that standbys have been asked to delete, and defers a call's final CDR until they confirm.
+//!
+//! A standby that misses the end of a call takes it over when this node is fenced, and writes a final CDR too. No
+//! timeout can rule that out, so this node finalises the CDR of a replicated call only in one of two ways:
+//!
+//! - Every node that was sent a checkpoint has confirmed its deletion, or has been fenced first. A node accepts a
+//!   deletion only while the sender's incarnation is live, and hands checkpoints on only after it has ended, so nobody
+//!   has taken the call over or ever can.
+//! - This node's incarnation ends before that. The row is abandoned, and all members are asked about the call
+//!   (`takeover/records.rs`).
+
+use super::wire::Life;
+use crate::calls::Calls;
+use crate::effects::check_stored;
+use ::call::CallId;
+use ::call::record::Row;
+use parking_lot::{Mutex, MutexGuard};
+use placement::{Liveness, NodeId};
+use rustc_hash::FxHashMap;
+use smallvec::SmallVec;
+
+/// Maximum number of calls with unconfirmed deletions: as many as a node carries.
+const MAX_UNCONFIRMED: usize = 200_000;
+
+/// Identifies one request to delete a checkpoint. A node may become a call's standby again, and the confirmation of an
+/// earlier request then says nothing about the checkpoints sent since.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) struct Ticket(u64);
+
+/// The unconfirmed deletions of this node's current incarnation.
+#[derive(Default)]
+pub(crate) struct Releases(Mutex<Table>);
+
+#[derive(Default)]
+struct Table {
+    incarnation: u64,
+    last: Ticket,
+    calls: FxHashMap<CallId, Unconfirmed>,
+}
+
+#[derive(Default)]
+struct Unconfirmed {
+    /// The nodes that may still have a checkpoint of the call. Never empty.
+    holders: SmallVec<[(NodeId, Ticket); 2]>,
+    /// Whether the call's final row waits for them.
+    has_row: bool,
+}
+
+impl Table {
+    /// Returns `None` if the table is full.
+    fn expect(&mut self, call: CallId, node: NodeId) -> Option<Ticket> {
+        if self.calls.len() >= MAX_UNCONFIRMED && !self.calls.contains_key(&call) {
+            return None;
+        }
+        self.last.0 += 1;
+        let holders = &mut self.calls.entry(call).or_default().holders;
+        holders.retain(|(holder, _)| *holder != node);
+        holders.push((node, self.last));
+        Some(self.last)
+    }
+
+    /// Returns whether the call's row was waiting only for this confirmation.
+    fn confirm(&mut self, call: CallId, ticket: Ticket) -> bool {
+        let Some(unconfirmed) = self.calls.get_mut(&call) else { return false };
+        unconfirmed.holders.retain(|(_, expected)| *expected != ticket);
+        unconfirmed.holders.is_empty() && self.calls.remove(&call).is_some_and(|it| it.has_row)
+    }
+
+    /// Stops waiting for the nodes for which `is_gone` holds. Returns the calls whose rows no longer wait.
+    fn excuse(&mut self, is_gone: impl Fn(NodeId) -> bool) -> Vec<CallId> {
+        let mut free = Vec::new();
+        self.calls.retain(|call, unconfirmed| {
+            unconfirmed.holders.retain(|(node, _)| !is_gone(*node));
+            free.extend((unconfirmed.holders.is_empty() && unconfirmed.has_row).then_some(*call));
+            !unconfirmed.holders.is_empty()
+        });
+        free
+    }
+
+    /// Starts a new incarnation. Returns the calls whose rows were waiting.
+    fn restart(&mut self, incarnation: u64) -> impl Iterator<Item = CallId> + use<> {
+        self.incarnation = incarnation;
+        std::mem::take(&mut self.calls).into_iter().filter(|(_, it)| it.has_row).map(|(call, _)| call)
+    }
+}
+
+impl Releases {
+    /// Locks the table. If the incarnation has changed, the waiting rows are abandoned first: a deletion sent from now
+    /// on would not reach the checkpoints of the earlier incarnation.
+    fn lock(&self, here: &Calls) -> MutexGuard<'_, Table> {
+        let mut table = self.0.lock();
+        let incarnation = here.cluster.incarnation();
+        if table.incarnation != incarnation {
+            table.restart(incarnation).for_each(|call| here.effects.records.abandon(call));
+        }
+        table
+    }
+
+    /// Records that `node` is about to be asked to delete the call's checkpoint.
+    pub(super) fn expect(&self, here: &Calls, call: CallId, node: NodeId) -> Ticket {
+        self.lock(here).expect(call, node).unwrap_or_else(|| {
+            metrics::counter!("tandem_queue_full_total", "queue" => "releases").increment(1);
+            Ticket::default()
+        })
+    }
+
+    /// The deletion that `node` has yet to confirm for this call, if any.
+    pub(super) fn expected(&self, here: &Calls, call: CallId, node: NodeId) -> Option<Ticket> {
+        let table = self.lock(here);
+        table.calls.get(&call)?.holders.iter().find(|(holder, _)| *holder == node).map(|(_, ticket)| *ticket)
+    }
+
+    /// Records a confirmed deletion, and finalises the call's row if it was the last one.
+    pub(super) fn confirm(&self, here: &Calls, call: CallId, ticket: Ticket) {
+        let is_free = self.lock(here).confirm(call, ticket);
+        if is_free {
+            finalise(here, call);
+        }
+    }
+
+    /// Whether another node may still have a checkpoint of the call from this node's current incarnation.
+    pub(crate) fn is_unconfirmed(&self, here: &Calls, call: CallId) -> bool {
+        self.lock(here).calls.contains_key(&call)
+    }
+
+    /// Stores the final row of a call that was replicated in `incarnation` and has been released.
+    pub(crate) fn close(&self, here: &Calls, incarnation: u64, row: Box<Row>) {
+        let (call, mut table) = (row.call, self.lock(here));
+        // Under the lock, so that neither a confirmation nor a new incarnation can miss the row.
+        check_stored(here.effects.records.defer(row));
+        if table.incarnation != incarnation {
+            here.effects.records.abandon(call);
+        } else if let Some(unconfirmed) = table.calls.get_mut(&call) {
+            unconfirmed.has_row = true;
+        } else {
+            finalise(here, call);
+        }
+    }
+
+    /// Stops waiting for standbys that were fenced or removed while this incarnation is live. They discard their
+    /// checkpoints, and no node accepts one from them until they have.
+    pub(super) fn follow(&self, here: &Calls, peers: &[mesh::Peer]) {
+        let (mut table, replicated) = (self.lock(here), here.cluster.replicated());
+        // If this node was fenced too, the standby may have taken its calls over before that.
+        if (Life { node: here.cluster.me(), incarnation: table.incarnation }).is_over(&replicated) {
+            return;
+        }
+        let is_gone = |node: NodeId| {
+            replicated.member(node).is_none_or(|member| {
+                // The tables on this node may not show yet that the standby has rejoined.
+                let has_rejoined = |peer: &mesh::Peer| peer.id == node && peer.incarnation > member.incarnation;
+                member.liveness == Liveness::Fenced && !peers.iter().any(has_rejoined)
+            })
+        };
+        let free = table.excuse(is_gone);
+        drop(table);
+        free.into_iter().for_each(|call| finalise(here, call));
+    }
+}
+
+fn finalise(here: &Calls, call: CallId) {
+    check_stored(here.effects.records.finalise(call));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CALL: CallId = CallId { shard: 1, epoch: 1, call: 1 };
+
+    /// A table in which the row of `CALL` waits for these nodes.
+    fn waiting_for<const N: usize>(nodes: [NodeId; N]) -> (Table, [Ticket; N]) {
+        let mut table = Table::default();
+        let tickets = nodes.map(|node| table.expect(CALL, node).expect("there is room"));
+        table.calls.get_mut(&CALL).expect("it is there").has_row = true;
+        (table, tickets)
+    }
+
+    #[test]
+    fn a_row_waits_for_every_node_that_had_a_checkpoint() {
+        let (mut table, [former, current]) = waiting_for([2, 3]);
+        assert!(!table.confirm(CALL, current), "the former standby may still have it");
+        assert!(table.confirm(CALL, former) && table.calls.is_empty());
+        assert!(!table.confirm(CALL, former), "a row is finalised once");
+    }
+
+    #[test]
+    fn an_earlier_deletion_does_not_confirm_a_later_one() {
+        let (mut table, [earlier, later]) = waiting_for([2, 2]);
+        assert!(!table.confirm(CALL, earlier) && table.confirm(CALL, later));
+    }
+
+    #[test]
+    fn a_fenced_standby_is_not_waited_for() {
+        let (mut table, _) = waiting_for([2, 3]);
+        assert_eq!(table.excuse(|node| node == 2), []);
+        assert_eq!(table.excuse(|node| node == 3), [CALL]);
+    }
+
+    #[test]
+    fn a_confirmation_does_not_count_in_the_next_incarnation() {
+        let (mut table, [ticket]) = waiting_for([2]);
+        assert_eq!(table.restart(2).collect::<Vec<_>>(), [CALL]);
+        assert!(!table.confirm(CALL, ticket));
+    }
+}
