@@ -70,8 +70,11 @@ pub(crate) fn written(cluster: &Cluster<'_>, collected: &[Cdr], answered: &HashS
 #[track_caller]
 pub(crate) fn wait_copied(node: &Member, over: usize) {
     wait_until("its records have a copy", WAIT, || {
-        let (figure, written) = (|name| node.metric(name, ""), node.cdrs().len());
-        figure("tandem_cdr_pending") + written as f64 >= over as f64 && figure("tandem_cdr_unreplicated") == 0.0
+        // Read in this order. Counting the files instead would count a row twice until the gauge is next updated.
+        let [written, pending, unreplicated] =
+            ["tandem_cdr_written_total", "tandem_cdr_pending", "tandem_cdr_unreplicated"]
+                .map(|name| node.metric(name, ""));
+        written + pending >= over as f64 && unreplicated == 0.0
     });
 }
 

@@ -369,6 +369,19 @@ struct State {
 }
 
 impl State {
+    fn publish_gauges(&self) {
+        let (finished, deferred, (unreplicated, oldest)) = {
+            let state = self.handle.outbox.state();
+            let finished = state.log.pending();
+            (finished, state.deferred.len() as u64, state.lag.lack(finished, supervise::now().mono))
+        };
+        // Order matters: a scrape that sees pending rows must already see whether they are replicated.
+        metrics::gauge!("tandem_cdr_unreplicated").set(count(unreplicated + deferred));
+        metrics::gauge!("tandem_cdr_unreplicated_seconds").set(oldest.as_secs_f64());
+        metrics::gauge!("tandem_cdr_pending").set(count(finished + deferred));
+        metrics::gauge!("tandem_cdr_storing").set(f64::from(u8::from(self.handle.stores())));
+    }
+
     /// Starts the requested pause, with no export running. The pause expires by itself, because the requester may be
     /// gone.
     fn hold(&mut self) {
@@ -413,15 +426,7 @@ impl Actor for Cdrs {
                     tracing::error!(%error, "cdr: failed to sync CDRs to disk");
                     metrics::counter!("tandem_cdr_sync_failed_total").increment(1);
                 }
-                // Order matters: a scrape that sees pending rows must already see whether they are replicated.
-                let (rows, oldest) = {
-                    let state = state.handle.outbox.state();
-                    state.lag.lack(state.log.pending(), supervise::now().mono)
-                };
-                metrics::gauge!("tandem_cdr_unreplicated").set(count(rows));
-                metrics::gauge!("tandem_cdr_unreplicated_seconds").set(oldest.as_secs_f64());
-                metrics::gauge!("tandem_cdr_pending").set(count(state.handle.pending()));
-                metrics::gauge!("tandem_cdr_storing").set(f64::from(u8::from(state.handle.stores())));
+                state.publish_gauges();
                 myself.send_after(GROUP, || Tick::Sync);
             }
             Tick::Book => {
@@ -456,6 +461,8 @@ impl Actor for Cdrs {
             Tick::Exported(exported) => {
                 state.exports = false;
                 state.hold();
+                // Before the counter, so that a scrape never sees a row as both pending and written.
+                state.publish_gauges();
                 match exported? {
                     Ok(rows) => metrics::counter!("tandem_cdr_written_total").increment(rows),
                     // The rows stay in the outbox. A full disk is logged at each export and must be fixed by the
