@@ -120,6 +120,10 @@ pub(crate) fn run(sites: &mut Sites<'_>, failure: Failure, kinds: &[&'static Kin
     if failure == Failure::Restart {
         trial.wait_for(RECOVERY, |trial, probe| trial.sites.peer(probe.kind).is_registered());
     }
+    if matches!(failure, Failure::ShortPartition | Failure::LongPartition) {
+        // Its peers' connections cannot be used until the fenced node has rejoined and reopened its links.
+        wait_formed(&mut trial.sites.servers);
+    }
     trial.place(Role::After);
     trial.wait_for(SIGNALLING, Trial::has_settled);
     if trial.drain.as_ref().is_some_and(|drain| drain.output().contains("it can be stopped")) {
