@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant, SystemTime};
 
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
-use tests::process::{report, wait_until};
+use tests::process::{report, sleep_until, wait_until};
 use tests::{Agent, Cdr, Cluster, Lab};
 
 use crate::distance::steady;
@@ -15,6 +15,8 @@ const JUMPER: &str = "lon-1";
 pub(crate) const HOUR: i64 = 3_600;
 /// How long to observe after a jump: longer than any lease, failure detection or retransmission.
 const WATCH: Duration = Duration::from_secs(4);
+/// Pause between rounds of calls. Unpaced calls starve the nodes of CPU, and a lease then expires without any clock jump.
+const PACE: Duration = Duration::from_millis(100);
 const WAIT: Duration = Duration::from_secs(4);
 /// A record is in a closed file soon after the call.
 const RECORDED: Duration = Duration::from_secs(40);
@@ -101,6 +103,7 @@ impl World<'_> {
                 let called = called.unwrap_or_else(|code| panic!("{node}: {code}\n{}", self.cluster.logs()));
                 assert_eq!(self.pbx.ask(&called, "BYE", node).map(|(code, _)| code), Some(200), "at {node}");
             }
+            sleep_until(Instant::now() + PACE);
         }
         assert!(self.phone.talks(0, WAIT), "the phone's calls have ended");
     }

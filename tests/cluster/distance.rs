@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX, row};
-use tests::process::{holds_within, report, wait_until};
+use tests::process::{holds_within, report, sleep_until, wait_until};
 use tests::{Agent, Cluster, Lab, Tool};
 
 /// From one site to another and back.
@@ -46,6 +46,8 @@ pub(crate) fn steady(cluster: &Cluster<'_>, trip: Duration, ended: &AtomicBool) 
                 assert!(far, "this is not far away: {status:#}");
             }
         }
+        // Each request queries every node, so an unpaced loop takes the CPU that they need to renew their leases.
+        sleep_until(Instant::now() + Duration::from_millis(20));
     }
     least
 }
