@@ -374,6 +374,28 @@ class Ear:
         self.count = count
 
 
+def record_steadily(stage: Stage, names: tuple[str, str], calls: tuple[Call, Call], seconds: float) -> None:
+    """Records up to five times, until the jitter buffers are steady. The last recording is kept in any case.
+
+    A node that waits 80 ms for a core delivers every packet, but pjsua conceals the delay and then discards frames to
+    catch up, which alters several percent of the samples.
+    """
+    def buffers() -> list[tuple[int, int]]:
+        statistics = [call.getStreamStat(0) for call in calls]
+        return [(each.jbuf.empty, each.jbuf.size) for each in statistics]
+
+    for _ in range(5):
+        # The speech lasts ten seconds, and must not start again within a recording however long the takeover took.
+        for call in calls:
+            call.player.setPos(0)
+        stage.run(0.5)
+        before = buffers()
+        stage.record(names, calls, seconds)
+        # Discarded frames are not counted, but the buffer shrinks.
+        if all(now[0] == then[0] and then[1] - now[1] <= 1 for now, then in zip(buffers(), before)):
+            return
+
+
 def outlive(stage):
     """Each phone calls the other; somebody kills the node when we say that we are up; the calls go on, and one is ended by
     its caller, the other one by its callee."""
@@ -394,10 +416,13 @@ def outlive(stage):
         return all(ear.moved_and_heard for ear in ears)
 
     stage.until("another node goes on with all calls, and all hear each other", moved)
+    # A jitter buffer that nothing reads from fills up before and between the recordings.
+    for ear in ears:
+        ear.call.audio().startTransmit(stage.endpoint.audDevManager().getPlaybackDevMedia())
     for (caller, callee) in (("alice", "bob"), ("bob", "alice")):
         ours, theirs = calls[caller]
-        stage.record(("heard-by-%s-called-by-%s" % (callee, caller), "heard-by-%s-calling-%s" % (caller, callee)),
-                     (theirs, ours), 3)
+        names = ("heard-by-%s-called-by-%s" % (callee, caller), "heard-by-%s-calling-%s" % (caller, callee))
+        record_steadily(stage, names, (theirs, ours), 3)
     for ours, theirs in (calls["alice"], calls["bob"][::-1]):
         if ours.ended() or theirs.ended():
             raise RuntimeError("a call ended after it had moved, with %d" % ours.code)
