@@ -52,7 +52,7 @@ struct GivenUp {
 
 /// A call's status according to the responses of all members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Fate {
+pub(super) enum Fate {
     /// A node connects these legs, or did until the call ended there.
     Connected([u64; 2]),
     /// A node has the call, and has not connected both parties yet.
@@ -298,6 +298,11 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
     } else {
         Holding::Nothing
     }
+}
+
+/// Like [`fates`], for this node's current incarnation and without excusing any member.
+pub(super) async fn locate(here: &Arc<Calls>, calls: &[(CallId, u32)]) -> Vec<Fate> {
+    fates(here, Life::of(&here.cluster), calls, &|_| false).await
 }
 
 /// The status of these calls, each given with its takeover count when this node had it.

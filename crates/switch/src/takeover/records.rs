@@ -1,6 +1,7 @@
 //! Determines which node finalises the CDRs of calls that this node lost by crashing or being fenced. The CDRs stay
 //! pending while any node is unreachable.
 
+use super::reclaim::{self, Fate};
 use crate::calls::Calls;
 use crate::cdr::{Answer, Cluster, Peer, Whereabouts};
 use crate::replication::wire::{Known, Life, Message};
@@ -77,6 +78,7 @@ async fn decide(here: &Arc<Calls>) -> Result<(), crate::Error> {
         let unconfirmed: Vec<_> = calls.iter().copied().filter(is_unconfirmed).collect();
         let Some((mut taken, mut undecided)) = ask_all(here, calls).await else { return Ok(()) };
         undecided.extend(unconfirmed);
+        ignore_earlier_owners(here, calls, &mut taken, &mut undecided).await;
         let replicated = here.cluster.replicated();
         if !here.effects.records.knows_its_past(others(here, &replicated).map(|member| member.id)) {
             return Ok(());
@@ -88,6 +90,29 @@ async fn decide(here: &Arc<Calls>) -> Result<(), crate::Error> {
         }
     }
     Ok(())
+}
+
+/// Removes from `taken` the calls that other nodes took over only before this node did. Two nodes that have both taken
+/// over a call and lost it would otherwise each leave the CDR to the other; the later one knows more of the call.
+async fn ignore_earlier_owners(
+    here: &Arc<Calls>,
+    calls: &[CallId],
+    taken: &mut FxHashSet<CallId>,
+    undecided: &mut FxHashSet<CallId>,
+) {
+    let takeovers = |call: &CallId| Some((*call, here.effects.records.waiting_takeovers(*call).filter(|it| *it > 0)?));
+    let contested: Vec<_> = calls.iter().filter(|call| taken.contains(call)).filter_map(takeovers).collect();
+    if contested.is_empty() {
+        return;
+    }
+    for ((call, _), fate) in contested.iter().zip(reclaim::locate(here, &contested).await) {
+        if matches!(fate, Fate::Unclaimed | Fate::Undecided) {
+            taken.remove(call);
+        }
+        if fate == Fate::Undecided {
+            undecided.insert(*call);
+        }
+    }
 }
 
 /// The calls for which it is known which node finalises the CDR. A node that has taken a call over does so, even if
