@@ -16,6 +16,7 @@ mod faults;
 mod flows;
 mod forming;
 mod harness;
+mod identity;
 mod imports;
 mod ladder;
 mod limits;

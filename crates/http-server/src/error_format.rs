@@ -90,7 +90,9 @@ fn in_api_terms(text: &str) -> String {
         let parameter = name.replace('-', "_");
         reworded.push_str(&match rest.strip_prefix(' ') {
             _ if !is_option => format!("--{part}"),
-            Some(value) if !value.starts_with("or ") && !value.starts_with("and ") => format!("{parameter}={value}"),
+            Some(value) if !["or ", "and ", "for ", "to "].iter().any(|word| value.starts_with(word)) => {
+                format!("{parameter}={value}")
+            }
             _ if reworded.ends_with('`') => format!("{parameter}{rest}"),
             _ => format!("`{parameter}`{rest}"),
         });
@@ -110,6 +112,7 @@ mod tests {
                 "choose with dates=day-first or dates=month-first",
             ),
             ("skip it with --ignore-column, or give --country", "skip it with `ignore_column`, or give `country`"),
+            ("or give --to for all rows", "or give `to` for all rows"),
             ("give `--to`; `tandem trunks` lists them", "give `to`; `GET /api/v1/trunks` lists them"),
             ("`--5` and `a--to` are not valid --", "`--5` and `a--to` are not valid --"),
         ] {

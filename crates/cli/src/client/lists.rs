@@ -269,7 +269,6 @@ pub(crate) fn registrations(client: &Client, page: &Page) -> anyhow::Result<Exit
         ("EXPIRES", "expires_seconds"),
         ("VIA", "transport"),
         ("NODE", "node"),
-        ("ACCOUNT", "account"),
         ("SOURCE", "source"),
         ("AGE", "age_seconds"),
         ("USER AGENT", "user_agent"),

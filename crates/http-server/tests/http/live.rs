@@ -64,8 +64,8 @@ fn bad_parameters_are_refused_with_their_name() {
         ("/api/v1/cdrs?since=yesterday", "since"),
         ("/api/v1/calls?limit=0", "limit"),
         ("/api/v1/calls?limit=10001", "limit"),
-        ("/api/v1/calls?limit=x", "the parameters"),
-        ("/api/v1/route?trunk=alpha", "the parameters"),
+        ("/api/v1/calls?limit=x", "limit"),
+        ("/api/v1/route?trunk=alpha", "called"),
     ] {
         let (status, text) = server.get(path);
         assert_eq!((status, problem(&text).place.as_deref()), (400, Some(place)), "{path}: {text}");

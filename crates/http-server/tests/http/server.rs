@@ -27,7 +27,17 @@ fn answer<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
 }
 
 fn call() -> api::Call {
-    api::Call { id: CALL.into(), state: "connected".into(), ingress_trunk: "beta".into(), ..api::Call::default() }
+    api::Call {
+        id: CALL.into(),
+        state: "connected".into(),
+        ingress_trunk: "beta".into(),
+        ingress_account: Some("acme".into()),
+        egress_trunk: "carrier-trunk".into(),
+        egress_account: Some("carrier".into()),
+        called_out: Some("carrier-prefix-44".into()),
+        reason: Some("carrier too dear".into()),
+        ..api::Call::default()
+    }
 }
 
 impl ControlPlane for FakeControl {
@@ -47,7 +57,15 @@ impl ControlPlane for FakeControl {
 
     fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>> {
         let message = asked.messages.then(|| "BYE sip:h SIP/2.0".to_owned());
-        let ladder = vec![api::Step { message, ..api::Step::default() }];
+        let end = Some("192.0.2.1:5060".to_owned());
+        let ladder = vec![api::Step {
+            way: "out".into(),
+            what: "to carrier-trunk".into(),
+            local: end.clone(),
+            remote: end,
+            message,
+            ..api::Step::default()
+        }];
         answer((asked.id == CALL).then(|| api::Call { ladder, ..call() }))
     }
 
@@ -70,7 +88,16 @@ impl ControlPlane for FakeControl {
     fn trunks(&self) -> Answer<'_, api::Trunks> {
         let gateways =
             vec![api::Gateway { address: "192.0.2.1:5060".into(), state: "up".into(), ..api::Gateway::default() }];
-        let trunks = vec![api::Trunk { name: "alpha".into(), gateways, ..api::Trunk::default() }];
+        let of = |name: &str, account: &str| api::Trunk {
+            name: name.into(),
+            account: Some(account.into()),
+            ..api::Trunk::default()
+        };
+        let trunks = vec![
+            api::Trunk { name: "alpha".into(), gateways, ..api::Trunk::default() },
+            of("carrier-trunk", "carrier"),
+            of("pbx", "acme"),
+        ];
         let missing = vec![api::Missing { node: "n2".into(), site: "s2".into(), why: "down".into() }];
         answer(api::Trunks { trunks, missing, ..api::Trunks::default() })
     }
@@ -80,7 +107,11 @@ impl ControlPlane for FakeControl {
     }
 
     fn registrations(&self, _: api::Listing) -> Answer<'_, api::Registrations> {
-        let registrations = vec![api::Registration { name: "alice".into(), ..api::Registration::default() }];
+        let registrations = vec![api::Registration {
+            name: "alice".into(),
+            account: Some("acme".into()),
+            ..api::Registration::default()
+        }];
         answer(api::Registrations { registrations, ..api::Registrations::default() })
     }
 
@@ -146,7 +177,10 @@ impl ControlPlane for FakeControl {
         let text = |name: &str, value: Option<String>| (name.to_owned(), value.unwrap_or_default());
         let asked =
             [("since", filter.since), ("until", filter.until), ("trunk", filter.trunk), ("after", filter.after)];
-        let row = asked.into_iter().map(|(name, value)| text(name, value)).collect();
+        // Like the real export, it has the carrier's columns unless it is for a payer.
+        let carrier = filter.payer.is_none().then(|| "carrier-trunk".to_owned());
+        let parties = [("payer", filter.payer), ("egress_trunk", carrier)];
+        let row = asked.into_iter().chain(parties).map(|(name, value)| text(name, value)).collect();
         answer(api::Cdrs { cdrs: vec![row], next: "there".into(), ..api::Cdrs::default() })
     }
 }
@@ -217,7 +251,11 @@ impl TestServer {
             Some(body) => agent.run(request.header("content-type", "application/json").body(body.to_string()).unwrap()),
         };
         let mut response = response.unwrap();
-        (response.status().as_u16(), response.body_mut().read_to_string().unwrap())
+        if response.body().mime_type() == Some("text/event-stream") {
+            // It has no end.
+            return (response.status().as_u16(), String::new());
+        }
+        (response.status().as_u16(), String::from_utf8_lossy(&response.body_mut().read_to_vec().unwrap()).into_owned())
     }
 
     pub(crate) fn get(&self, path: &str) -> (u16, String) {
