@@ -13,8 +13,8 @@ pub fn complain(error: &anyhow::Error) {
 }
 
 /// Like [`complain`], as one line of JSON.
-pub fn complain_as_json(error: &anyhow::Error) {
-    let line = format!("{}\n", printable(&crate::error_as_json(error).to_string()));
+pub fn complain_as_json(error: &serde_json::Value) {
+    let line = format!("{}\n", printable(&error.to_string()));
     within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
 }
 

@@ -1,5 +1,6 @@
 //! The API's backend for live state, aggregated from this node and all others that respond. It makes no call decisions.
 
+mod aors;
 mod cluster;
 mod events;
 mod explain;

@@ -37,7 +37,7 @@ fn main() -> ExitCode {
 /// Prints the error and returns the exit code.
 fn failed(error: &anyhow::Error) -> u8 {
     if std::env::args_os().any(|argument| argument == "--json") {
-        cli::output::complain_as_json(error);
+        cli::output::complain_as_json(&cli::error_as_json(error));
     } else {
         cli::output::complain(error);
     }

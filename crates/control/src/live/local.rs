@@ -2,9 +2,9 @@
 //!
 //! It queries no other node, and every answer is a page of bounded size.
 
+use super::aors::account_of;
 use super::explain::{self, Teller};
 use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
-use super::registered::account_of;
 use api::show_time;
 use call::CallId;
 use futures_util::future::join_all;

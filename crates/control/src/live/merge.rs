@@ -1,8 +1,8 @@
 //! Merges several nodes' answers into one listing.
 
+use super::aors::last_aor;
 use super::local::parse;
 use super::question::Page;
-use super::registered::last_aor;
 
 /// Merges all nodes' calls by ID, up to `limit`, and returns whether there are more.
 pub(super) fn calls(told: impl IntoIterator<Item = Page<api::Call>>, limit: usize) -> (Vec<api::Call>, bool) {

@@ -1,6 +1,7 @@
 //! Lists, looks up and removes registrations on the nodes that hold them.
 
 use super::Control;
+use super::aors::last_aor;
 use super::merge;
 use super::peers::Heard;
 use super::question::{AORS, Answer, Question};
@@ -8,22 +9,8 @@ use api::Problem;
 use futures_util::future::join_all;
 use model::Destination;
 use placement::{NodeId, shard_of};
-use routing::View;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use switch::registrations::{trunk_aor, user_aor};
-
-/// The account of the SIP user or trunk with this AoR.
-pub(super) fn account_of<'v>(view: &'v View, aor: &str) -> Option<&'v str> {
-    match aor.strip_prefix("sip:")?.rsplit_once('@')? {
-        (name, "user.invalid") => view.user(name)?.account.as_deref(),
-        (name, _) => view.trunk(name)?.account.as_deref(),
-    }
-}
-
-/// The position of a name among the AoRs, by which nodes page: that of its user, which follows that of its trunk.
-pub(super) fn last_aor(name: &str) -> String {
-    format!("sip:{name}@user.invalid")
-}
 
 impl Control {
     /// A page of the registrations of all nodes.

@@ -1,0 +1,16 @@
+//! Relates the addresses of record (AoRs) of registrations to names and accounts.
+
+use routing::View;
+
+/// The account of the SIP user or trunk with this AoR.
+pub(super) fn account_of<'v>(view: &'v View, aor: &str) -> Option<&'v str> {
+    match aor.strip_prefix("sip:")?.rsplit_once('@')? {
+        (name, "user.invalid") => view.user(name)?.account.as_deref(),
+        (name, _) => view.trunk(name)?.account.as_deref(),
+    }
+}
+
+/// The position of a name among the AoRs, by which nodes page: that of its user, which follows that of its trunk.
+pub(super) fn last_aor(name: &str) -> String {
+    format!("sip:{name}@user.invalid")
+}
