@@ -6,12 +6,13 @@ ENV := . scripts/build-env
 TEST_ENV := . scripts/test-env
 ARGS ?=
 
-.PHONY: help run test test-long network sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
+.PHONY: help run test test-long api network sim check deny oldest fix bench load week cluster figures failover upgrade release dist deploy-check deb
 
 help:
 	@echo 'make run           build and start the demo: a three-site cluster with calls and real audio'
 	@echo 'make test          run the CI tests, including those with real user agents'
 	@echo 'make test-long     run all long suites in turn; with BEFORE=FILE also the upgrade test'
+	@echo 'make api           check the HTTP API against its OpenAPI document with Schemathesis'
 	@echo 'make network       test the failover matrix and deployment guides in network namespaces (needs root)'
 	@echo 'make sim           run SEEDS=1000 simulated clusters, each with different faults'
 	@echo 'make check         check formatting, crate layering and lints; changes no files'
@@ -51,11 +52,15 @@ test:
 	@scripts/test $(ARGS)
 
 # One suite at a time, even under `make -j`, because several of them measure. A failed suite does not stop the others.
-LONG_SUITES = network cluster week load figures failover $(if $(BEFORE),upgrade) sim
+LONG_SUITES = api network cluster week load figures failover $(if $(BEFORE),upgrade) sim
 test-long:
 	@failed=; for suite in $(LONG_SUITES); do $(MAKE) --no-print-directory $$suite ARGS= || failed="$$failed $$suite"; done; \
 	test -n "$(BEFORE)" || echo 'NOT RUN: make upgrade needs BEFORE=FILE, the executable of an earlier release'; \
 	test -z "$$failed" || { echo "make test-long: failed:$$failed" >&2; exit 1; }
+
+api:
+	@scripts/install build api
+	@$(TEST_ENV); cargo build --workspace --bin tandem --test start && scripts/check-api "$$CARGO_TARGET_DIR/debug/tandem" $(ARGS)
 
 # Prints the table of docs/operate/failover.md. FAILURES='Drain,Site down' selects columns. `--test start` builds the executable.
 network:

@@ -24,6 +24,7 @@ mod newer;
 mod nights;
 mod overload;
 mod phones;
+mod portal;
 mod raw;
 mod records;
 mod rows;

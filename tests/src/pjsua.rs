@@ -135,7 +135,7 @@ pub fn assert_heard(lab: &Lab, file: &str, seed: u32, seconds: usize) {
 }
 
 /// The environment that `scripts/install` makes.
-pub(crate) fn folder() -> PathBuf {
+pub fn folder() -> PathBuf {
     let home = std::env::var_os("HOME").map_or_else(std::env::temp_dir, PathBuf::from);
     std::env::var_os("TANDEM_VENV").map_or_else(|| home.join(".cache/tandem-venv"), PathBuf::from)
 }
