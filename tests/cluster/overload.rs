@@ -74,9 +74,12 @@ impl<'lab> Trial<'lab> {
             .ingress("other", lab.host(OTHER), "")
             .egress("alpha", lab.host(GATEWAY), "udp")
             .egress("beta", lab.host(GATEWAY + 1), "udp")
+            .egress("absent", lab.host(GATEWAY + 2), "udp")
             .plan("retail", &["alpha"])
             .with("[[plan.route]]\nprefix = \"49\"\ntrunks = [\"beta\"]")
-            .with("[[screen]]\nname = \"sos\"\n[[screen.emergency]]\nnumber = \"112\"\ntrunks = [\"alpha\"]")
+            // Probes must not reach a load generator, which would wait for their ACKs.
+            .with("[[screen]]\nname = \"probes\"\nblock_called = [\"44207946\"]")
+            .with("[[screen.emergency]]\nnumber = \"112\"\ntrunks = [\"absent\"]")
             .with(more);
         // The node inherits the affinity of the thread that starts it.
         let start = || {
@@ -123,14 +126,14 @@ impl<'lab> Trial<'lab> {
 
     /// Offers `rate` and returns the answer rate after [`SETTLE`]. `during` runs while the load is still offered.
     fn steady(&self, rate: f64, time: Duration, during: impl FnOnce()) -> f64 {
-        let duration = SETTLE + time + Duration::from_secs(1);
-        let (began, calls) = (Instant::now(), self.flood(rate, duration));
+        let calls = self.flood(rate, Duration::from_secs(120));
         std::thread::sleep(SETTLE);
         let answered = calls.answer_rate(time);
         during();
-        let calls = calls.finish();
+        calls.progress.stop();
+        let stopped = Instant::now();
         wait_until("overload control to end", 2 * RECOVERY, || self.node.metric("tandem_overload_level", "") == 0.0);
-        let recovery = began.elapsed().saturating_sub(duration);
+        let (recovery, calls) = (stopped.elapsed(), calls.finish());
         report(&format!(
             "offered {rate:.0}/s: answered {answered:.0}/s, normal after {recovery:.1?}, failures {:?}",
             calls.failures
@@ -138,6 +141,12 @@ impl<'lab> Trial<'lab> {
         assert_eq!(calls.failed_answered, 0, "established calls failed");
         assert!(recovery < RECOVERY, "normal only after {recovery:?}");
         answered
+    }
+
+    /// A 503 for an ordinary call from the flooding trunk's address.
+    fn rejection(&self, via_params: &str) -> String {
+        let first = |nth| self.rejections(&format!("4420794600{nth:02}"), via_params).pop();
+        (0..50).find_map(first).expect("some calls are rejected")
     }
 
     /// Sends INVITEs for `number` from the flooding trunk's address, and returns the 503s among the responses.
@@ -174,41 +183,23 @@ fn assert_unharmed(bystander: Generator) {
 }
 
 #[test]
-fn a_flooding_trunk_is_rejected_and_others_are_served() {
+fn a_flooding_trunk_is_rejected_but_other_trunks_and_emergency_calls_are_not() {
     let lab = Lab::alone();
     let trial = Trial::start(&lab, "");
     let peak = trial.rough_peak();
     let bystander = trial.bystander();
     let answered = trial.steady(4.0 * peak, Duration::from_secs(2), || {
         assert!(trial.node.metric("tandem_overload_level", "") > 0.2);
+        let (plain, controlled) = (trial.rejection(";rport"), trial.rejection(";rport;oc;oc-algo=\"loss\""));
+        assert!(plain.contains("Retry-After: 1\r\n"), "{plain}");
+        assert!(controlled.contains(";oc-validity=") && !controlled.contains("Retry-After"), "{controlled}");
+        for emergency in ["112", "*67112"] {
+            assert_eq!(trial.rejections(emergency, ";rport"), [""; 0]);
+        }
     });
     // Far below the target, because other processes may take the core at any time.
     assert!(answered > 0.4 * peak, "{answered:.0}/s answered, with a peak of {peak:.0}/s");
     assert_unharmed(bystander);
-}
-
-#[test]
-fn rejections_advise_the_peer_and_spare_emergency_calls() {
-    let lab = Lab::alone();
-    let trial = Trial::start(&lab, "");
-    let flood = trial.flood(4.0 * trial.rough_peak(), Duration::from_secs(30));
-    let rejection = |via_params| {
-        let mut rejections = Vec::new();
-        wait_until("a 503", Duration::from_secs(20), || {
-            rejections =
-                trial.rejections(&format!("4420{}", flood.progress.snapshot().offered + 10_000_000), via_params);
-            !rejections.is_empty()
-        });
-        rejections.swap_remove(0)
-    };
-    wait_until("overload control", Duration::from_secs(10), || trial.node.metric("tandem_overload_level", "") > 0.6);
-    let (plain, controlled) = (rejection(";rport"), rejection(";rport;oc;oc-algo=\"loss\""));
-    assert!(plain.contains("Retry-After: 1\r\n"), "{plain}");
-    assert!(controlled.contains(";oc-validity=") && !controlled.contains("Retry-After"), "{controlled}");
-    for number in ["112", "*67112"] {
-        assert_eq!(trial.rejections(number, ";rport"), [""; 0]);
-    }
-    flood.stop();
 }
 
 #[test]
