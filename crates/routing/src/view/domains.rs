@@ -54,7 +54,7 @@ impl View {
         let account = account?;
         let users = self.users_of_account(account);
         let named = |name: &str| users.binary_search_by(|user| (*user.name).cmp(name)).ok().map(|at| &users[at]);
-        if users.is_empty() {
+        if users.is_empty() || name.contains('@') {
             return None;
         }
         named(&AuthDomain(self.account(account).map(|row| &**row)).qualify(name)).or_else(|| named(name))
