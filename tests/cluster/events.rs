@@ -47,7 +47,7 @@ fn stream_and_webhook_lose_nothing_when_their_node_is_lost_with_its_disk() {
     cluster.wait_revision(cluster.apply("fra-1", &receiver.row()), WAIT);
     let mut failed = Value::Null;
     wait_until("a failed delivery", WAIT, || {
-        failed = cluster.member("fra-1").json(&["deliveries", "portal", "--failed"])["deliveries"][0].take();
+        failed = cluster.member("fra-1").json(&["deliveries", "portal", "--failed"])["deliveries"][0].clone();
         !failed.is_null()
     });
     assert_eq!((&failed["status"], &failed["event_type"]), (&json!(503), &json!("table.changed")), "{failed}");
@@ -101,6 +101,7 @@ fn each_type_is_delivered_and_the_manual_verifies_the_signature() {
             .with(&receiver.row())
     };
     let node = Node::start(&lab, &tables("secret", "1"));
+    wait_until("the webhook gets its own creation", WAIT, || !receiver.events().is_empty());
     let stream = Stream::open(&node.url(), "", &[]).expect("opens");
     assert_eq!(Agent::bind(&lab, PHONE, PORT).register(&node.sip(), "alice", "secret"), 200);
     let added = wait_event(&stream, "registration.added");
