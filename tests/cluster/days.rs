@@ -96,8 +96,9 @@ fn find(cluster: &mut Cluster<'_>, phone: &Agent) {
     let node = cluster.member(FIRST).sip();
     assert_ne!(phone.register(&node, "alice", "another-secret"), 200);
     // The node that owns the line's shard checks the password.
-    let mut members = cluster.members().iter();
-    let owner = members.find(|member| member.log().contains("wrong passwords")).expect("logged").name().to_owned();
+    let logger = || cluster.members().iter().find(|member| member.log().contains("wrong passwords"));
+    tests::process::wait_until("the failure to be logged", std::time::Duration::from_secs(5), || logger().is_some());
+    let owner = logger().expect("logged").name().to_owned();
     let said = types(cluster, &owner, &Page::read("operate/phones.md").commands(""), &[("anna", "alice")]);
     assert!(
         said.contains("auth: repeated wrong passwords from this address") && said.contains("line=\"alice\""),

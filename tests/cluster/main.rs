@@ -4,6 +4,7 @@ mod abuse;
 mod accounts;
 mod addresses;
 mod backups;
+mod bans;
 mod calls;
 mod changes;
 mod clocks;

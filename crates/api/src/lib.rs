@@ -4,6 +4,7 @@
 //! derived from these types, so a doc comment here is also the description that API users read.
 
 mod accounts;
+mod bans;
 mod cdr;
 mod cluster;
 mod code;
@@ -23,6 +24,7 @@ pub use self::tables::{
     Applied, Apply, Attempt, Candidate, Charge, File, History, Revision, RevisionDetail, Rollback, Route, RouteQuery,
 };
 pub use accounts::{Account, Accounts, Paid, Pay, Payment, Payments};
+pub use bans::{Ban, Bans};
 pub use cluster::{Cluster, Drain, Member, Rescue};
 pub use code::Code;
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};

@@ -419,11 +419,8 @@ pub enum Event {
         /// `true` if it moved to this node.
         here: bool,
     },
-    /// An unauthenticated sender used a wrong password.
-    Guessed {
-        /// The source address.
-        source: IpAddr,
-    },
+    /// A request was dropped because its call has too many open transactions.
+    TooManyTransactions,
     /// A party was sent a takeover re-INVITE.
     Moved {
         /// The party's address.

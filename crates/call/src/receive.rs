@@ -79,6 +79,9 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
     }
 }
 
+/// The most open transactions in a call. One lasts for 32 s over UDP, so this allows about 25 requests per second.
+const MAX_TRANSACTIONS: usize = 1_024;
+
 fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
     let method = message.method();
     if let Some(server) = core.tx.server_of(&message) {
@@ -88,6 +91,12 @@ fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Opt
             core.perform(action, outline, to);
             return None;
         }
+    }
+    // A BYE has room of its own, so that a flooded call can still be ended.
+    let limit = if method == Method::Bye { 2 * MAX_TRANSACTIONS } else { MAX_TRANSACTIONS };
+    if method != Method::Ack && core.tx.servers.len() + core.tx.clients.len() >= limit {
+        core.out.push_back(crate::Effect::Event(crate::effect::Event::TooManyTransactions));
+        return None;
     }
     match method {
         Method::Ack => acknowledged(core, message),

@@ -1,9 +1,14 @@
 //! Node-wide call settings. Per-trunk settings are in the tables.
 
+use clock::Now;
+use protection::auth::{Exchange, Monitor, Peer};
 use routing::Quality;
+use routing::View;
+use sip::Message;
 use sip::digest::Challenger;
 use sip::transaction::Timers;
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,6 +66,8 @@ pub struct Settings {
     pub user_agent: Box<str>,
     /// Issues digest challenges. The default has a publicly known secret, so a node must set its own.
     pub challenger: Challenger,
+    /// Reviews every digest for guessing and replay.
+    pub auth: Arc<Monitor>,
     /// The source of our SRTP keys. Without it keys pass end to end, and calls that need ours are rejected.
     pub key_secret: Option<KeySecret>,
     /// Whether SDES keys may be sent over unencrypted signalling. If not, SDES is rejected on such transports.
@@ -79,6 +86,24 @@ pub struct Settings {
     pub quality: Arc<Quality>,
 }
 
+impl Settings {
+    /// Begins the digest authentication of a request from `source` in `realm`.
+    #[must_use]
+    pub fn authenticate<'a>(
+        &'a self,
+        view: &View,
+        now: Now,
+        request: &'a Message,
+        source: IpAddr,
+        realm: &str,
+    ) -> Exchange<'a> {
+        let is_trunk = !view.trunks_from(source).is_empty()
+            || request.proven().iter().any(|name| view.trunk_by_certificate(name).is_some());
+        let peer = Peer { address: source, is_trunk };
+        Exchange { monitor: &self.auth, challenger: self.challenger.in_realm(realm), now, peer, request }
+    }
+}
+
 impl Default for Settings {
     fn default() -> Self {
         Self {
@@ -91,6 +116,7 @@ impl Default for Settings {
             session_expires: 1800,
             user_agent: "Tandem".into(),
             challenger: Challenger::new([0; 32], model::REALM, Duration::from_secs(300)),
+            auth: Arc::default(),
             key_secret: None,
             clear_keys: true,
             fingerprint: None,

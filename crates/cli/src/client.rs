@@ -3,6 +3,7 @@
 pub(crate) mod accounts;
 mod arguments;
 pub(crate) mod backup;
+pub(crate) mod bans;
 mod bar;
 pub(crate) mod cdr;
 pub(crate) mod cluster;

@@ -80,6 +80,13 @@ pub enum Command {
         #[command(flatten)]
         reach: ClientArgs,
     },
+    /// List banned addresses and users, or lift a ban.
+    Bans {
+        #[command(flatten)]
+        arguments: client::bans::Arguments,
+        #[command(flatten)]
+        reach: ClientArgs,
+    },
     /// List the cluster's nodes.
     Nodes(ClientArgs),
     /// Show a live view of nodes, trunks and calls.
@@ -192,6 +199,7 @@ impl Command {
             },
             Self::Tokens { arguments, reach } => client::tokens::run(&reach.client(), &arguments),
             Self::Deliveries { arguments, reach } => client::deliveries::run(&reach.client(), &arguments),
+            Self::Bans { arguments, reach } => client::bans::run(&reach.client(), &arguments),
             Self::Top(arguments) => top::run(&arguments),
             Self::Nodes(reach) => client::lists::nodes(&reach.client()),
             Self::Cluster { what, reach } => match what {

@@ -1,6 +1,7 @@
 //! The API's backend for live state, aggregated from this node and all others that respond. It makes no call decisions.
 
 mod aors;
+mod bans;
 mod cluster;
 mod events;
 mod explain;
@@ -172,6 +173,14 @@ impl ControlPlane for Control {
             return Ok(());
         }
         Err("the node is joining the cluster".to_owned())
+    }
+
+    fn bans(&self) -> Vec<api::Ban> {
+        bans::list(&self.parts)
+    }
+
+    fn lift_ban(&self, subject: &str) -> Result<(), Problem> {
+        bans::lift(&self.parts, subject)
     }
 
     fn samples(&self) -> Vec<Sample> {

@@ -61,6 +61,15 @@ pub trait ControlPlane: Send + Sync + 'static {
     /// Recent webhook requests of all nodes, the newest first.
     fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries>;
 
+    /// The active bans.
+    fn bans(&self) -> Vec<api::Ban>;
+
+    /// Lifts a ban on all reachable nodes.
+    ///
+    /// # Errors
+    /// `subject` is malformed or not banned.
+    fn lift_ban(&self, subject: &str) -> Result<(), Problem>;
+
     /// The nodes of the cluster.
     fn nodes(&self) -> Answer<'_, api::Nodes>;
 

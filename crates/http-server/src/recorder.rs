@@ -44,7 +44,8 @@ pub(crate) const COUNTERS: &[(&str, &str)] = &[
     ("tandem_webhook_attempts_total", "Webhook requests, by result"),
     ("tandem_cdr_failed_total", "CDRs that could not be stored"),
     ("tandem_cdr_sync_failed_total", "Failed attempts to sync the CDR log to disk"),
-    ("tandem_sources_banned_total", "Source addresses temporarily banned after too many failed authentications"),
+    ("tandem_sources_banned_total", "Source addresses temporarily banned for password guessing or scanning"),
+    ("tandem_users_banned_total", "Users temporarily banned after too many wrong passwords"),
     ("tandem_flow_searches_total", "Registrar searches for the party of an unanswered in-dialog request"),
     ("tandem_calls_passed_total", "New calls that this node could not accept and forwarded to another node"),
     (
@@ -264,6 +265,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
         "tandem_queue_full_total",
         "queue",
         &[
+            "bans",
             "call",
             "calls_elsewhere",
             "checkpoints",
@@ -287,6 +289,7 @@ const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
             "relay",
             "releases",
             "tables",
+            "transactions",
             "udp_send",
             "workbook",
         ],

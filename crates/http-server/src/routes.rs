@@ -1,6 +1,7 @@
 //! Every route of the API in one table: the router and the OpenAPI document are both made from it.
 
 mod accounts;
+mod bans;
 mod calls;
 mod cluster;
 mod events;
@@ -57,6 +58,7 @@ pub(crate) fn routes() -> Vec<crate::route::Route<AppState>> {
     let mut routes = health::routes();
     routes.extend(calls::routes());
     routes.extend(live::routes());
+    routes.extend(bans::routes());
     routes.extend(events::routes());
     routes.extend(accounts::routes());
     routes.extend(tables::routes());

@@ -43,6 +43,8 @@ pub enum Kind {
     Dependents = 10,
     /// A report of the SIP peers that a node can reach. Since protocol 8.
     Reach = 20,
+    /// Failed and successful authentications, and bans. Since protocol 9.
+    Auth = 60,
 }
 
 impl Kind {
@@ -67,6 +69,7 @@ impl Kind {
             9 => Self::Lines,
             10 => Self::Dependents,
             20 => Self::Reach,
+            60 => Self::Auth,
             _ => return None,
         })
     }

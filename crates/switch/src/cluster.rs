@@ -4,6 +4,7 @@
 //! are not made here, and only queries to other nodes wait.
 
 mod absence;
+mod auth_events;
 pub(crate) mod body;
 pub(crate) mod carried;
 pub(crate) mod deliveries;

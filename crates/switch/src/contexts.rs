@@ -2,6 +2,7 @@
 
 use ::call::{Call, Context, Error, Locals, Settings};
 use clock::Now;
+use protection::auth::Monitor;
 use routing::View;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
@@ -9,6 +10,8 @@ use std::time::Duration;
 /// Builds the `Context` in which calls run.
 pub(crate) struct Contexts {
     pub(crate) tables: tables::Handle,
+    /// Bans and used credentials.
+    pub(crate) auth: Arc<Monitor>,
     settings: OnceLock<Settings>,
     locals: Arc<Locals>,
 }
@@ -16,7 +19,7 @@ pub(crate) struct Contexts {
 impl Contexts {
     /// Created before the node joins its cluster.
     pub(crate) fn new(tables: tables::Handle, locals: Arc<Locals>) -> Self {
-        Self { tables, settings: OnceLock::new(), locals }
+        Self { tables, auth: Arc::new(Monitor::new(supervise::now())), settings: OnceLock::new(), locals }
     }
 
     /// Sets the settings once the node has joined its cluster. A supervision tree restart repeats this with the same

@@ -8,7 +8,6 @@ mod doing;
 mod one_thread;
 mod subscription;
 
-use crate::auth_throttle::Guess;
 use crate::calls::Calls;
 use crate::clients::Clients;
 use crate::{chance, counters};
@@ -21,7 +20,7 @@ use parking_lot::Mutex;
 use routing::view::Colleague;
 use routing::{Origin, View};
 use rustc_hash::FxHashMap;
-use sip::digest::{Algorithm, Credentials, Ha1, Verdict};
+use sip::digest::{Algorithm, Verdict};
 use sip::uri::Uri;
 use sip::{Builder, Flow, Message, Name};
 use std::sync::Arc;
@@ -175,29 +174,26 @@ impl DialogEvents {
         let uris = [request.from().and_then(|from| from.parsed_uri()), Uri::parse(request.uri())];
         let from = uris[0].as_ref().and_then(Uri::number).unwrap_or_default();
         let domain = view.auth_domain(&from, uris.iter().flatten().map(|uri| uri.host));
-        let challenger = self.calls.contexts.settings().challenger.in_realm(domain.realm());
-        let wall = supervise::now().wall;
+        let settings = self.calls.contexts.settings();
+        let exchange = settings.authenticate(view, supervise::now(), request, flow.remote.ip(), domain.realm());
         let ask = |algorithm: Algorithm, stale: bool| {
-            let challenge = challenger.challenge(wall, algorithm, stale);
+            let challenge = exchange.challenge(algorithm, stale);
             Some(Builder::response(request, 401, None, tag).header(Name::WwwAuthenticate, challenge).finish())
         };
         let refuse = |code| Some(Builder::response(request, code, None, tag).finish());
-        let Some(credentials) = Credentials::of(request, domain.realm(), false) else {
+        let Some(credentials) = exchange.credentials() else {
             return Err(ask(view.digest_of(&domain.qualify(&from)).unwrap_or_default(), false));
         };
         let login = credentials.username();
         let name = domain.qualify(&login);
         let (user, least) = (view.user(&name), view.digest_of(&name).unwrap_or_default());
-        let nobody = Ha1 { md5: String::new(), sha256: Some(String::new()) };
-        let ha1 = user.map_or(&nobody, |user| &user.ha1);
-        match (challenger.verify(wall, &credentials, "SUBSCRIBE", request.uri(), ha1, least), user) {
+        match (exchange.verify(&credentials, user.map(|user| (&*name, &user.ha1)), least), user) {
             (Verdict::Valid { .. }, Some(user)) => Ok(Arc::clone(user)),
             (Verdict::Stale, Some(_)) => Err(ask(least, true)),
             (Verdict::Malformed, _) => Err(refuse(400)),
             (Verdict::Valid { .. } | Verdict::Stale | Verdict::Wrong, _) => {
                 counters::reject("wrong_digest");
-                let guess = self.calls.effects.registrar.guessed(flow.remote.ip(), &name);
-                Err(if guess == Guess::Unanswered { None } else { refuse(403) })
+                Err(if exchange.monitor.is_throttled(flow.remote.ip()) { None } else { refuse(403) })
             }
         }
     }

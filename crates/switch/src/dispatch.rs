@@ -317,7 +317,7 @@ impl Dispatcher {
         let names = self.calls.effects.outlet.transports.names(&flow);
         let is_named = || names.as_ref().is_some_and(|names| ::call::is_partner(&view, names));
         let known = !view.trunks_from(source).is_empty() || is_named();
-        if !known && self.calls.effects.registrar.guesses.is_banned(supervise::now().mono, source) {
+        if !known && self.calls.contexts.auth.is_blocked(supervise::now().mono, source) {
             counters::reject("banned");
             return false;
         }

@@ -187,8 +187,8 @@ impl CallEffects {
                 check_stored(self.records.put(&record));
                 self.done(|| self.account((slot, trace), now, &record))
             }
-            Effect::Event(Event::Guessed { source }) => {
-                self.registrar.guessed(source, "");
+            Effect::Event(Event::TooManyTransactions) => {
+                metrics::counter!("tandem_queue_full_total", "queue" => "transactions").increment(1);
                 Performed::Done
             }
             Effect::Event(event) => {

@@ -4,7 +4,6 @@
 //! tables. [`node::Node`] is the entry point.
 
 pub mod alarm;
-mod auth_throttle;
 mod booking;
 pub mod calls;
 mod chance;

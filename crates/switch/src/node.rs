@@ -1,6 +1,5 @@
 //! One node: the supervision tree of ARCHITECTURE.md, built bottom up and stopped top down.
 
-use crate::auth_throttle::Guesses;
 use crate::calls::{self, Calls};
 use crate::cdr;
 use crate::chance;
@@ -152,6 +151,7 @@ impl Node {
         let contacts = contacts(&options).await?;
         let (parts, registrations, dispatcher) =
             assemble(&options, &others, transports, locals, (relay, contacts, cdr));
+        registrations.trust_stored();
         receiver.open(Arc::clone(&parts.calls), Arc::clone(&dispatcher), registrations.clone());
         let events = Arc::clone(&dispatcher.events);
         let names = (options.name.clone(), options.site.clone());
@@ -322,6 +322,7 @@ fn settle(calls: &Calls) {
     let media = &calls.effects.media;
     calls.contexts.settle(Settings {
         challenger: Challenger::new(secret, model::REALM, NONCE),
+        auth: Arc::clone(&calls.contexts.auth),
         quality: Arc::clone(&calls.effects.trunks.quality),
         key_secret: Some(KeySecret::new(chance::with(|random| random.random()))),
         clear_keys: media.clear_keys,
@@ -380,7 +381,6 @@ fn assemble(
         contacts: contacts.clone(),
         cluster: Arc::clone(&cluster),
         contexts: Arc::clone(&contexts),
-        guesses: Guesses::default(),
         outlet: Arc::clone(&outlet),
     });
     let credit = Arc::new(Credit::new(tables.clone(), Arc::clone(&cluster)));
@@ -404,6 +404,7 @@ fn assemble(
     let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
     let messages = Arc::clone(&outlet.messages);
     let parts = Parts {
+        auth: Arc::clone(&calls.contexts.auth),
         calls,
         trunks,
         credit,

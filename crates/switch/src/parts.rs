@@ -18,6 +18,8 @@ use trace::Traces;
 pub struct Parts {
     /// The calls.
     pub calls: Arc<Calls>,
+    /// Bans and used credentials.
+    pub auth: Arc<protection::auth::Monitor>,
     /// Capacity and gateways of trunks.
     pub trunks: Arc<Trunks>,
     /// Account credit.

@@ -21,7 +21,6 @@ mod tests;
 mod wire;
 mod work;
 
-use crate::auth_throttle::{Guess, Guesses};
 use crate::cluster::{Carried, Cluster, Whose};
 use crate::contexts::Contexts;
 use crate::error::Error;
@@ -40,7 +39,6 @@ use placement::{NodeId, shard_of};
 pub(crate) use returning::returned;
 use shard::Ask;
 use sip::{Builder, Flow, Message, Name};
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -66,16 +64,7 @@ pub(crate) struct Registrar {
     pub(crate) contacts: Contacts,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) contexts: Arc<Contexts>,
-    /// The throttle for failed authentications.
-    pub(crate) guesses: Guesses,
     pub(crate) outlet: Arc<Outlet>,
-}
-
-impl Registrar {
-    /// Records a failed authentication of a call or REGISTER for `name`, which is empty if unknown.
-    pub(crate) fn guessed(&self, source: IpAddr, name: &str) -> Guess {
-        self.guesses.guessed(&self.contexts.tables.load(), source, name)
-    }
 }
 
 /// The entry point for REGISTERs.
@@ -93,6 +82,23 @@ impl Registrations {
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
         let doors = Arc::new((0..SHARDS).map(|_| Default::default()).collect());
         Self { registrar, doors, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
+    }
+
+    /// Exempts the registrations of the node's last run from bans, as if they had just authenticated.
+    pub(crate) fn trust_stored(&self) {
+        let (Registrar { contacts, contexts, .. }, now) = (&*self.registrar, supervise::now());
+        let view = contexts.tables.view();
+        for aor in contacts.names().iter().filter_map(|name| contacts.find(name, now)) {
+            let owner = ::registrar::owner_of(aor.name());
+            let user = match aor.name().ends_with("@trunk.invalid") {
+                true => view.trunk(owner).and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()),
+                false => Some(owner),
+            };
+            let Some(user) = user else { continue };
+            for binding in aor.contacts(now.mono) {
+                contexts.auth.trust(now.mono, binding.flow.remote.ip(), user);
+            }
+        }
     }
 
     /// Routes a validated REGISTER to the node that owns its AoR.

@@ -307,7 +307,7 @@ impl Trunks {
     /// Updates the metrics for a call event.
     pub fn count(&self, event: &Event) {
         let name = match event {
-            Event::Moved { .. } | Event::Guessed { .. } => return,
+            Event::Moved { .. } | Event::TooManyTransactions => return,
             Event::Attempt { trunk, .. }
             | Event::Answered { trunk, .. }
             | Event::Rang { trunk, .. }

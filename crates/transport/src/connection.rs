@@ -1,7 +1,6 @@
 //! One actor per connection. It opens the connection, writes in order, reads and frames, and ends on close, framing
 //! error, stall or idle timeout.
 
-use super::gate::network;
 use super::link::{ALERT, HANDSHAKE, Link, Open, Reader, Writer};
 use super::notices::Trouble;
 use super::silence::Silence;
@@ -10,6 +9,7 @@ use super::{Handling, Inbox, Outgoing, Transports, WRITES, web};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
+use protection::network;
 use ractor::{Actor, ActorId, ActorProcessingErr, ActorRef, MessagingErr};
 use rustc_hash::FxHashMap;
 use sip::frame::{Frame, FrameError, Framer};

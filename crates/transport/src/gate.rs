@@ -6,9 +6,10 @@
 
 use clock::Instant;
 use parking_lot::Mutex;
+use protection::network;
 use rustc_hash::{FxBuildHasher, FxHashMap};
 use std::hash::BuildHasher;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 /// Requests per second and burst for a trunk's source. The trunk's `cps` is the finer limit.
 const KNOWN: (f64, f64) = (20_000.0, 20_000.0);
@@ -60,16 +61,6 @@ impl Gate {
         }
         bucket.tokens -= 1.0;
         true
-    }
-}
-
-/// The key that identifies one source. IPv6 addresses are grouped by /64, since a host controls its whole network (RFC
-/// 4291 §2.5.1). IPv4-mapped addresses from a dual-stack socket are unmapped first, or they would all share one /64.
-#[must_use]
-pub fn network(source: IpAddr) -> IpAddr {
-    match source.to_canonical() {
-        IpAddr::V4(address) => address.into(),
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !u128::from(u64::MAX)).into(),
     }
 }
 

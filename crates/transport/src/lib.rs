@@ -44,6 +44,9 @@ use tokio::sync::{Semaphore, broadcast};
 /// Write queue capacity per connection.
 const WRITES: usize = 1024;
 
+/// Messages that wait for an outgoing connection's actor to start.
+const CONNECTS: usize = 16_384;
+
 /// Limits on concurrent connections. Excess connections are refused and counted.
 struct Limits {
     /// The total limit. Outgoing connections may raise the total to twice this.
@@ -123,6 +126,8 @@ pub struct Transports {
     listeners: Vec<stream::Listener>,
     connections: Connections,
     streams: ActorHandle<stream::Spawn>,
+    /// Permits for [`CONNECTS`].
+    connects: Arc<Semaphore>,
     tls: Option<Certificates>,
     /// Rate limit for handshakes, each of which costs as much as a hundred messages.
     handshakes: Gate,
@@ -160,6 +165,7 @@ impl Transports {
             listeners,
             connections: Connections::default(),
             streams: ActorHandle::default(),
+            connects: Arc::new(Semaphore::new(CONNECTS)),
             tls: options.certificates.clone(),
             handshakes: Gate::default(),
             signing: Semaphore::new((options.workers / 2).max(1)),
@@ -249,7 +255,11 @@ impl Transports {
         // The request's connection is gone, so a response may open a new one to the same address (RFC 3261 §18.2.2).
         let may_connect = !link::is_web(to.transport) && to.connection != Flow::ANY_CONNECTION;
         let Some(outgoing) = refused.filter(|_| may_connect) else { return Sent::Unreachable };
-        if self.streams.tell(stream::Spawn::Connect(*to, outgoing)) { Sent::Handed } else { Sent::Unreachable }
+        let Ok(permit) = Arc::clone(&self.connects).try_acquire_owned() else {
+            metrics::counter!("tandem_queue_full_total", "queue" => "connection").increment(1);
+            return Sent::Unreachable;
+        };
+        if self.streams.tell(stream::Spawn::Connect(*to, outgoing, permit)) { Sent::Handed } else { Sent::Unreachable }
     }
 }
 

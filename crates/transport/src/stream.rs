@@ -1,10 +1,10 @@
 //! Listens for, accepts and opens connections for the TCP-based transports.
 
 use super::connection::{Act, Arguments, Connection, Shared};
-use super::gate::network;
 use super::link::Link;
 use super::silence::Silence;
 use super::{Error, Inbox, Outgoing, Transports, socket};
+use protection::network;
 use ractor::{Actor, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
 use sip::{Flow, Transport};
 use std::io;
@@ -13,9 +13,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use supervise::Task;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Delay before accepting again when the system is out of resources.
 const PAUSE: Duration = Duration::from_millis(50);
+
+/// Accepted connections per listener that wait for their actor. Further ones wait in the kernel's listen queue.
+const ACCEPTED: usize = 256;
 
 /// One bound address.
 pub(super) struct Listener {
@@ -40,9 +44,9 @@ pub(super) struct Streams;
 /// A message to [`Streams`].
 pub(super) enum Spawn {
     /// A peer has connected.
-    Accepted(TcpStream, Flow),
+    Accepted(TcpStream, Flow, OwnedSemaphorePermit),
     /// A message needs a new outgoing connection.
-    Connect(Flow, Outgoing),
+    Connect(Flow, Outgoing, OwnedSemaphorePermit),
     /// An accepting loop has ended.
     Ended(String),
 }
@@ -76,8 +80,8 @@ impl Actor for Streams {
 
     async fn handle(&self, myself: ActorRef<Spawn>, ask: Spawn, state: &mut State) -> Result<(), ActorProcessingErr> {
         match ask {
-            Spawn::Accepted(stream, flow) => state.open(&myself, flow, Link::Accepted(stream), None),
-            Spawn::Connect(flow, outgoing) => {
+            Spawn::Accepted(stream, flow, _permit) => state.open(&myself, flow, Link::Accepted(stream), None),
+            Spawn::Connect(flow, outgoing, _permit) => {
                 // Two messages may have asked for the same connection.
                 match state.transports.connections.tell(&flow, outgoing) {
                     Ok(()) => Ok(()),
@@ -159,12 +163,14 @@ impl State {
 /// The accept loop. Returns the reason if it ends, as it does when the listening socket fails.
 async fn accept(transports: Arc<Transports>, index: usize, streams: ActorRef<Spawn>) -> String {
     let listener = &transports.listeners[index];
+    let waiting = Arc::new(Semaphore::new(ACCEPTED));
     loop {
+        let permit = Arc::clone(&waiting).acquire_owned().await.expect("it is never closed");
         match listener.socket.accept().await {
             Ok((stream, remote)) => {
                 socket::stream(&stream, remote);
                 let flow = Flow::new(listener.transport, listener.local, remote);
-                if streams.cast(Spawn::Accepted(stream, flow)).is_err() {
+                if streams.cast(Spawn::Accepted(stream, flow, permit)).is_err() {
                     return "its actor is gone".to_owned();
                 }
             }

@@ -9,7 +9,7 @@ use crate::core::leg::{GUEST, Leg};
 use crate::core::transactions::Server;
 use crate::dialog::bye::Why;
 use crate::dialog::glare;
-use crate::effect::{Effect, Event as Count, MediaSide, Point};
+use crate::effect::{Effect, MediaSide, Point};
 use crate::identity::authentication::{self, Verdicted};
 use sip::addr::NameAddr;
 use sip::dialog::Dialog;
@@ -41,12 +41,8 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flo
     if !flow.is_between_calls() {
         match authentication::identify_source(env, &message, flow) {
             Verdicted::Known(..) => {}
-            Verdicted::Stranger => return refuse(core, env, &message, flow, 403),
+            Verdicted::Stranger | Verdicted::Wrong => return refuse(core, env, &message, flow, 403),
             Verdicted::Refused(code) => return refuse(core, env, &message, flow, code),
-            Verdicted::Wrong => {
-                core.out.push_back(Effect::Event(Count::Guessed { source: flow.remote.ip() }));
-                return refuse(core, env, &message, flow, 403);
-            }
             Verdicted::Challenge(value) => {
                 let server = core.serve(env, side, flow, &message);
                 let mut reply = core.reply(server, 401, "")?;

@@ -8,9 +8,10 @@ use crate::identity::numbers::{account_called, dialled};
 use crate::identity::source::Source;
 use crate::note::By;
 use model::Trunk;
+use protection::auth::Exchange;
 use routing::View;
 use routing::view::AuthDomain;
-use sip::digest::{Algorithm, Credentials, Ha1, Verdict};
+use sip::digest::{Credentials, Verdict};
 use sip::uri::Uri;
 use sip::{Flow, Message, Transport};
 use std::borrow::Cow;
@@ -56,15 +57,20 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
         return Verdicted::Known(Source::Trunk(trunk.clone()), by);
     }
     let domain = domain_of(env.view, invite, &trunks);
-    match Credentials::of(invite, domain.realm(), false) {
-        Some(credentials) => by_digest(env, invite, flow, &credentials, domain),
-        None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, invite, &trunks, domain),
+    let exchange = &env.settings.authenticate(env.view, env.now, invite, flow.remote.ip(), domain.realm());
+    let verdict = match exchange.credentials() {
+        Some(credentials) => by_digest(env, exchange, flow, &credentials, domain),
+        None if trunks.iter().any(|trunk| !open(&trunk)) => asked(env, exchange, &trunks, domain),
         None if !trunks.is_empty() && !claims_known_name(env, invite, domain) => Verdicted::Refused(403),
         // A caller from an unknown address is identified only by its credentials: From may hold a number, and the
         // response must not reveal whether a name exists.
-        None if knows_roamers(env) => asked(env, invite, &[], domain),
+        None if knows_roamers(env) => asked(env, exchange, &[], domain),
         None => Verdicted::Stranger,
+    };
+    if matches!(verdict, Verdicted::Stranger) {
+        exchange.monitor.unauthenticated(env.now.mono, exchange.peer);
     }
+    verdict
 }
 
 /// The sender's SIP domain, from From or else the Request-URI, because From may be anonymous. A trunk may pass on a
@@ -78,10 +84,6 @@ fn domain_of<'v>(view: &'v View, invite: &Message, trunks: &[Arc<Trunk>]) -> Aut
 
 fn from_user(invite: &Message) -> &str {
     invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.user).unwrap_or("")
-}
-
-fn challenge(env: &Env<'_>, domain: AuthDomain<'_>, algorithm: Algorithm, stale: bool) -> Verdicted {
-    Verdicted::Challenge(env.settings.challenger.in_realm(domain.realm()).challenge(env.now.wall, algorithm, stale))
 }
 
 /// The candidate trunks for a connection: those named by its certificate, or else those with its address that require
@@ -132,11 +134,11 @@ fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
 
 /// The first challenge. Its algorithm comes from the user name in From, if known, or else from the trunks with this
 /// address. A sender that turns out to need a stronger algorithm is challenged again.
-fn asked(env: &Env<'_>, invite: &Message, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> Verdicted {
-    let from = &*domain.qualify(from_user(invite));
+fn asked(env: &Env<'_>, exchange: &Exchange<'_>, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> Verdicted {
+    let from = &*domain.qualify(from_user(exchange.request));
     let by_address = || trunks.iter().filter_map(|trunk| trunk.ingress.as_ref()).map(|ingress| ingress.digest).max();
     let algorithm = env.view.digest_of(from).or_else(by_address).unwrap_or_default();
-    challenge(env, domain, algorithm, false)
+    Verdicted::Challenge(exchange.challenge(algorithm, false))
 }
 
 /// Whether calls from any address are possible: there is a SIP user, or a trunk authenticated only by password.
@@ -155,7 +157,7 @@ fn claims_known_name(env: &Env<'_>, invite: &Message, domain: AuthDomain<'_>) ->
 
 fn by_digest(
     env: &Env<'_>,
-    invite: &Message,
+    exchange: &Exchange<'_>,
     flow: &Flow,
     credentials: &Credentials<'_>,
     domain: AuthDomain<'_>,
@@ -171,16 +173,12 @@ fn by_digest(
         (None, None) if !knows_roamers(env) => return Verdicted::Stranger,
         (None, None) => (None, None),
     };
-    // Treat an unknown name like a wrong password, to prevent user enumeration.
-    let nobody = Ha1 { md5: String::new(), sha256: Some(String::new()) };
-    let (challenger, secret) = (env.settings.challenger.in_realm(domain.realm()), ha1.unwrap_or(&nobody));
-    match (challenger.verify(env.now.wall, credentials, invite.method_text(), invite.uri(), secret, least), source) {
+    match (exchange.verify(credentials, ha1.map(|ha1| (&*name, ha1)), least), source) {
         (Verdict::Malformed, _) => Verdicted::Refused(400),
         (Verdict::Wrong, _) | (_, None) => Verdicted::Wrong,
-        (_, Some(_)) if ha1.is_none() => Verdicted::Refused(403),
-        (Verdict::Stale, Some(_)) => challenge(env, domain, least, true),
+        (Verdict::Stale, Some(_)) => Verdicted::Challenge(exchange.challenge(least, true)),
         (Verdict::Valid { .. }, Some(Source::Trunk(trunk)))
-            if !allows_address(&trunk, flow) || !has_certificate(&trunk, invite.proven()) =>
+            if !allows_address(&trunk, flow) || !has_certificate(&trunk, exchange.request.proven()) =>
         {
             Verdicted::Refused(403)
         }

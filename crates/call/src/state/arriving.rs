@@ -51,12 +51,8 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
             core.note(Note::TurnedAway { code: 0 });
             return Clearing::silent(core, env);
         }
-        Verdicted::Stranger => return turn_away(core, env, invite, flow, 403),
+        Verdicted::Stranger | Verdicted::Wrong => return turn_away(core, env, invite, flow, 403),
         Verdicted::Refused(code) => return turn_away(core, env, invite, flow, code),
-        Verdicted::Wrong => {
-            core.out.push_back(Effect::Event(Count::Guessed { source: flow.remote.ip() }));
-            return turn_away(core, env, invite, flow, 403);
-        }
         Verdicted::Challenge(value) => {
             return challenge(core, env, invite, flow, value);
         }

@@ -45,6 +45,14 @@ impl ControlPlane for FakeControl {
         if self.ready.load(Ordering::Relaxed) { Ok(()) } else { Err("the relay is starting".into()) }
     }
 
+    fn bans(&self) -> Vec<api::Ban> {
+        Vec::new()
+    }
+
+    fn lift_ban(&self, _: &str) -> Result<(), api::Problem> {
+        Ok(())
+    }
+
     fn samples(&self) -> Vec<Sample> {
         vec![Sample::new("tandem_node_up", &[("peer", "n2")], 1.0)]
     }

@@ -1,6 +1,6 @@
 //! The server side: stateless nonces and verification of digest responses.
 
-use super::credentials::Credentials;
+use super::credentials::{Credentials, TIME_DIGITS, issued};
 use super::params::quoted;
 use super::response::{Input, same_digest};
 use crate::uri::Uri;
@@ -10,8 +10,8 @@ use sha2::{Digest as _, Sha256};
 use std::fmt;
 use std::time::Duration;
 
-/// The number of hexadecimal digits of the timestamp in a nonce.
-const TIME_DIGITS: usize = 10;
+/// The number of bytes of the challenged request's hash in a nonce.
+const SALT_BYTES: usize = 4;
 /// The number of hexadecimal digits of the HMAC in a nonce.
 const PROOF_DIGITS: usize = 32;
 
@@ -65,7 +65,14 @@ impl Challenger {
     /// last, others only the first, and some give up on any that is not MD5.
     #[must_use]
     pub fn challenge(&self, wall: Wall, algorithm: Algorithm, stale: bool) -> String {
-        let (realm, nonce) = (quoted(&self.realm), self.nonce(wall.0 / 1_000));
+        self.challenge_request(b"", wall, algorithm, stale)
+    }
+
+    /// Like [`Self::challenge`], with a nonce of its own for this request. A client then never computes the same
+    /// response twice, even without a client nonce, so a repeated response is a replay.
+    #[must_use]
+    pub fn challenge_request(&self, request: &[u8], wall: Wall, algorithm: Algorithm, stale: bool) -> String {
+        let (realm, nonce) = (quoted(&self.realm), self.nonce(wall.0 / 1_000, request));
         let (algorithm, stale) = (algorithm.token(), if stale { ", stale=true" } else { "" });
         format!("Digest realm=\"{realm}\", nonce=\"{nonce}\", algorithm={algorithm}, qop=\"auth\"{stale}")
     }
@@ -113,21 +120,21 @@ impl Challenger {
             .is_some_and(|made| now.saturating_sub(made) <= self.lifetime.as_secs() && made <= now.saturating_add(60))
     }
 
-    fn nonce(&self, seconds: u64) -> String {
-        let time = format!("{seconds:0width$x}", width = TIME_DIGITS);
-        let proof = self.proof(&time);
-        time + &proof
+    fn nonce(&self, seconds: u64, request: &[u8]) -> String {
+        let salt = secret::hex(&Sha256::digest(request)[..SALT_BYTES]);
+        let signed = format!("{seconds:0width$x}{salt}", width = TIME_DIGITS);
+        let proof = self.proof(&signed);
+        signed + &proof
     }
 
-    /// When a nonce was issued, in seconds since 1970; `None` if it is not ours.
+    /// When a nonce was issued, in seconds since 1970; `None` if it is not ours. Earlier releases add no salt.
     fn made_at(&self, nonce: &str) -> Option<u64> {
-        let (time, proof) = nonce.split_at_checked(TIME_DIGITS)?;
-        let seconds = u64::from_str_radix(time, 16).ok()?;
-        same_digest(&self.proof(time), proof).then_some(seconds)
+        let (signed, proof) = nonce.split_at_checked(nonce.len().checked_sub(PROOF_DIGITS)?)?;
+        issued(signed).filter(|_| same_digest(&self.proof(signed), proof))
     }
 
-    /// HMAC-SHA-256 (RFC 2104) over time and realm, cut to [`PROOF_DIGITS`].
-    fn proof(&self, time: &str) -> String {
+    /// HMAC-SHA-256 (RFC 2104) over time, salt and realm, cut to [`PROOF_DIGITS`].
+    fn proof(&self, signed: &str) -> String {
         let pad = |byte: u8| {
             let mut block = [byte; 64];
             for (slot, secret) in block.iter_mut().zip(self.secret) {
@@ -135,7 +142,7 @@ impl Challenger {
             }
             block
         };
-        let inner = Sha256::new().chain_update(pad(0x36)).chain_update(time).chain_update(&*self.realm).finalize();
+        let inner = Sha256::new().chain_update(pad(0x36)).chain_update(signed).chain_update(&*self.realm).finalize();
         let outer = Sha256::new().chain_update(pad(0x5c)).chain_update(inner).finalize();
         let mut proof = secret::hex(&outer);
         proof.truncate(PROOF_DIGITS);

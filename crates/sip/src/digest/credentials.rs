@@ -5,6 +5,14 @@ use crate::message::Message;
 use crate::name::Name;
 use secret::Algorithm;
 
+/// The number of hexadecimal digits of the timestamp in a nonce.
+pub(super) const TIME_DIGITS: usize = 10;
+
+/// The time at the start of one of our nonces, in seconds since 1970.
+pub(super) fn issued(nonce: &str) -> Option<u64> {
+    u64::from_str_radix(nonce.get(..TIME_DIGITS)?, 16).ok()
+}
+
 /// Parsed digest credentials that borrow the header's text. Values are raw: without quotes, and with escapes untouched.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub struct Credentials<'a> {
@@ -70,6 +78,12 @@ impl<'a> Credentials<'a> {
     #[must_use]
     pub fn username(&self) -> String {
         unquoted(self.username)
+    }
+
+    /// When the nonce was issued, in seconds since 1970. Meaningful only if a [`super::Challenger`] has verified it.
+    #[must_use]
+    pub fn issued(&self) -> Option<u64> {
+        issued(self.nonce)
     }
 
     /// The algorithm, if we support it.

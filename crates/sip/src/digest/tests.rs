@@ -240,3 +240,12 @@ fn no_secret_is_shown() {
     let text = format!("{:?} {:?}", challenger(), Ha1::of_password("alice", "r", "p"));
     assert!(!text.contains("alice") && !text.contains("7, 7"), "{text}");
 }
+
+#[test]
+fn each_request_gets_its_own_nonce() {
+    let wall = Wall(1_800_000_000_000);
+    let challenge = |request: &[u8]| challenger().challenge_request(request, wall, Algorithm::Md5, false);
+    assert_ne!(challenge(b"first"), challenge(b"second"));
+    let value = answered(&[challenge(b"first")], "alice", "secret");
+    assert_eq!(Credentials::parse(&value).expect("credentials").issued(), Some(1_800_000_000));
+}

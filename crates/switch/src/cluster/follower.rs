@@ -1,5 +1,6 @@
 //! Watches members, shards and liveness, and notifies the components that depend on them.
 
+use super::auth_events;
 use crate::calls::Calls;
 use crate::error::Error;
 use crate::registrations::Registrations;
@@ -23,6 +24,7 @@ enum Message {
 struct State {
     calls: Arc<Calls>,
     registrations: Registrations,
+    auth_events: auth_events::Sender,
     _watching: Task,
 }
 
@@ -68,7 +70,7 @@ impl Actor for Follower {
             }
         };
         let watching = Task::spawn(watching, move |why| drop(told.cast(Message::Ended(why))));
-        Ok(State { calls, registrations, _watching: watching })
+        Ok(State { calls, registrations, auth_events: auth_events::Sender::default(), _watching: watching })
     }
 
     async fn handle(
@@ -86,6 +88,7 @@ impl Actor for Follower {
         calls.replication.follow(calls);
         calls.takeover.follow(calls);
         state.registrations.follow();
+        state.auth_events.follow(&calls.cluster, &calls.contexts.auth);
         Ok(())
     }
 }

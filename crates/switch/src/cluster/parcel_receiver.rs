@@ -1,6 +1,7 @@
 //! Decodes messages from other nodes and dispatches them to this node's components. Undecodable messages are counted
 //! and dropped.
 
+use super::auth_events;
 use super::carried::Carried;
 use crate::calls::{Calls, dependents};
 use crate::dispatch::Dispatcher;
@@ -62,6 +63,7 @@ impl Receiver for ParcelReceiver {
             Kind::Records => reply.is_some_and(|reply| {
                 inside.calls.effects.records.receive(&*inside.calls, from, &parcel.body, |answer| reply.send(answer))
             }),
+            Kind::Auth => auth_events::receive(&inside.calls.contexts.auth, &parcel.body),
             Kind::Lines => inside.dispatcher.events.answer(&parcel.body, reply),
             Kind::Call => inside.calls.effects.deliveries.answer(&parcel.body, reply),
             Kind::Dependents => reply.map(|reply| dependents::answer(&inside.calls, from, reply)).is_some(),

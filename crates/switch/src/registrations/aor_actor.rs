@@ -3,7 +3,6 @@
 use super::reader::{self, Asked};
 use super::shard::Registering;
 use super::{Registrar, placed};
-use crate::auth_throttle::Guess;
 use crate::{chance, counters};
 use ::registrar::{Accepted, Aor, Limits, Reject};
 use bytes::Bytes;
@@ -83,14 +82,14 @@ impl State {
     async fn register(&mut self, registering: &Registering) {
         let Registering { request, flow, .. } = registering;
         let source = flow.remote.ip();
-        if self.registrar.guesses.is_banned(supervise::now().mono, source) {
+        if self.registrar.contexts.auth.is_blocked(supervise::now().mono, source) {
             return counters::reject("banned");
         }
-        let response = match reader::authenticate(&self.registrar, request) {
+        let response = match reader::authenticate(&self.registrar, request, flow) {
             Asked::Challenge(value) => {
                 Builder::response(request, 401, None, &self.tag()).header(Name::WwwAuthenticate, value).finish()
             }
-            Asked::Refuse(403, _) if self.registrar.guessed(source, self.user()) == Guess::Unanswered => return,
+            Asked::Refuse(403, _) if self.registrar.contexts.auth.is_throttled(source) => return,
             Asked::Refuse(code, reason) => Builder::response(request, code, Some(reason), &self.tag()).finish(),
             Asked::User { name, grant } => {
                 // The AoR's other phones may have registered with the shard's previous owner.
@@ -194,11 +193,6 @@ impl State {
             builder.add(Name::Contact, value);
         }
         builder.finish()
-    }
-
-    /// The user part of the address.
-    fn user(&self) -> &str {
-        ::registrar::owner_of(self.aor.name())
     }
 
     fn tag(&self) -> String {

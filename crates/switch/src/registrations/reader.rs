@@ -6,7 +6,7 @@ use ::registrar::{Accepted, Contact, Contacts, Register, Reject};
 use routing::View;
 use routing::view::AuthDomain;
 use sip::addr::NameAddr;
-use sip::digest::{Credentials, Ha1, Verdict};
+use sip::digest::{Ha1, Verdict};
 use sip::header::expires_seconds;
 use sip::uri::Uri;
 use sip::{Flow, Message, Name};
@@ -52,27 +52,27 @@ pub(super) enum Asked {
 }
 
 /// Verifies the digest. An unknown user is challenged like a known one, so that usernames cannot be enumerated.
-pub(super) fn authenticate(registrar: &Registrar, request: &Message) -> Asked {
+pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow) -> Asked {
     let name = name_in_to(request);
     let view = registrar.contexts.tables.view();
     let domain = domain_of(&view, request);
     let algorithm = name.as_ref().and_then(|name| view.digest_of(&domain.qualify(name))).unwrap_or_default();
-    let (challenger, wall) = (registrar.contexts.settings().challenger.in_realm(domain.realm()), supervise::now().wall);
-    let ask = |stale| Asked::Challenge(challenger.challenge(wall, algorithm, stale));
-    let Some(credentials) = Credentials::of(request, domain.realm(), false) else { return ask(false) };
+    let settings = registrar.contexts.settings();
+    let exchange = settings.authenticate(&view, supervise::now(), request, flow.remote.ip(), domain.realm());
+    let Some(credentials) = exchange.credentials() else {
+        return Asked::Challenge(exchange.challenge(algorithm, false));
+    };
     let Some(name) = name else { return Asked::Refuse(400, "To names no user") };
-    let Some((owner, ha1)) = secret(&view, &domain.qualify(&name)) else { return Asked::Refuse(403, "Forbidden") };
-    if credentials.username() != name {
-        return Asked::Refuse(403, "Not the owner of this address of record");
-    }
-    match challenger.verify(wall, &credentials, "REGISTER", request.uri(), &ha1, algorithm) {
-        Verdict::Valid { .. } => Asked::User { name: owner, grant: grant::of_secret(&ha1) },
-        Verdict::Stale => ask(true),
-        Verdict::Wrong => {
+    let (user, is_owner) = (domain.qualify(&name), credentials.username() == name);
+    let secret = secret(&view, &user).filter(|_| is_owner);
+    match (exchange.verify(&credentials, secret.as_ref().map(|(_, ha1)| (&*user, ha1)), algorithm), secret) {
+        (Verdict::Valid { .. }, Some((owner, ha1))) => Asked::User { name: owner, grant: grant::of_secret(&ha1) },
+        (Verdict::Stale, _) => Asked::Challenge(exchange.challenge(algorithm, true)),
+        (Verdict::Wrong | Verdict::Valid { .. }, _) => {
             counters::reject("wrong_digest");
-            Asked::Refuse(403, "Forbidden")
+            Asked::Refuse(403, if is_owner { "Forbidden" } else { "Not the owner of this address of record" })
         }
-        Verdict::Malformed => Asked::Refuse(400, "Malformed Authorization"),
+        (Verdict::Malformed, _) => Asked::Refuse(400, "Malformed Authorization"),
     }
 }
 

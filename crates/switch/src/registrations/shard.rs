@@ -16,6 +16,9 @@ use tokio::sync::oneshot;
 /// The interval for expiring rows. Calls never see an expired binding, however late the sweep is.
 const SWEEP: Duration = Duration::from_secs(1);
 
+/// The most AoR actors per shard. Each stops after a few idle seconds.
+const ACTORS: usize = 16_384;
+
 /// A slot in a shard's queue, released on drop.
 pub(crate) struct Permit(pub(super) Arc<AtomicUsize>);
 
@@ -160,6 +163,10 @@ impl State {
                 Err(ractor::MessagingErr::SendErr(back)) => act = back,
                 Err(_) => return Ok(()),
             }
+        }
+        if self.awake.len() >= ACTORS && matches!(act, Act::Register(_)) {
+            metrics::counter!("tandem_queue_full_total", "queue" => "registrations").increment(1);
+            return Ok(());
         }
         let arguments = Arguments { registrar: Arc::clone(&self.registrar), name: Arc::clone(&name) };
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, AorActor, arguments, myself.get_cell())?;

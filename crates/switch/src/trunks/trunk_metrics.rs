@@ -115,7 +115,7 @@ impl Figures {
             Event::Carried { direction, here, .. } => {
                 self.way(*direction).active.fetch_add(if *here { 1 } else { -1 }, Ordering::Relaxed);
             }
-            Event::Moved { .. } | Event::Guessed { .. } => {}
+            Event::Moved { .. } | Event::TooManyTransactions => {}
             Event::Rang { delay, .. } => {
                 self.post_dial_delay.record(delay.as_secs_f64());
                 let sums = &self.way(Direction::Egress).sums;

@@ -25,6 +25,8 @@ const EXAMPLES: &[&str] = &[
     "tandem tokens create acme-portal --role customer --account acme --expires 90d",
     "tandem tokens revoke acme-portal",
     "tandem deliveries portal --failed",
+    "tandem bans --json",
+    "tandem bans lift 198.51.100.66",
     "tandem nodes --json",
     "tandem top --once --columns 120",
     "tandem cluster status --node http://192.0.2.11:8060",

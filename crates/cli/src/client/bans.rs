@@ -1,0 +1,46 @@
+//! `tandem bans`
+
+use super::lists::{Most, list};
+use super::{Client, escape};
+use crate::output::say;
+use clap::{Args, Subcommand};
+use std::process::ExitCode;
+
+#[derive(Args)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    action: Option<Action>,
+    /// Continue the listing that printed this cursor.
+    #[arg(long, value_name = "CURSOR")]
+    after: Option<String>,
+    #[command(flatten)]
+    most: Most,
+}
+
+#[derive(Subcommand)]
+enum Action {
+    /// Lift a ban on all nodes.
+    Lift {
+        /// An IP address, or `user:` and a name.
+        subject: String,
+    },
+}
+
+/// Lists the bans, or lifts one.
+///
+/// # Errors
+/// The node is unreachable or rejects the request.
+pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+    let Some(Action::Lift { subject }) = &arguments.action else {
+        let columns = [("BANNED", "subject"), ("REASON", "reason"), ("EXPIRES", "expires")];
+        let after = arguments.after.as_ref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();
+        let path = format!("bans?limit={}{after}", arguments.most.limit());
+        return list(client, &path, &columns, "nothing is banned", |_| {});
+    };
+    client.delete(&format!("bans/{}", escape(subject)))?;
+    match client.json {
+        true => say(&serde_json::json!({ "lifted": subject }).to_string()),
+        false => say(&format!("{subject} is no longer banned")),
+    }
+    Ok(ExitCode::SUCCESS)
+}

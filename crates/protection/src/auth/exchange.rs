@@ -1,0 +1,51 @@
+//! The digest authentication of one request, with every step reported to the monitor.
+
+use super::{Attempt, Monitor, Peer};
+use clock::Now;
+use sip::Message;
+use sip::digest::{Algorithm, Challenger, Credentials, Ha1, Verdict};
+
+/// A request that needs digest authentication.
+#[derive(Debug)]
+pub struct Exchange<'a> {
+    /// The node's monitor.
+    pub monitor: &'a Monitor,
+    /// The challenger for the sender's realm.
+    pub challenger: Challenger,
+    /// The time.
+    pub now: Now,
+    /// The sender.
+    pub peer: Peer,
+    /// The request.
+    pub request: &'a Message,
+}
+
+impl Exchange<'_> {
+    /// The request's credentials for this realm.
+    #[must_use]
+    pub fn credentials(&self) -> Option<Credentials<'_>> {
+        Credentials::of(self.request, self.challenger.realm(), false)
+    }
+
+    /// The value of WWW-Authenticate. `stale` answers a right password; otherwise the request had no credentials.
+    #[must_use]
+    pub fn challenge(&self, algorithm: Algorithm, stale: bool) -> String {
+        if !stale {
+            self.monitor.unauthenticated(self.now.mono, self.peer);
+        }
+        self.challenger.challenge_request(self.request.bytes(), self.now.wall, algorithm, stale)
+    }
+
+    /// Verifies credentials. `user` is the name and secret of the user that they name, if it exists. An unknown user
+    /// is treated like a wrong password, so that names cannot be enumerated. `least` is the weakest algorithm allowed.
+    #[must_use]
+    pub fn verify(&self, credentials: &Credentials<'_>, user: Option<(&str, &Ha1)>, least: Algorithm) -> Verdict {
+        let nobody = Ha1 { md5: String::new(), sha256: Some(String::new()) };
+        let (request, secret) = (self.request, user.map_or(&nobody, |(_, secret)| secret));
+        let verdict =
+            self.challenger.verify(self.now.wall, credentials, request.method_text(), request.uri(), secret, least);
+        let attempt =
+            Attempt { user: user.map(|(name, _)| name), peer: self.peer, request: request.bytes(), credentials };
+        self.monitor.review(self.now, attempt, verdict)
+    }
+}

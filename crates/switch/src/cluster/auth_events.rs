@@ -1,0 +1,84 @@
+//! Exchanges the authentication monitor's events with the other nodes, and counts and logs what it reports.
+
+use super::{Cluster, body};
+use bytes::Bytes;
+use mesh::Kind;
+use placement::NodeId;
+use protection::auth::{Event, Monitor, Notice, Output, Reason, Subject};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The first inter-node protocol version with these events.
+const PROTOCOL: u32 = 9;
+/// Events per message.
+const BATCH: usize = 2_048;
+/// Messages of a snapshot that are sent to a node per round, so that they do not fill its link.
+const SNAPSHOT_BATCHES: usize = 16;
+
+/// The sending side.
+#[derive(Default)]
+pub(super) struct Sender {
+    /// The reachable nodes with their incarnations, and the part of the snapshot that each still needs.
+    peers: BTreeMap<(NodeId, u64), VecDeque<Bytes>>,
+}
+
+impl Sender {
+    /// Sends the new events to all reachable nodes, and a snapshot to those that have just become reachable. A lost
+    /// message only makes its recipient more lenient.
+    pub(super) fn follow(&mut self, cluster: &Cluster, monitor: &Monitor) {
+        let output = monitor.take_output();
+        report(&output);
+        let mut former = std::mem::take(&mut self.peers);
+        let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
+        let news = if peers.is_empty() { VecDeque::new() } else { batches(&output.events) };
+        for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
+            let key = (peer.id, peer.incarnation);
+            let mut snapshot = former.remove(&key).unwrap_or_else(|| batches(&monitor.snapshot(supervise::now().mono)));
+            let send = |batch: &Bytes| cluster.tell(peer.id, Kind::Auth, batch.clone());
+            let sent = snapshot.iter().take(SNAPSHOT_BATCHES).take_while(|batch| send(batch)).count();
+            snapshot.drain(..sent);
+            news.iter().for_each(|batch| _ = send(batch));
+            self.peers.insert(key, snapshot);
+        }
+    }
+}
+
+/// Applies another node's events; `false` if they cannot be decoded.
+pub(super) fn receive(monitor: &Monitor, message: &[u8]) -> bool {
+    body::decode(message).map(|events| monitor.apply(supervise::now().mono, events)).is_some()
+}
+
+fn batches(events: &[Event]) -> VecDeque<Bytes> {
+    events.chunks(BATCH).map(|batch| body::encode(&batch)).collect()
+}
+
+fn report(output: &Output) {
+    if output.replays > 0 {
+        metrics::counter!("tandem_sip_rejected_total", "reason" => "replayed").increment(output.replays);
+    }
+    if output.overflows > 0 {
+        metrics::counter!("tandem_queue_full_total", "queue" => "bans").increment(output.overflows);
+    }
+    for notice in &output.notices {
+        match notice {
+            Notice::Failing { source, user } => {
+                let line = user.as_deref().unwrap_or_default();
+                tracing::info!(%source, line, "auth: repeated wrong passwords from this address");
+            }
+            Notice::Banned(ban) => {
+                let (subject, seconds) = (&ban.subject, ban.remaining.as_secs());
+                match subject {
+                    Subject::Source(_) => metrics::counter!("tandem_sources_banned_total").increment(1),
+                    Subject::User(_) => metrics::counter!("tandem_users_banned_total").increment(1),
+                }
+                match ban.reason {
+                    Reason::Guessing => {
+                        tracing::warn!(%subject, seconds, "auth: too many wrong passwords; temporarily banned")
+                    }
+                    Reason::Scanning => {
+                        tracing::warn!(%subject, seconds, "auth: too many requests without credentials; temporarily banned")
+                    }
+                }
+            }
+        }
+    }
+}
