@@ -87,7 +87,7 @@ const FLOORS: &[(&str, u32)] = &[
 ];
 
 /// Crates that only tests use.
-const DEV_ONLY: [&str; 4] = ["testkit", "tests", "layering", "benches"];
+const DEV_ONLY: [&str; 5] = ["testkit", "tests", "fuzz-targets", "layering", "benches"];
 
 /// Package name → names of its normal and build dependencies, over the whole resolved graph.
 fn graph() -> BTreeMap<String, BTreeSet<String>> {

@@ -1,0 +1,74 @@
+//! SIP framing, SIP messages and SDP.
+
+use bytes::Bytes;
+use clock::Wall;
+use sip::addr::NameAddr;
+use sip::dialog::Dialog;
+use sip::digest::{Challenge, Credentials};
+use sip::frame::{Frame, Framer};
+use sip::peek::{Peek, Rejection};
+use sip::sdp::{MediaAddress, Origin, Rewrite, Session, Target, rewrite};
+use sip::uri::Uri;
+use sip::via::Via;
+use sip::{Builder, Flow, Message, Transport};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
+const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 20_000);
+
+/// The same bytes as a stream and as one datagram.
+pub fn sip(data: &[u8]) -> bool {
+    let messages = frames(data, data.len().max(1));
+    assert_eq!(messages, frames(data, 7), "framing depends on how the stream is split");
+    messages.iter().for_each(|bytes| _ = message(bytes));
+    message(data)
+}
+
+fn frames(stream: &[u8], chunk: usize) -> Vec<Bytes> {
+    let (mut framer, mut messages) = (Framer::new(), Vec::new());
+    for chunk in stream.chunks(chunk) {
+        framer.push(chunk);
+        loop {
+            match framer.next_frame() {
+                Ok(Some(Frame::Message(bytes))) => messages.push(bytes),
+                Ok(Some(Frame::Ping | Frame::LineEnd)) => {}
+                Ok(None) => break,
+                Err(_) => return messages,
+            }
+        }
+    }
+    messages
+}
+
+fn message(data: &[u8]) -> bool {
+    if let Some(peek) = Peek::of(data).map(Peek::whole) {
+        let _ = (peek.branch(), peek.sent_by(), peek.from_tag(), peek.to_tag(), peek.replaced_tag(), peek.cseq());
+        let rejection = Rejection { tag: "t", retry_after_s: 1, loss_percent: 50, now: Wall(0) };
+        let _ = peek.reject(Flow::new(Transport::Udp, ADDRESS, ADDRESS), rejection);
+    }
+    let Ok(message) = Message::parse(Bytes::copy_from_slice(data)) else { return false };
+    let message = message.from_source(ADDRESS);
+    let _ = (message.session_expires(), message.min_se(), message.retry_after(), message.q850(), message.accepts_sdp());
+    let _ = (Dialog::uas(&message, "t"), Dialog::uac(&message, &message), Challenge::choose(&message));
+    for value in message.fields().iter().filter_map(|field| std::str::from_utf8(message.field_value(field)).ok()) {
+        let _ = Uri::parse(value).map(|uri| (uri.number(), uri.ip(), uri.transport()));
+        let _ = NameAddr::parse(value).map(|address| (address.display_text(), address.parsed_uri()));
+        let _ = (Via::parse(value), Credentials::parse(value).map(|credentials| credentials.username()));
+    }
+    let _ = message.sdp().map(|body| sdp(&body));
+    let _ = Builder::response(&message, 400, None, "t").finish();
+    message.check().is_ok()
+}
+
+/// An SDP, rewritten for the other leg.
+pub fn sdp(data: &[u8]) -> bool {
+    let Ok(session) = Session::parse(data) else { return false };
+    let media = vec![Target::Relay(MediaAddress { rtp: ADDRESS, rtcp: None }); session.media_count()];
+    let origin = Origin { id: 1, version: 1, address: ADDRESS.ip() };
+    for codecs in [None, Some(&["PCMA".into(), "opus".into()][..])] {
+        let plan = Rewrite { media: &media, codecs, ..Rewrite::default() };
+        if let Ok(Ok(written)) = rewrite(&session, &origin, &plan).map(Session::from_bytes) {
+            assert_eq!(written.media_count(), session.media_count(), "rewriting changed the number of streams");
+        }
+    }
+    true
+}
