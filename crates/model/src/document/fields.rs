@@ -73,7 +73,7 @@ impl<'t, 'i> Fields<'t, 'i> {
     pub(super) fn need<T>(&mut self, key: &'static str, read: impl FnOnce(&'t Value<'i>) -> Read<T>) -> Option<T> {
         if self.table.get(key).is_none() {
             self.asked.push(key);
-            self.source.misses(key);
+            self.misses(key);
             self.source.report(self.span(), format!("`{}` has no `{key}`", self.owner), format!("write `{key} = …`"));
             return None;
         }
@@ -125,13 +125,13 @@ impl<'t, 'i> Fields<'t, 'i> {
 
     /// Attributes the next error to `key`, which is not written. JSON has no lines, so its errors name a field.
     pub(super) fn misses(&self, key: &str) {
-        self.source.misses(key);
+        self.source.misses(self.span.start, key);
     }
 
     /// Reports conflicting keys, at `key` or else at the table.
     pub(super) fn wrong(&self, key: &str, what: &str, mend: &str) {
         if !self.has(key) {
-            self.source.misses(key);
+            self.misses(key);
         }
         let span = self.table.get(key).map_or(self.span(), |value| value.span());
         self.source.report(span, format!("`{}`: {what}", self.owner), mend.into());

@@ -54,9 +54,9 @@ pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec
     }
     let mistake = |(index, error): (usize, Error)| {
         let Error::Written { place, what, mend } = error else { return None };
-        let path = lines.paths.get(place.line as usize - 1).map_or("", String::as_str);
-        let absent = missing.iter().find(|(of, _)| *of == index).map(|(_, key)| key);
-        let field = absent.map_or_else(|| path.to_owned(), |key| joined(path, key));
+        let path = |line: u32| lines.paths.get(line as usize - 1).map_or("", String::as_str);
+        let absent = missing.iter().find(|(of, ..)| *of == index);
+        let field = absent.map_or_else(|| path(place.line).to_owned(), |(_, line, key)| joined(path(*line), key));
         Some(Mistake { field, what, mend: mend.replace(" = …`", "`") })
     };
     Err(errors.into_iter().enumerate().filter_map(mistake).collect())

@@ -71,8 +71,8 @@ pub(super) struct Source {
     /// The number of lines in the file before this chunk.
     above: u32,
     found: RefCell<Found>,
-    /// The errors about a key that is not written, by their position in `found`.
-    missing: RefCell<Vec<(usize, String)>>,
+    /// The errors about a key that is not written, by their position in `found`, with the line of its table.
+    missing: RefCell<Vec<(usize, u32, String)>>,
 }
 
 impl Source {
@@ -97,15 +97,15 @@ impl Source {
         self.found.borrow_mut().push(Error::Written { place: self.place(span.start), what, mend });
     }
 
-    /// Notes that the next error is about `key`, which is not written and so has no line.
-    pub(super) fn misses(&self, key: &str) {
+    /// Notes that the next error is about `key`, which the table at `offset` lacks.
+    pub(super) fn misses(&self, offset: usize, key: &str) {
         let found = self.found.borrow();
         if !found.is_full() && !key.is_empty() {
-            self.missing.borrow_mut().push((found.errors.len(), key.to_owned()));
+            self.missing.borrow_mut().push((found.errors.len(), self.line(offset), key.to_owned()));
         }
     }
 
-    pub(super) fn take_missing(&self) -> Vec<(usize, String)> {
+    pub(super) fn take_missing(&self) -> Vec<(usize, u32, String)> {
         self.missing.take()
     }
 

@@ -46,7 +46,13 @@ impl RowKey {
     #[must_use]
     pub fn of_id(kind: Kind, parent: Option<&str>, id: &str) -> Option<Self> {
         let (first, second) = id.split_once('@').map_or((id, None), |(first, second)| (first, Some(second)));
-        let prefix = || if first == EMPTY_PREFIX { Some(Prefix::EMPTY) } else { first.parse().ok() };
+        let prefix = || {
+            if first == EMPTY_PREFIX {
+                Some(Prefix::EMPTY)
+            } else {
+                first.parse().ok().filter(|_| !first.starts_with('+'))
+            }
+        };
         let moment = || second.map_or(Some(None), |text| crate::import::date(text).map(Some));
         // In a query string, an unescaped `+` arrives as a space.
         let number = || format!("+{}", id.trim_start_matches(['+', ' '])).parse().ok();
