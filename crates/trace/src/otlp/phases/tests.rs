@@ -124,6 +124,12 @@ fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() 
         codec: Arc::default(),
         attempts: 2,
         ingress_call_id: Arc::default(),
+        ingress_account: Arc::default(),
+        egress_account: Arc::default(),
+        ingress_user: None,
+        egress_user: None,
+        caller_out: Arc::default(),
+        called_out: Arc::default(),
     };
     let queue = queue();
     let mut phases = Phases::taken_over(&summary(Some(20)), now(500), 7, Why::NodeLost);
