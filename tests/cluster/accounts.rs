@@ -305,7 +305,7 @@ fn no_file_of_tables_changes_what_an_account_has() {
     let listing = node.json(&["accounts"]);
     assert_eq!(account(&listing, "acme")["billing"], "removed");
     assert_eq!((balance(&listing, "acme"), balance(&listing, "acme-ltd")), (1_000_000_000 - cost, 0));
-    says(&node, &["accounts", "pay", "acme", "5", "--ref", "late"], 2, &["no longer in the tables"]);
+    says(&node, &["accounts", "pay", "acme", "5", "--ref", "late"], 2, &["has been deleted"]);
     says(&node, &["apply", "-f", &called("acme")], 0, &["+ account acme"]);
     assert_eq!(has(&node), 1_000_000_000 - cost);
 }

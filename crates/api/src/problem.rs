@@ -99,7 +99,9 @@ impl Problem {
                 .mend(mend),
             model::Error::Row { key, what, mend } => Self::new(422, what).at(key.to_string()).mend(mend),
         });
-        let Some(first) = problems.next() else { return Self::new(422, "the resulting tables would be invalid") };
+        let Some(first) = problems.next() else {
+            return Self::new(422, "the change is rejected, because it would make the configuration tables invalid");
+        };
         Self { more: problems.collect(), ..first }
     }
 }

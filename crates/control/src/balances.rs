@@ -40,7 +40,7 @@ async fn open(tables: &Handle) {
         if is_ours(tables)
             && let Err(error) = tables.open_accounts().await
         {
-            tracing::debug!(%error, "ledger: failed to post opening balances; retrying");
+            tracing::debug!(%error, "ledger: failed to post the opening balances of new accounts; retrying");
         }
     }
 }

@@ -207,7 +207,8 @@ impl Imports {
     pub fn begin(&self, id: &str, what: &ImportOf, file: &str, by: &Signature) -> Result<Running, Problem> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if entries.iter().filter(|entry| entry.runs()).count() >= RUNNING {
-            return Err(Problem::new(503, "other files are being imported").mend("try again when they are done"));
+            return Err(Problem::new(503, "this node is already running its maximum number of imports")
+                .mend("try again when they are done"));
         }
         if entries.iter().any(|entry| entry.id == id && entry.runs()) {
             return Err(Problem::new(409, format!("an import `{id}` is already running"))

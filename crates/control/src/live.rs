@@ -141,8 +141,8 @@ impl Control {
 fn certain(id: &str, holders: &[NodeId], silent: Vec<(NodeId, api::Missing)>) -> Result<(), Problem> {
     match silent.into_iter().find(|(node, _)| holders.contains(node)) {
         Some((_, api::Missing { node, why, .. })) => {
-            let what = format!("`{id}` may be at {node}, which does not answer: {why}");
-            Err(Problem::new(503, what).mend("ask again when `tandem nodes` shows it up"))
+            let what = format!("call `{id}` may be on node {node}, which does not answer: {why}");
+            Err(Problem::new(503, what).mend("try again when `tandem nodes` shows that node as up"))
         }
         None => Ok(()),
     }
@@ -159,14 +159,14 @@ impl ControlPlane for Control {
             return Err("the node is a witness and takes no calls".to_owned());
         }
         if cluster.has_lost_uplink() {
-            return Err("uplink lost: partners answer other nodes but not this one; it returns by itself".to_owned());
+            return Err("uplink lost: SIP peers answer other nodes but not this one; the node returns to service when they answer again".to_owned());
         }
         self.parts.calls.takes_new().map_err(|why| match why {
             "stopping" => "the node is shutting down".to_owned(),
             "no_shard" => {
                 "the node is drained, or has no shard of the cluster yet; new calls go to the others".to_owned()
             }
-            "tables_astray" => "its tables have diverged from the cluster's and are being reloaded".to_owned(),
+            "tables_astray" => "the node's tables have diverged from the cluster's and are being reloaded".to_owned(),
             _ => "CDRs cannot be stored: check the disk of data_dir".to_owned(),
         })?;
         if self.parts.cluster.is_settled() {
@@ -339,6 +339,9 @@ mod tests {
         assert_eq!(certain("1.1.1", &[1, 4], silent()), Ok(()), "neither could have it");
         assert_eq!(certain("1.1.1", &[2], vec![]), Ok(()));
         let problem = certain("1.1.1", &[1, 3], silent()).expect_err("ams-1 could have it");
-        assert_eq!((problem.status, &*problem.error), (503, "`1.1.1` may be at ams-1, which does not answer: down"));
+        assert_eq!(
+            (problem.status, &*problem.error),
+            (503, "call `1.1.1` may be on node ams-1, which does not answer: down")
+        );
     }
 }

@@ -36,7 +36,7 @@ impl Past {
         let Some(text) = span else { return Ok(None) };
         let wrong = |what: String, mend: &str| Problem::new(400, what).field("simulate").mend(mend);
         if !dry_run {
-            return Err(wrong("a simulation requires a dry run".to_owned(), "add `dry_run`"));
+            return Err(wrong("`simulate` can be used only together with `dry_run`".to_owned(), "add `dry_run`"));
         }
         let Some(span) = span_ms(text) else {
             return Err(wrong(format!("`{text}` is not a valid duration"), "write it as 30m or 1h"));

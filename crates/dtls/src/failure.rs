@@ -25,7 +25,7 @@ pub enum Failure {
     #[error("the DTLS handshake failed: {0}")]
     Refused(String),
     /// A previously reachable peer has sent no ICE check, keepalive or media for 30 s.
-    #[error("the ICE checks have ended")]
+    #[error("the peer has stopped sending ICE connectivity checks")]
     Gone,
     /// The peer closed the DTLS connection without hanging up.
     #[error("the peer closed the DTLS connection")]

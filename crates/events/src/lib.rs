@@ -137,7 +137,7 @@ impl Events {
         }
         self.stopping.send_replace(true);
         if let Err(error) = self.blocking(|events| events.log.save()).await {
-            tracing::warn!(%error, "events: failed to store the webhooks' positions; some events will be sent again");
+            tracing::warn!(%error, "events: failed to store the delivery progress of the webhooks; some events will be sent again");
         }
     }
 

@@ -83,7 +83,7 @@ impl Events {
         if !runs.is_empty()
             && let Err(error) = self.blocking(move |events| events.log.copy(&runs)).await
         {
-            tracing::error!(%error, "events: failed to store another node's events; retrying");
+            tracing::error!(%error, "events: failed to store events replicated from another node; retrying");
             tokio::time::sleep(Duration::from_secs(1)).await;
             return false;
         }

@@ -58,7 +58,7 @@ impl Subscription {
                     return Some(vec![(self.cursor.clone(), gap(&until))]);
                 }
                 Err(error) => {
-                    tracing::error!(%error, "events: failed to read the event log; closing a stream");
+                    tracing::error!(%error, "events: failed to read the event log; closing a client's event stream");
                     return None;
                 }
             };

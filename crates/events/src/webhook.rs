@@ -110,7 +110,10 @@ impl Sender {
         let cursor = self.read.clone();
         match self.events.blocking(move |events| events.log.read(&cursor, PAGE)).await? {
             Read::Gap(until) => {
-                tracing::error!(webhook = &*self.webhook.name, "events: undelivered events expired; sending `gap`");
+                tracing::error!(
+                    webhook = &*self.webhook.name,
+                    "events: events expired before they were delivered to the webhook; sending it a `gap` event instead"
+                );
                 metrics::counter!("tandem_events_lost_total").increment(1);
                 let positions = until.0.keys().map(|origin| (origin.clone(), self.read.of(origin).unwrap_or(0)));
                 let before = Cursor(positions.collect());
@@ -137,12 +140,18 @@ impl Sender {
         let result = if attempt.error.is_none() { "delivered" } else { "failed" };
         metrics::counter!("tandem_webhook_attempts_total", "result" => result).increment(1);
         if self.window.finish(number, attempt.error.is_none(), now) {
-            tracing::error!(webhook = name, event = attempt.event, "events: gave up on an event after {RETENTION:?}");
+            tracing::error!(
+                webhook = name,
+                event = attempt.event,
+                "events: the webhook did not accept an event within {RETENTION:?}; the event is dropped"
+            );
             metrics::counter!("tandem_events_lost_total").increment(1);
         }
         match (was_failing, self.window.is_failing()) {
             (false, true) => tracing::warn!(webhook = name, error = attempt.error, "events: a webhook fails; retrying"),
-            (true, false) => tracing::info!(webhook = name, "events: a webhook accepts events again"),
+            (true, false) => {
+                tracing::info!(webhook = name, "events: a failing webhook has recovered and accepts events again")
+            }
             (true, true) | (false, false) => {}
         }
         self.events.attempts.add(attempt);

@@ -143,7 +143,7 @@ fn scopes(at: usize, words: &[String]) -> Result<Vec<Scope>, Error> {
         Error::Scope { at, what, known: known.join(", ") }
     };
     if words.is_empty() {
-        return Err(wrong("it has no scope".into()));
+        return Err(wrong("its `scopes` list is empty".into()));
     }
     let mut scopes = Vec::new();
     for word in words {

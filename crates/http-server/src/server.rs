@@ -192,7 +192,7 @@ impl Server {
         }
         drop(door);
         if timeout(LAST_ANSWERS, ending.shutdown()).await.is_err() {
-            tracing::debug!("http: aborting responses in progress at shutdown");
+            tracing::debug!("http: the node is shutting down; aborting the responses that are still in progress");
         }
     }
 }

@@ -90,10 +90,12 @@ pub enum BadPayment {
     #[error("{0} is too precise or too large for the ledger, which has at most six decimals")]
     Precision(Decimal),
     /// A negative payment.
-    #[error("{0} reduces the balance; if that is intended, give a reason: `--correction \"…\"`")]
+    #[error("the negative amount {0} reduces the balance; if that is intended, give a reason: `--correction \"…\"`")]
     Negative(Decimal),
     /// The reference is missing, too long or unprintable.
-    #[error("a reference must have 1 to {REFERENCE} characters and no control characters; use the bank's reference")]
+    #[error(
+        "a payment reference must have 1 to {REFERENCE} characters and no control characters; use the bank's reference"
+    )]
     Reference,
     /// The correction's reason is too long or unprintable.
     #[error("the reason for a correction must have at most {REASON} characters and no control characters")]

@@ -70,7 +70,7 @@ pub fn run(options: &Options, progress: &Progress) -> Result<Report, Error> {
 /// Returns [`Error`] if the socket cannot be used or `callee_bind` is missing.
 pub fn serve(options: &Options, progress: &Progress) -> Result<Report, Error> {
     if options.callee_bind.is_none() {
-        return Err(Error::Options("callee_bind is needed to answer calls"));
+        return Err(Error::Options("a listen address for the callees (`callee_bind`) is needed to answer calls"));
     }
     let mut options = options.clone();
     if options.hangup == Hangup::Caller {

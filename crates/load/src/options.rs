@@ -107,7 +107,7 @@ impl Options {
             return Err(Error::Options("rate must be between 0 and 1,000,000 CPS"));
         }
         if self.mix.total() == 0 {
-            return Err(Error::Options("the mix needs a share above 0"));
+            return Err(Error::Options("the mix of call outcomes needs at least one share above 0"));
         }
         if self.caller_numbers.count == 0 || self.called_numbers.count == 0 {
             return Err(Error::Options("a range of numbers must not be empty"));

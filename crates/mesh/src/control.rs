@@ -91,7 +91,7 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
     let entered = match entry::enter(&core).await {
         Ok(entered) => entered,
         Err(error) => {
-            tracing::error!(%error, "cluster: this node cannot become an active member");
+            tracing::error!(%error, "cluster: this node cannot become an active member and will shut down");
             core.phase.send_replace(Phase::Out(error));
             // Restarting the control loop would not help. The code that started the node shuts it down.
             return std::future::pending().await;
@@ -347,7 +347,7 @@ impl Control {
                 // A node whose queue is full is about to lose its stream, and with it its lease.
                 let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Grant(grant)) }, 0);
             }
-            Answer::Refused(denial) => tracing::debug!(node, ?denial, "cluster: lease not renewed"),
+            Answer::Refused(denial) => tracing::debug!(node, ?denial, "cluster: refused to renew a node's lease"),
         }
     }
 
@@ -366,7 +366,7 @@ impl Control {
                 tracing::error!(
                     node,
                     name = self.core.name(node),
-                    "cluster: a node's tables have diverged from the cluster's"
+                    "cluster: a node's tables have diverged from the cluster's; it gets no lease until it has reloaded them"
                 );
                 self.duties.handle_input(now, LeaderInput::Astray { node, incarnation });
                 let astray = control_reply::Frame::Astray(Astray { incarnation });
@@ -375,7 +375,9 @@ impl Control {
                 false
             }
             Verdict::LeaderAstray => {
-                tracing::error!("cluster: this node's tables differ from the majority's; transferring leadership");
+                tracing::error!(
+                    "cluster: this node is the Raft leader, but its tables differ from those of most nodes; transferring leadership"
+                );
                 self.agreement = Agreement::default();
                 tokio::spawn(async move { tables.hand_over().await });
                 false
@@ -427,7 +429,9 @@ impl Control {
         }
         let now = self.core.now();
         if self.clocks.compare(now, wall_ms(), node, there) {
-            tracing::warn!("cluster: this machine was paused along with its clocks; requesting a new lease");
+            tracing::warn!(
+                "cluster: the other nodes' clocks jumped ahead, so this machine was probably paused; it stops acting as a shard owner until the leader renews its lease"
+            );
             self.lead(None);
             self.holder.handle_input(now, LeaseInput::Waived);
         }

@@ -27,15 +27,17 @@ impl Handle {
         let me = self.me();
         if self.core().tables.voters().iter().eq([&me]) && self.peers().iter().any(crate::Peer::is_up) {
             match tokio::time::timeout(PATIENCE, self.give_vote_on(me)).await {
-                Ok(Ok(true)) => tracing::info!("cluster: handed this node's vote to another node"),
+                Ok(Ok(true)) => tracing::info!("cluster: another node has replaced this one as the Raft voter"),
                 Ok(Ok(false)) => {
-                    tracing::warn!("cluster: no other node can vote; there is no leader until this node returns")
+                    tracing::warn!(
+                        "cluster: no other node can replace this one as the only Raft voter; there is no leader until this node returns"
+                    )
                 }
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "cluster: no other node is a voter; there is no leader until this node returns")
+                    tracing::warn!(%error, "cluster: failed to make another node the Raft voter; there is no leader until this node returns")
                 }
                 Err(_) => tracing::warn!(
-                    "cluster: timed out handing this node's vote to another node; the change may still complete"
+                    "cluster: timed out making another node the Raft voter in place of this one; the change may still complete"
                 ),
             }
         }
@@ -64,10 +66,12 @@ pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, t
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoRescue {
     /// This node holds its lease, so the cluster has a quorum.
-    #[error("this node has its lease, so the cluster has a quorum; use `tandem cluster remove` for lost nodes")]
+    #[error(
+        "a rescue is not needed: this node has its lease, so the cluster has a quorum; use `tandem cluster remove` for lost nodes"
+    )]
     Needless,
     /// Other nodes are up.
-    #[error("{0} is still reachable and would be cut off; fix the connection between the voters instead")]
+    #[error("{0} is still reachable and would be cut off by a rescue; fix the connection between the voters instead")]
     Heard(String),
     /// Not all other members were named.
     #[error("to confirm, name all other nodes as permanently lost: {0}")]

@@ -22,7 +22,7 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
     loop {
         tokio::time::sleep(EVERY).await;
         if let Some(error) = second(&core) {
-            tracing::error!(%error, "cluster: this node must not continue as a separate cluster");
+            tracing::error!(%error, "cluster: this node must not continue as a separate cluster and will shut down");
             core.phase.send_replace(Phase::Out(error));
             return std::future::pending().await;
         }

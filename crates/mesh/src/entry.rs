@@ -198,13 +198,13 @@ async fn follow(core: &Core, address: &str, request: &[u8]) -> Result<Joined, Fa
             }
         }
     }
-    Err(Failed::Now("the nodes name each other as the leader".to_owned()))
+    Err(Failed::Now("the contacted nodes each redirect to another one as the Raft leader".to_owned()))
 }
 
 async fn ask(core: &Core, address: &str, request: &[u8]) -> Result<Answer, Failed> {
     let never = |why: String| Failed::Refused(Error::NotTaken { by: address.to_owned(), why });
     if core.options.tls.is_none() && !is_loopback(address) {
-        return Err(never("it is not loopback, and this node has no [cluster.tls]".to_owned()));
+        return Err(never("its address is not loopback, and this node has no [cluster.tls]".to_owned()));
     }
     let mut connection = core.connections.dial(address, None).map_err(never)?;
     let request = application(core, request);

@@ -25,7 +25,7 @@ pub enum Error {
     #[error("node {0} did not answer in time")]
     TimedOut(NodeId),
     /// The node rejected the request.
-    #[error("node {0} refused")]
+    #[error("node {0} refused the request")]
     Refused(NodeId),
     /// The gRPC address cannot be bound.
     #[error("cannot listen for other nodes on {address}: {why}")]
@@ -69,6 +69,6 @@ pub enum Error {
     #[error("tables: {0}")]
     Tables(String),
     /// The mesh is not running.
-    #[error("the mesh is not running")]
+    #[error("the mesh (the connections between nodes) is not running")]
     Stopped,
 }

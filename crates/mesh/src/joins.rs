@@ -47,7 +47,9 @@ async fn take(core: &Core, request: JoinRequest, from: &Identity) -> Answer {
                 let known = core.tables.cluster().member(node).map(|member| member.mesh.to_string());
                 Answer::Leader(Leader { node, mesh: known.unwrap_or(mesh) })
             }
-            Some(_) | None => Answer::Refused(refuse(Reason::NotNow, "the cluster has no leader now".to_owned())),
+            Some(_) | None => {
+                Answer::Refused(refuse(Reason::NotNow, "the cluster has no Raft leader at the moment".to_owned()))
+            }
         };
     }
     let mut answered = core.joined.lock().await;
@@ -103,7 +105,7 @@ async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
             // Otherwise Raft messages for the old member would reach the new one at the same address, interleaved with
             // its own.
             if let Err(error) = core.tables.remove_learner(former.id).await {
-                tracing::warn!(node = former.id, %error, "cluster: still replicating the log to a removed node; this stops shortly");
+                tracing::warn!(node = former.id, %error, "cluster: failed to stop Raft replication to a removed node; it will be stopped shortly");
             }
             Ok(())
         }
@@ -126,7 +128,7 @@ async fn commit(core: &Core, member: Member) -> Answer {
     };
     // Only log a failure: the leader's duties retry this for any member without the log.
     if let Err(error) = core.tables.add_learner(node, mesh).await {
-        tracing::warn!(node, name = core.name(node), %error, "cluster: a new node has not received the Raft log yet");
+        tracing::warn!(node, name = core.name(node), %error, "cluster: failed to start Raft replication to a new node; the leader will retry");
     }
     let cluster = core.tables.cluster();
     let members = cluster.members().values().map(|member| Neighbour {

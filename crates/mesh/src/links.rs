@@ -36,7 +36,7 @@ pub(crate) async fn watch(core: Arc<Core>, links: ActorRef<Message>) -> String {
         me.mark_unchanged();
         core.connections.learn(&core.tables.cluster());
         if links.call(Message::Members, None).await.is_err() {
-            return "the links have ended".to_owned();
+            return "the supervisor of the links to other nodes has stopped".to_owned();
         }
         let changed = tokio::select! {
             changed = versions.changed() => changed,
@@ -135,14 +135,14 @@ impl Running {
             return if stopping { Ok(()) } else { Err(why.into()) };
         };
         let name = self.core.name(node);
-        tracing::error!(actor = "link", node, name, reason = %why, "actor ended, restarting");
+        tracing::error!(actor = "link", node, name, reason = %why, "cluster: the actor for the link to a node exited unexpectedly; restarting it");
         metrics::counter!("tandem_actor_restarts_total", "actor" => "link").increment(1);
         self.links.remove(&node);
         let now = Instant::now();
         self.restarts.push_back(now);
         self.restarts.retain(|at| now.duration_since(*at) <= WINDOW);
         if self.restarts.len() > INTENSITY {
-            return Err("links keep failing".into());
+            return Err("the actors for the links to other nodes keep failing".into());
         }
         self.follow(myself).await
     }

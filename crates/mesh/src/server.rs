@@ -87,7 +87,9 @@ impl Mesh for Service {
         let life = self.0.connections.watch_me();
         let mut stream = request.into_inner();
         let Some(control_request::Frame::Opening(from)) = first(&mut stream).await?.frame else {
-            return Err(Status::invalid_argument("a stream must start with its opening message"));
+            return Err(Status::invalid_argument(
+                "an inter-node stream must start with the message that identifies its sender",
+            ));
         };
         let replaced = self.open(&from, certificate.as_deref(), Lane::Control)?;
         let (replies, outgoing) = queue::queue(CONTROL);
@@ -105,7 +107,9 @@ impl Mesh for Service {
         let life = self.0.connections.watch_me();
         let mut stream = request.into_inner();
         let Some(parcel_request::Frame::Opening(from)) = first(&mut stream).await?.frame else {
-            return Err(Status::invalid_argument("a stream must start with its opening message"));
+            return Err(Status::invalid_argument(
+                "an inter-node stream must start with the message that identifies its sender",
+            ));
         };
         let replaced = self.open(&from, certificate.as_deref(), Lane::Parcels)?;
         let (replies, outgoing) = queue::queue(PARCELS);
@@ -159,8 +163,12 @@ fn certificate<T>(request: &Request<T>) -> Option<Arc<str>> {
 
 async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
     let opening = tokio::time::timeout(OPENING, stream.message()).await;
-    let opening = opening.map_err(|_| Status::deadline_exceeded("a stream must start with its opening message"))??;
-    opening.ok_or_else(|| Status::invalid_argument("a stream must start with its opening message"))
+    let opening = opening.map_err(|_| {
+        Status::deadline_exceeded("an inter-node stream must start with the message that identifies its sender")
+    })??;
+    opening.ok_or_else(|| {
+        Status::invalid_argument("an inter-node stream must start with the message that identifies its sender")
+    })
 }
 
 /// Serves a stream until it ends or is replaced, or this node starts a new incarnation or stops. The client then sees

@@ -71,7 +71,7 @@ pub fn decode_rates(bytes: &[u8]) -> Result<Vec<Price>, BadBlock> {
     for at in 0..count {
         let rate = take_rate(&mut reader, &before, known)?;
         if at > 0 && key(&before) >= key(&rate) {
-            return Err(BadBlock::Damaged("its rates do not ascend"));
+            return Err(BadBlock::Damaged("its rates are not sorted by prefix"));
         }
         rates.push(rate);
         before = rate;
@@ -113,7 +113,7 @@ pub fn decode_ported(bytes: &[u8]) -> Result<Vec<Ported>, BadBlock> {
         };
         let row = Ported { number: whole(number)?, lrn: whole(lrn)? };
         if at > 0 && ported[at - 1].number >= row.number {
-            return Err(BadBlock::Damaged("its numbers do not ascend"));
+            return Err(BadBlock::Damaged("its numbers are not sorted"));
         }
         ported.push(row);
     }

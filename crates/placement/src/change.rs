@@ -93,13 +93,13 @@ pub enum Stale {
     #[error("node {0} is not a member of this cluster; it may have been removed")]
     Unknown(NodeId),
     /// The node has a newer incarnation.
-    #[error("node {0} has restarted in the meantime")]
+    #[error("node {0} has restarted since the change was proposed")]
     Incarnation(NodeId),
     /// The node still owns shards.
     #[error("node {0} still owns {1} shards")]
     Owns(NodeId, usize),
     /// The node is fenced and can only return through a `Start`.
-    #[error("node {0} is fenced; it rejoins when it restarts")]
+    #[error("node {0} is fenced (declared failed); it rejoins when it restarts")]
     Fenced(NodeId),
     /// There is no cluster yet.
     #[error("the cluster has not been created yet")]
@@ -114,7 +114,7 @@ pub enum Stale {
     #[error("{0} shards in one change; at most {RESCUE} may move at once")]
     Steps(usize),
     /// Every move has a stale epoch or targets a node that may not own shards.
-    #[error("the shards or the nodes have changed meanwhile")]
+    #[error("no shard was moved, because the shards or the nodes have changed since the moves were planned")]
     Moved,
 }
 

@@ -147,7 +147,7 @@ impl State {
         }
         let settled = self.outbox().state().settle_in(&replicated.id, me, life);
         if let Err(error) = settled {
-            return tracing::error!(%error, "cdr: failed to store the log's owner; CDRs are not replicated until this succeeds");
+            return tracing::error!(%error, "cdr: failed to write this node's cluster identity to the CDR log; CDRs are not replicated until this succeeds");
         }
         let booked = booked_of(&*self.cluster, me);
         recall::follow(self.outbox(), &*self.cluster, booked).await;

@@ -104,7 +104,10 @@ async fn inherit(
     match has_the_last_copy(cluster, node, copy.mark).await {
         Some(true) if !waits => {}
         Some(false) => {
-            tracing::info!(node = &*copy.origin.node, "cdr: another node has a newer replica of a removed node's CDRs");
+            tracing::info!(
+                node = &*copy.origin.node,
+                "cdr: another node has a newer replica of a removed node's CDRs; discarding the local replica"
+            );
             return on_disk(outbox, move |outbox| outbox.let_go(node, copy.mark)).await.map(|_| ());
         }
         Some(true) | None => return Ok(()),
@@ -274,7 +277,11 @@ impl State {
             legacy.found.origin.get_or_insert_with(|| copy.origin.clone());
             ours.push(legacy.found);
         }
-        tracing::debug!(node = &*copy.origin.node, rows = ours.len(), "cdr: rows of a removed node");
+        tracing::debug!(
+            node = &*copy.origin.node,
+            rows = ours.len(),
+            "cdr: moving the CDRs of a removed node into this node's CDR log"
+        );
         self.append(batch, &ours)?;
         Ok(ours.len() as u64)
     }

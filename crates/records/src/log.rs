@@ -132,11 +132,11 @@ impl Log {
         for number in lost {
             tracing::error!(
                 segment = number,
-                "cdr: part of the log is unreadable, probably after a machine crash; a copy is kept as .damaged"
+                "cdr: part of the CDR log is unreadable, probably after a machine crash; a copy is kept as .damaged"
             );
             metrics::counter!("tandem_cdr_failed_total").increment(1);
             if let Err(error) = folder.set_aside(number) {
-                tracing::warn!(%error, segment = number, "cdr: failed to save the .damaged copy");
+                tracing::warn!(%error, segment = number, "cdr: failed to save a .damaged copy of the unreadable CDR log segment");
             }
         }
         log.forget_withdrawn();
@@ -374,7 +374,10 @@ impl Log {
         }
         let (files, passed, mut bytes) = (self.cursor(FILES), self.passed(), self.bytes());
         if passed < files && bytes > LONGEST / 2 {
-            tracing::error!(bytes, "cdr: a consumer is far behind; beyond {LONGEST} bytes it loses the oldest CDRs");
+            tracing::error!(
+                bytes,
+                "cdr: a reader of the CDR log (ledger or events) is far behind; it will miss the oldest CDRs once the log exceeds {LONGEST} bytes"
+            );
         }
         let before = self.segments.range(..self.whole_from).take_while(|(_, segment)| {
             let goes = segment.rows <= if bytes > LONGEST { files } else { passed };

@@ -411,7 +411,7 @@ impl State {
 
     /// Quarantines an unreadable value and logs the error.
     pub(crate) fn set_aside(&mut self, key: &[u8], value: &[u8], why: &dyn std::fmt::Display) -> Result<(), Error> {
-        tracing::error!(error = %why, "cdr: a stored CDR is unreadable; it is set aside in the log under another key");
+        tracing::error!(error = %why, "cdr: a stored CDR is unreadable; it is not exported, but stays in the CDR log for manual recovery");
         metrics::counter!("tandem_cdr_failed_total").increment(1);
         let mut batch = Batch::default();
         batch.delete(key);

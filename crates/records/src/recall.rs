@@ -44,7 +44,7 @@ pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: 
             }
             Ok(false) => {}
             Err(error) => {
-                tracing::error!(%error, node = %member.name, "cdr: failed to store rows recovered from the replica")
+                tracing::error!(%error, node = %member.name, "cdr: failed to store the CDRs that this node recovered from its replica on another node")
             }
         }
     }
@@ -84,7 +84,7 @@ async fn ask(
         node = name,
         open,
         finished,
-        "cdr: the local log is behind its replica; restored the missing rows from the replica"
+        "cdr: the local CDR log is older than its replica on another node; restored the missing CDRs from the replica"
     );
     Ok(true)
 }

@@ -75,9 +75,9 @@ impl Default for Limits {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
     /// A row that was not written by this version.
-    #[error("registration row cannot be read")]
+    #[error("a stored registration cannot be decoded")]
     Row,
     /// The limit on idle AoRs is reached.
-    #[error("too many registrations")]
+    #[error("the limit on the number of registrations is reached")]
     Full,
 }

@@ -18,7 +18,7 @@ pub enum Error {
     #[error("a media session cannot have {0} streams")]
     Streams(usize),
     /// The worker is overloaded and its command queue is full.
-    #[error("the relay worker's queue is full")]
+    #[error("the command queue of the media relay worker is full")]
     Busy,
     /// An operating system error.
     #[error("media socket: {0}")]

@@ -116,10 +116,10 @@ impl Options {
 
     pub(crate) fn check(&self) -> Result<(), Error> {
         if self.addresses.is_empty() {
-            return Err(Error::Options("media needs at least one address"));
+            return Err(Error::Options("the media relay needs at least one local address"));
         }
         if self.addresses.len() > usize::from(u8::MAX) {
-            return Err(Error::Options("media takes at most 255 addresses"));
+            return Err(Error::Options("the media relay supports at most 255 local addresses"));
         }
         let of_family = |is_ipv4: bool| self.advertise.iter().filter(|shown| shown.is_ipv4() == is_ipv4).count();
         if !self.advertises_each() && (of_family(true) > 1 || of_family(false) > 1) {
@@ -131,13 +131,13 @@ impl Options {
             return Err(Error::Options("the media port range must hold at least two even/odd port pairs"));
         }
         if self.workers == 0 || self.workers > 1024 {
-            return Err(Error::Options("media workers must be between 1 and 1024"));
+            return Err(Error::Options("the number of media workers must be between 1 and 1024"));
         }
         if self.dscp > 63 {
             return Err(Error::Options("the DSCP must be between 0 and 63"));
         }
         if self.silence.is_zero() || self.queue == 0 {
-            return Err(Error::Options("the media timeout and the queue must not be zero"));
+            return Err(Error::Options("the media timeout and the length of the command queue must not be zero"));
         }
         Ok(())
     }

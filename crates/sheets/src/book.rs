@@ -144,7 +144,7 @@ fn unreadable(cause: impl std::fmt::Display) -> Unreadable {
 }
 
 fn too_large() -> Unreadable {
-    Unreadable::new("the workbook has too much content", "save the sheet as CSV")
+    Unreadable::new("the workbook contains more data than an import can hold in memory", "save the sheet as CSV")
 }
 
 #[cfg(test)]

@@ -97,7 +97,9 @@ impl File {
 
     /// Creates a reader for the content of a compressed file.
     fn within(left: u64, nesting: u8) -> Result<Self, Unreadable> {
-        let too_deep = || Unreadable::new("the file is compressed too many times", "extract it and import its content");
+        let too_deep = || {
+            Unreadable::new("the file has too many nested layers of compression", "extract it and import its content")
+        };
         Ok(Self { left, nesting: nesting.checked_sub(1).ok_or_else(too_deep)?, state: State::Begin(Vec::new()) })
     }
 
@@ -254,7 +256,7 @@ mod tests {
         let whole = gzip("44;1\n".repeat(1000).as_bytes());
         assert!(read(&whole[..whole.len() - 9], 1000).expect_err("cut").what.contains("truncated"));
         let again = (0..6).fold(whole, |file, _| gzip(&file));
-        assert_eq!(read(&again, 1000).expect_err("no end").what, "the file is compressed too many times");
+        assert_eq!(read(&again, 1000).expect_err("no end").what, "the file has too many nested layers of compression");
     }
 
     #[test]

@@ -28,16 +28,16 @@ pub enum Frame {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The header section is longer than [`MAX_HEADERS`].
-    #[error("header section too long")]
+    #[error("the header section of the SIP message is too long")]
     HeadersTooLong,
     /// The message is longer than [`MAX_MESSAGE`].
-    #[error("message too long")]
+    #[error("the SIP message is too long")]
     MessageTooLong,
     /// No Content-Length.
-    #[error("no Content-Length")]
+    #[error("the SIP message has no Content-Length, which a stream transport requires")]
     NoContentLength,
     /// Content-Length is not a number, or there are two that differ.
-    #[error("bad Content-Length")]
+    #[error("the SIP message has an invalid Content-Length")]
     BadContentLength,
 }
 

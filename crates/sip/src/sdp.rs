@@ -64,10 +64,10 @@ pub enum Error {
     #[error("session description has more than {MAX_LINES} lines")]
     TooManyLines,
     /// The body has more `m=` lines than [`MAX_MEDIA`].
-    #[error("session description has more than {MAX_MEDIA} media")]
+    #[error("session description has more than {MAX_MEDIA} media sections")]
     TooManyMedia,
     /// A media description has more formats than [`MAX_FORMATS`].
-    #[error("line {line}: more than {MAX_FORMATS} formats")]
+    #[error("line {line}: the m= line has more than {MAX_FORMATS} formats")]
     TooManyFormats {
         /// Number of the line, from 1.
         line: u16,
@@ -100,16 +100,16 @@ pub enum Error {
     #[error("encrypted media is required, but the SDP has no usable keys")]
     NoKeys,
     /// An offer arrived while ours is pending (glare): 491.
-    #[error("offer while an offer of ours is open")]
+    #[error("received an SDP offer while our own offer is unanswered")]
     Glare,
     /// An offer arrived before we answered the previous one: 500 with Retry-After (RFC 3261 §14.2).
-    #[error("offer while an earlier offer is unanswered")]
+    #[error("new SDP offer while an earlier offer is unanswered")]
     Unanswered,
     /// An answer without an offer.
-    #[error("answer without an offer")]
+    #[error("SDP answer without a preceding offer")]
     NoOffer,
     /// An answer whose `m=` lines are not those of its offer (RFC 3264 §6).
-    #[error("answer has {answer} media, the offer {offer}")]
+    #[error("the SDP answer has {answer} media sections, but the offer has {offer}")]
     MediaCount {
         /// `m=` lines of the offer.
         offer: u16,
@@ -117,7 +117,7 @@ pub enum Error {
         answer: u16,
     },
     /// More forks answered one offer than [`MAX_FORKS`].
-    #[error("more than {MAX_FORKS} early answers to one offer")]
+    #[error("more than {MAX_FORKS} early dialogs answered one SDP offer")]
     TooManyForks,
 }
 

@@ -53,15 +53,17 @@ pub enum Error {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// It is truncated, or not RTP or RTCP.
-    #[error("truncated packet")]
+    #[error("the SRTP packet is truncated")]
     Malformed,
     /// Authentication failed: the packet is unencrypted, uses other keys, or was modified in transit.
-    #[error("authentication tag mismatch")]
+    #[error("the SRTP packet has the wrong authentication tag")]
     Forged,
     /// Its index was already seen, or is too old for the replay window (RFC 3711 §3.3.2).
-    #[error("replayed packet")]
+    #[error("the SRTP packet is a replay of an earlier one")]
     Repeated,
     /// The buffer has no room for the trailer, or the keys are exhausted (RFC 3711 §9.2).
-    #[error("no space for the authentication tag, or the key is exhausted")]
+    #[error(
+        "cannot protect the packet: the buffer has no space for the authentication tag, or the SRTP key has reached its packet limit"
+    )]
     Full,
 }

@@ -119,7 +119,7 @@ impl Actor for Supervisor {
         // A child that this supervisor stopped itself is no longer in `running`.
         let Some(index) = state.index_of(who) else { return Ok(()) };
         let name = state.plan.children[index].name;
-        tracing::error!(actor = name, supervisor = state.plan.name, reason = %why, "actor ended, restarting");
+        tracing::error!(actor = name, supervisor = state.plan.name, reason = %why, "supervisor: an actor exited unexpectedly; restarting it");
         metrics::counter!("tandem_actor_restarts_total", "actor" => name).increment(1);
         state.running[index] = None;
         if state.too_many_restarts() {

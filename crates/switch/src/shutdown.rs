@@ -71,16 +71,16 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     }
     let me = here.cluster.me();
     if let Err(error) = fs::write(data_dir.join(MARK), "") {
-        tracing::warn!(%error, "drain: failed to write the marker to data_dir; undrain the node after its next start");
+        tracing::warn!(%error, "drain: failed to write {MARK} to data_dir, so the node may stay drained after a restart; run `tandem cluster undrain` then");
     }
     match here.contexts.tables.change_cluster(ClusterChange::Drain { node: me, draining: true }).await {
         Ok(Outcome::Done { .. }) => true,
         Ok(Outcome::Stale(stale)) => {
-            tracing::warn!(%stale, "drain: failed to start; calls stay on this node until they end");
+            tracing::warn!(%stale, "drain: failed to start draining this node; calls stay on this node until they end");
             false
         }
         Err(error) => {
-            tracing::warn!(%error, "drain: failed to start; calls stay on this node until they end");
+            tracing::warn!(%error, "drain: failed to start draining this node; calls stay on this node until they end");
             false
         }
     }
@@ -101,7 +101,9 @@ pub(crate) async fn yield_unrecorded(here: Arc<Calls>, data_dir: PathBuf) {
             undrain(&here, &data_dir.join(MARK)).await;
             has_yielded = false;
         } else if !is_draining(&here) && begin(&here, &data_dir).await {
-            tracing::error!("drain: CDRs cannot be stored; moving this node's calls to other nodes until they can");
+            tracing::error!(
+                "drain: CDRs cannot be stored; moving this node's calls to other nodes until storage recovers"
+            );
             has_yielded = true;
         }
     }
@@ -128,7 +130,7 @@ pub(crate) async fn end_drain(here: &Calls, data_dir: &Path) {
 /// Converts a self-initiated drain into an operator's drain, which persists across a restart.
 pub(crate) fn keep_drained(data_dir: &Path) {
     if let Err(error) = fs::remove_file(data_dir.join(MARK)) {
-        tracing::warn!(%error, "drain: failed to remove {MARK} from data_dir; the drain will end at the next start");
+        tracing::warn!(%error, "drain: failed to remove {MARK} from data_dir; the node will not stay drained after a restart");
     }
 }
 
@@ -143,8 +145,10 @@ async fn undrain(here: &Calls, mark: &Path) {
         match here.contexts.tables.change_cluster(change).await {
             // A node that was fenced meanwhile becomes active when it rejoins.
             Ok(Outcome::Done { .. } | Outcome::Stale(Stale::Fenced(_))) => break,
-            Ok(Outcome::Stale(stale)) => tracing::warn!(%stale, "still drains"),
-            Err(error) => tracing::warn!(%error, "still drains"),
+            Ok(Outcome::Stale(stale)) => {
+                tracing::warn!(%stale, "drain: failed to return this node to service; retrying")
+            }
+            Err(error) => tracing::warn!(%error, "drain: failed to return this node to service; retrying"),
         }
         sleep(AGAIN).await;
     }
@@ -153,7 +157,7 @@ async fn undrain(here: &Calls, mark: &Path) {
         Ok(()) if ends() => drop(fs::write(mark, "")),
         Ok(()) => tracing::info!("drain: this node is back in service"),
         Err(error) => {
-            tracing::warn!(%error, file = %mark.display(), "drain: failed to remove the marker; an operator's drain would end at the next start")
+            tracing::warn!(%error, file = %mark.display(), "drain: failed to remove {MARK} from data_dir; if an operator drains this node, it will not stay drained after a restart")
         }
     }
 }

@@ -87,8 +87,10 @@ impl Monitor<'_> {
             self.here.cluster.reach.changed.notify_one();
         }
         match (was_lost, uplink.is_lost()) {
-            (false, true) => tracing::error!("uplink lost: partners answer other nodes but not this one; draining"),
-            (true, false) => tracing::info!("uplink restored: returning to service"),
+            (false, true) => tracing::error!(
+                "uplink lost: SIP peers answer other nodes but not this one; moving this node's calls to other nodes"
+            ),
+            (true, false) => tracing::info!("uplink restored: SIP peers answer again; returning this node to service"),
             _ => {}
         }
     }

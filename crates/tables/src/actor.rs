@@ -123,7 +123,7 @@ impl Tables {
             let ended = tokio::spawn(async move { leader::run(&worker, batch).await }).await;
             if let Err(error) = ended {
                 // Waiters see their channel close.
-                tracing::error!(%error, "tables: an internal error aborted a batch of changes");
+                tracing::error!(%error, "tables: an internal error aborted a batch of configuration changes");
                 let mut waiting = shared.waiting.lock();
                 ids.iter().for_each(|id| drop(waiting.remove(id)));
             }
@@ -169,6 +169,6 @@ async fn free(replica: Arc<Replica>) {
         Ok(())
     });
     if let Err(error) = freeing.await {
-        tracing::error!(%error, "tables: failed to release old views");
+        tracing::error!(%error, "tables: failed to free old in-memory versions of the tables");
     }
 }

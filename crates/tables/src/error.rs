@@ -75,7 +75,7 @@ pub enum Error {
     #[error("{}", .0.iter().map(|refusal| refusal.what.as_str()).collect::<Vec<_>>().join("\n"))]
     Edit(Vec<model::resource::Refusal>),
     /// The tables have changed since the revision that the proposal expected.
-    #[error("the tables are at revision {found}, not {expected}; review the diff again")]
+    #[error("the tables are at revision {found}, not {expected} as the change expects; review the diff again")]
     Moved {
         /// The revision that the proposal was made for.
         expected: Revision,
@@ -106,7 +106,7 @@ pub enum Error {
         newest: Revision,
     },
     /// The proposal queue is full.
-    #[error("too many changes are waiting; try again")]
+    #[error("too many configuration changes are waiting on this node; try again")]
     Busy,
     /// A disk write failed. The change may still appear once the disk recovers.
     #[error("failed to write the change to disk: {0}; check `tandem history` before you retry")]
@@ -167,11 +167,13 @@ pub enum Error {
     #[serde(skip)]
     Astray(String),
     /// This node's tables lag behind the cluster's.
-    #[error("this node's tables are behind the cluster's; it resumes when they have caught up")]
+    #[error(
+        "this node's tables are behind the cluster's; the node cannot handle this request until they have caught up"
+    )]
     #[serde(skip)]
     Behind,
     /// The service is not running.
-    #[error("the tables are not running")]
+    #[error("the table store on this node is not running")]
     #[serde(skip)]
     Stopped,
     /// A proposal violated an internal invariant. Nothing has changed.

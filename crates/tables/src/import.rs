@@ -88,7 +88,7 @@ impl Handle {
         shared.abandon(import);
         tokio::spawn(async move {
             if let Err(error) = client::ask(&shared, Ask::Discard { import }, None).await {
-                tracing::warn!(%error, "tables: failed to delete a staged import; retrying later");
+                tracing::warn!(%error, "tables: failed to delete the temporary data of an import; retrying later");
             }
         });
     }

@@ -167,7 +167,7 @@ pub(crate) async fn run(shared: &Shared, mut batch: VecDeque<Queued>) {
                 if plans < PLANS {
                     continue;
                 }
-                let moved = Error::NoQuorum("the tables are changing too fast".into());
+                let moved = Error::NoQuorum("concurrent changes kept invalidating this one".into());
                 batch.drain(..).for_each(|queued| answer_one(shared, queued, Err(moved.clone())));
             }
             Err(error) => batch.drain(..).for_each(|queued| answer_one(shared, queued, Err(error.clone()))),

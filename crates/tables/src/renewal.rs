@@ -41,17 +41,20 @@ impl Renewal {
             // The node stops requesting leases, so this is logged only once.
             tracing::error!(
                 reason = why,
-                "tables: diverged from the cluster's again; restart this node, or `tandem cluster remove` it"
+                "tables: this node's tables have diverged from the cluster's again; restart the node, or remove it with `tandem cluster remove`"
             );
             return;
         }
         self.begun = Some(Instant::now());
-        tracing::error!(reason = why, "tables: diverged from the cluster's; reloading them from the leader");
+        tracing::error!(
+            reason = why,
+            "tables: this node's tables have diverged from the cluster's; reloading them from the leader"
+        );
         shared.halt().await;
         let (thrown, why) = (Arc::clone(replica), why.to_owned());
         let done = blocking(replica, move || throw_away(&thrown, &why)).await;
         if let Err(error) = done.and(shared.start().await) {
-            tracing::error!(%error, "tables: failed to reload from the leader; empty this node's data_dir");
+            tracing::error!(%error, "tables: failed to reload this node's diverged tables from the Raft leader; empty this node's data_dir");
         }
     }
 
@@ -63,8 +66,12 @@ impl Renewal {
             let shared = Arc::clone(shared);
             self.ending = Some(tokio::spawn(async move {
                 match end(&shared).await {
-                    Ok(revision) => tracing::info!(revision, "tables: consistent with the cluster again"),
-                    Err(error) => tracing::warn!(%error, "tables: still loading from the leader"),
+                    Ok(revision) => {
+                        tracing::info!(revision, "tables: this node's tables are consistent with the cluster again")
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "tables: this node is still reloading its diverged tables from the Raft leader")
+                    }
                 }
             }));
         }
@@ -73,9 +80,13 @@ impl Renewal {
 
 fn throw_away(replica: &Replica, why: &str) -> Result<(), Error> {
     match keep(replica) {
-        Ok(Some(path)) => tracing::warn!(path = %path.display(), "tables: saved the previous tables to this file"),
+        Ok(Some(path)) => {
+            tracing::warn!(path = %path.display(), "tables: saved this node's diverged tables to a file before replacing them")
+        }
         Ok(None) => {}
-        Err(error) => tracing::warn!(%error, "tables: failed to save the previous tables"),
+        Err(error) => {
+            tracing::warn!(%error, "tables: failed to save this node's diverged tables to a file before replacing them")
+        }
     }
     let mut batch = Batch::default();
     let families = [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];

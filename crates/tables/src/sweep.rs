@@ -39,7 +39,7 @@ impl Sweep {
             }
             if now.duration_since(seen.1) > STILL {
                 seen.1 = now;
-                tracing::warn!(pieces, "tables: an import was abandoned");
+                tracing::warn!(pieces, "tables: an import stopped making progress; discarding it");
                 let running = running.clone();
                 tokio::spawn(async move {
                     if let Err(error) = running.write(Command::Discard { import }).await {
@@ -60,7 +60,7 @@ impl Sweep {
         self.discarding = Some(tokio::spawn(async move {
             for import in abandoned {
                 if let Err(error) = client::ask(&shared, Ask::Discard { import }, None).await {
-                    tracing::debug!(%error, "tables: failed to delete a staged import; retrying later");
+                    tracing::debug!(%error, "tables: failed to delete the temporary data of an import; retrying later");
                 }
             }
         }));

@@ -188,7 +188,7 @@ impl Config {
         if self.cluster.listen.is_none() && (!has_sip || self.media.addresses().is_empty()) {
             return Err((
                 "node.witness",
-                "a witness is part of a cluster; add [cluster] with `listen` and `join`".into(),
+                "a witness must be part of a cluster; add [cluster] with `listen` and `join`".into(),
             ));
         }
         Ok(())

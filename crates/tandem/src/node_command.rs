@@ -75,7 +75,7 @@ fn warnings(path: &Path, config: &Config) -> Vec<String> {
     // Only one local address can be used behind one public address; see [`relay::Options::advertise`].
     let unused = media(config).unused().iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     if !unused.is_empty() {
-        let why = "the same address would be advertised for all; give `advertise` one for each";
+        let why = "the same address would be advertised for all; give `advertise` one public address per media address";
         all.push(format!("{}: [media] address: {unused} cannot be used, since {why}", path.display()));
     }
     all
@@ -277,7 +277,7 @@ async fn until_told(node: &mut Node, signals: &mut Signals, drain_seconds: &Atom
     tracing::info!(
         calls = node.calls(),
         patience_s = patience.as_secs(),
-        "shutdown: waiting for calls to move or end; a second signal hangs them up"
+        "shutdown: waiting for calls to move to other nodes or end; a second signal hangs them up"
     );
     let emptied = node.drain(patience);
     tokio::select! {
@@ -319,7 +319,7 @@ fn gave_up(why: Option<switch::Error>) -> anyhow::Result<u8> {
     if let Some(error) = why {
         return Err(error).context("the node cannot become an active member of the cluster");
     }
-    tracing::error!("exiting: the node's actors kept failing");
+    tracing::error!("exiting: the node's actors kept failing and exceeded the restart limit");
     Ok(1)
 }
 

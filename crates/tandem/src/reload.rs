@@ -150,7 +150,7 @@ impl Renewal {
             if is_told && had_terminal {
                 tokio::time::sleep(LAST_LIGHT).await;
                 if !has_terminal() {
-                    tracing::info!("shutdown: the controlling terminal was closed");
+                    tracing::info!("shutdown: stopping because the controlling terminal was closed");
                     return limits::terminate(std::process::id());
                 }
             }

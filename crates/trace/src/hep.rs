@@ -189,7 +189,7 @@ impl What {
 /// A UDP socket connected to the collector.
 async fn connect(collector: &str) -> std::io::Result<UdpSocket> {
     let address = tokio::net::lookup_host(collector).await?.next();
-    let address = address.ok_or_else(|| std::io::Error::other("the name has no address"))?;
+    let address = address.ok_or_else(|| std::io::Error::other("the collector's host name resolves to no address"))?;
     let any: SocketAddr = match address {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),

@@ -100,7 +100,7 @@ impl Stall {
         } else if wall_since > since + LONG {
             tracing::warn!(
                 ahead = ?(wall_since - since),
-                "the wall clock jumped ahead; if this machine was paused, other nodes may have its calls, so queued packets are dropped"
+                "the wall clock jumped ahead, so this machine may have been paused and its calls taken over; dropping the packets queued in its sockets"
             );
         } else {
             return false;

@@ -174,7 +174,7 @@ impl Tls {
             names.iter().filter_map(|name| ServerName::try_from(String::from(&**name)).ok()).collect();
         let Some(first) = names.first().cloned() else {
             return Err(io::Error::other(
-                "no TLS gateway in the tables has this address, so there is no name to verify",
+                "no TLS gateway in the tables has this address, so there is no name to verify its certificate against",
             ));
         };
         let mut config = self.client.clone();

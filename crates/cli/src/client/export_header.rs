@@ -51,7 +51,7 @@ impl Mark {
         let mut there = [0; DIGITS];
         file.read_exact(&mut there)?;
         if there != self.digest.as_bytes() {
-            return Err(io::Error::other("it was changed meanwhile"));
+            return Err(io::Error::other("the file was edited while the command ran"));
         }
         file.seek(at)?;
         file.write_all(digest.as_bytes())

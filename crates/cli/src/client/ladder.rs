@@ -71,7 +71,8 @@ fn resource(id: &str) -> String {
 }
 
 fn read(answer: Value) -> anyhow::Result<api::Call> {
-    serde_json::from_value(answer).context("the node's response is not a call")
+    serde_json::from_value(answer)
+        .context("failed to parse the node's response as a call; check that the node runs the same release")
 }
 
 /// Writes the messages of a call to a file.

@@ -185,9 +185,10 @@ fn hangup_all(client: &Client, trunk: &str) -> anyhow::Result<(Vec<String>, bool
         }
         if is_last {
             if more {
-                missing.insert("there are more; run it again".to_owned());
+                missing
+                    .insert("the trunk has more calls than were listed; run the command again to end them".to_owned());
             }
-            missing.extend(first.map(|error| format!("{unsettled} more may still be up: {error}")));
+            missing.extend(first.map(|error| format!("{unsettled} more call(s) may still be up: {error}")));
             let is_whole = missing.is_empty();
             let said = format!("{ended} call(s) of {trunk} are being ended");
             return Ok((std::iter::once(said).chain(missing).collect(), is_whole));
@@ -348,7 +349,10 @@ mod tests {
         let (said, is_whole) = hangup_all(&client, "thief").expect("it goes on");
         assert_eq!(asked.iter().last().as_deref(), Some("/api/v1/calls/1.1.3"));
         assert_eq!(said[0], "1 call(s) of thief are being ended");
-        assert!(said[1].starts_with("1 more may still be up: `1.1.1` may be at lon-1") && !is_whole, "{said:?}");
+        assert!(
+            said[1].starts_with("1 more call(s) may still be up: `1.1.1` may be at lon-1") && !is_whole,
+            "{said:?}"
+        );
     }
 
     #[test]

@@ -88,7 +88,8 @@ fn create(client: &Client, request: &api::NewToken) -> anyhow::Result<()> {
         say(&answer.to_string());
         return Ok(());
     }
-    let created: api::CreatedToken = serde_json::from_value(answer).context("the node's response is not a token")?;
+    let created: api::CreatedToken = serde_json::from_value(answer)
+        .context("the node's response contains no token; check that the node runs the same release")?;
     say(&created.token);
     remark("store this token now; it cannot be shown again");
     created.warnings.iter().for_each(|warning| remark(warning));

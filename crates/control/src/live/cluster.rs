@@ -128,7 +128,7 @@ impl Control {
             return Err(no_node(name));
         };
         if *name == *self.local.name {
-            let what = format!("`{name}` is the node that you are querying, and it is active");
+            let what = format!("`{name}` is the node that you are querying, and it is active, so it cannot be removed");
             return Err(Problem::new(409, what).mend("stop it, then ask another node"));
         }
         let owned = tables.cluster().shards().iter().filter(|shard| shard.owner == Some(id)).count();
@@ -156,7 +156,7 @@ impl Control {
     /// Continues as a single-node cluster after all other nodes are lost.
     pub(super) async fn go_on_alone(&self, lost: &[String]) -> Result<(), Problem> {
         let Some(mesh) = self.parts.cluster.mesh() else {
-            return Err(Problem::new(409, "this node is already standalone"));
+            return Err(Problem::new(409, "this node is already standalone, so there is no cluster to rescue it from"));
         };
         mesh.rescue(lost).await.map_err(|why| Problem::new(409, why.to_string()))
     }

@@ -136,7 +136,9 @@ fn read(
             })?;
             weigher.weigh(reader.finish(), Rows::Users, false)
         }
-        ImportOf::Backup => Err(Problem::new(500, "internal error: a backup was read as a list")),
+        ImportOf::Backup => {
+            Err(Problem::new(500, "internal error: a backup was passed to the importer for CSV files and workbooks"))
+        }
     }
 }
 

@@ -46,7 +46,7 @@ impl Control {
             |why: &str| Problem::new(503, format!("the registration was not removed: {why}")).mend("try again");
         let replicated = self.parts.cluster.replicated();
         let owner = self.holder(&aor).and_then(|node| replicated.member(node)).cloned();
-        let owner = owner.ok_or_else(|| failed("no node holds it at the moment"))?;
+        let owner = owner.ok_or_else(|| failed("no node is responsible for it at the moment"))?;
         let read = |told| if let Answer::Unregistered { found } = told { Some(found) } else { None };
         let question = Question::Unregister { aor };
         let found = match owner.id == self.parts.cluster.me() {

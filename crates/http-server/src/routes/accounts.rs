@@ -111,10 +111,9 @@ async fn pay(
     let currency = currency(&state, &name)?;
     let is_correction = !asked.correction.trim().is_empty();
     if currency.is_none() && !is_correction {
-        let what = format!("account `{name}` is no longer in the tables");
-        return Err(
-            Problem::new(409, what).mend("settle the remaining balance with a correction, or apply the account again")
-        );
+        let what = format!("account `{name}` has been deleted, so it accepts only corrections, not payments");
+        return Err(Problem::new(409, what)
+            .mend("post a correction to settle its remaining balance, or recreate the account with `tandem apply`"));
     }
     let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).field(field);
     let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
@@ -133,7 +132,7 @@ async fn pay(
         Outcome::Done => (wanted, false),
         Outcome::Known(there) if there.amount != wanted.amount => {
             let what = format!(
-                "`{}` was already posted at {} with the amount {}, not {}",
+                "payment `{}` was already posted at {} with the amount {}, not {}",
                 there.reference,
                 payment(&there, currency).at,
                 shown(there.amount, currency),

@@ -60,11 +60,14 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
         return Err(Problem::new(413, what).mend("send it in parts"));
     }
     let mend = match request.method() == Method::GET {
-        true => "try again, or ask for less",
+        true => "try again, or request less data",
         false => "the change may still be applied: check before you retry",
     };
     let response = timeout(gate.timeout, next.run(request)).await;
-    response.map_err(|_| Problem::new(504, format!("no answer within {} s", gate.timeout.as_secs())).mend(mend))
+    response.map_err(|_| {
+        Problem::new(504, format!("the node did not complete the request within {} s", gate.timeout.as_secs()))
+            .mend(mend)
+    })
 }
 
 /// Identifies the sender. A token that another node has just created works here at once, too.

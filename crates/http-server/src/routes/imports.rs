@@ -164,8 +164,10 @@ async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>
 /// chunks.
 async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<impl IntoResponse, Problem> {
     let place = BACKUPS.try_acquire();
-    let place =
-        place.map_err(|_| Problem::new(503, "other backups are in progress").mend("try again when they are done"))?;
+    let place = place.map_err(|_| {
+        Problem::new(503, "this node is already writing its maximum number of backups")
+            .mend("try again when they are done")
+    })?;
     let (view, cluster) = (state.tables.view(), state.tables.cluster());
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let made = show_time(Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX)));

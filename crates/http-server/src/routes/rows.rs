@@ -79,7 +79,10 @@ impl FromRequestParts<AppState> for Target {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
-        let table = *parts.extensions.get::<Table>().ok_or_else(|| Problem::new(500, "the route has no table"))?;
+        let table = *parts
+            .extensions
+            .get::<Table>()
+            .ok_or_else(|| Problem::new(500, "internal error: this API route is not mapped to a table"))?;
         let values = RawPathParams::from_request_parts(parts, state).await;
         let values = values.map_err(|error| Problem::new(400, error.body_text()).at("the path"))?;
         let mut values = values.iter().map(|(_, value)| value.to_owned());

@@ -134,8 +134,11 @@ async fn apply(
     Parameters(how): Parameters<ApplyOptions>,
     request: Request,
 ) -> Answered<Applied> {
-    let place =
-        || READING.try_acquire().map_err(|_| Problem::new(503, "other large documents are being read; try again"));
+    let place = || {
+        READING
+            .try_acquire()
+            .map_err(|_| Problem::new(503, "the node is busy reading other large TOML documents; try again"))
+    };
     // Take the permit before reading the body, if its length is declared.
     let early = preview::is_large(&request).then(place).transpose()?;
     let (headers, query) = (request.headers().clone(), request.uri().query().map(str::to_owned));

@@ -110,7 +110,7 @@ fn invalid(field: &str, what: impl Into<String>) -> Problem {
 fn expiry(text: &str, now: Wall) -> Result<Wall, Problem> {
     let time = span_ms(text).map(|span| Wall(now.0.saturating_add(span))).or_else(|| parse_time(text));
     time.filter(|time| *time > now && *time <= EXPIRY_MAX).ok_or_else(|| {
-        invalid("expires", "this is not a time in the future")
+        invalid("expires", "the token's expiry is not a time in the future")
             .mend("write it as 90d, 2030-01-31 or 2030-01-31T12:00:00Z")
     })
 }

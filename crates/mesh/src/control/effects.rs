@@ -67,7 +67,7 @@ impl Control {
                 }
             }
             liveness::Effect::Changed { node, state, incarnation } => {
-                tracing::info!(node, name = %self.core.name(node), ?state, incarnation, "another node");
+                tracing::info!(node, name = %self.core.name(node), ?state, incarnation, "cluster: the liveness state of another node changed");
                 let opinion = leader::Input::Opinion { observer: self.me, about: node, state };
                 self.duties.handle_input(now, opinion);
                 self.changed = true;
@@ -110,7 +110,11 @@ impl Control {
                 self.core.phase.send_replace(Phase::In);
             }
             lease::Effect::Held(held) => {
-                tracing::info!(node = self.me, held, "cluster: lease state changed");
+                tracing::info!(
+                    node = self.me,
+                    held,
+                    "cluster: this node gained or lost its lease, which lets it act as the owner of its shards"
+                );
                 self.changed = true;
             }
             lease::Effect::Expelled => self.on_expelled(),
@@ -152,7 +156,7 @@ impl Control {
     }
 
     fn on_duty(&mut self, ticket: u64, duty: Duty) {
-        tracing::debug!(?duty, "cluster: running a leader task");
+        tracing::debug!(?duty, "cluster: starting one of the Raft leader's tasks");
         if let Duty::TransferLead(_) = duty {
             self.holder.handle_input(self.core.now(), lease::Input::Waived);
         }
@@ -161,7 +165,7 @@ impl Control {
             let made = match duty {
                 Duty::Fence { node, incarnation } => {
                     let name = core.name(node);
-                    tracing::warn!(node, %name, incarnation, "cluster: fencing a node because its lease has expired");
+                    tracing::warn!(node, %name, incarnation, "cluster: fencing a node because its lease has expired; other nodes take over its shards and calls");
                     changed(&tables, ClusterChange::Fence { node, incarnation }).await
                 }
                 Duty::Place(moves) => changed(&tables, ClusterChange::Place(moves)).await,
@@ -204,7 +208,7 @@ async fn changed(tables: &tables::Handle, change: ClusterChange) -> bool {
     match tables.change_cluster_as_leader(change).await {
         Ok(Outcome::Done { .. }) => true,
         Ok(Outcome::Stale(stale)) => {
-            tracing::debug!(%stale, "cluster: a leader task was out of date");
+            tracing::debug!(%stale, "cluster: skipped a change by the Raft leader, because the cluster state has changed since it was planned");
             false
         }
         Err(error) => told(Err(error)),
@@ -212,5 +216,5 @@ async fn changed(tables: &tables::Handle, change: ClusterChange) -> bool {
 }
 
 fn told(done: Result<(), tables::Error>) -> bool {
-    done.inspect_err(|error| tracing::warn!(%error, "cluster: a leader task failed")).is_ok()
+    done.inspect_err(|error| tracing::warn!(%error, "cluster: the Raft leader failed to change the cluster's members, shards or voters")).is_ok()
 }

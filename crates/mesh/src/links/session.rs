@@ -59,7 +59,7 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
     tokio::select! {
         ended = read_control(core, link.node, peer, control) => explain(ended),
         ended = read_parcels(&session, parcels) => explain(ended),
-        () = session.stuck.notified() => "it does not read its heartbeats".to_owned(),
+        () = session.stuck.notified() => "the other node does not read the heartbeats sent to it".to_owned(),
     }
 }
 

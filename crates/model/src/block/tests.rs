@@ -118,7 +118,7 @@ fn rows_that_do_not_ascend_are_refused() {
     let mut bytes = encode_rates(&[plain("44")]);
     bytes[2] = 2;
     bytes.extend([0x22, 0]);
-    assert_eq!(decode_rates(&bytes), Err(BadBlock::Damaged("its rates do not ascend")));
+    assert_eq!(decode_rates(&bytes), Err(BadBlock::Damaged("its rates are not sorted by prefix")));
 }
 
 /// The stored format of a version 1 block never changes.

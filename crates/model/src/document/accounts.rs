@@ -83,7 +83,11 @@ fn realm(value: &Value<'_>) -> Read<Name> {
     if !text.contains(['"', '\\']) {
         return Ok(text);
     }
-    Err(Problem { span: value.span(), what: "it contains a quote or backslash".into(), mend: "remove it".into() })
+    Err(Problem {
+        span: value.span(),
+        what: "the realm contains a quote or backslash".into(),
+        mend: "remove it".into(),
+    })
 }
 
 /// A user's name, with or without a SIP domain.
@@ -126,7 +130,7 @@ pub(super) fn user(fields: &mut Fields<'_, '_>) -> Option<Row> {
     let ha1 = secret(fields, login, realm.as_deref().unwrap_or(REALM));
     if ha1.is_none() && !fields.has("password") && !fields.has("ha1") {
         fields.misses("password");
-        fields.wrong("name", "it has neither `password` nor `ha1`", "write `password = \"…\"`");
+        fields.wrong("name", "the row has neither `password` nor `ha1`", "write `password = \"…\"`");
     }
     let row = User {
         external_id: fields.get("external_id", words),
@@ -162,13 +166,17 @@ pub(super) fn secret(fields: &mut Fields<'_, '_>, username: Option<&str>, realm:
     let sha256 = fields.get("ha1_sha256", |value| hash(value, 64));
     match (password, md5, sha256) {
         (Some(_), Some(_), _) | (Some(_), _, Some(_)) => {
-            fields.wrong("ha1", "it has both `password` and `ha1`", "keep one of them");
+            fields.wrong("ha1", "the row has both `password` and `ha1`", "keep one of them");
             None
         }
         (Some(password), None, None) => Some(Ha1::of_password(username?, realm, &password)),
         (None, Some(md5), sha256) => Some(Ha1 { md5, sha256 }),
         (None, None, Some(_)) => {
-            fields.wrong("ha1_sha256", "it has `ha1_sha256` without `ha1`", "write `ha1` too, or `password` instead");
+            fields.wrong(
+                "ha1_sha256",
+                "the row has `ha1_sha256` without `ha1`",
+                "write `ha1` too, or `password` instead",
+            );
             None
         }
         (None, None, None) => None,
@@ -179,7 +187,11 @@ pub(super) fn secret(fields: &mut Fields<'_, '_>, username: Option<&str>, realm:
 pub(super) fn digest(fields: &mut Fields<'_, '_>, ha1: Option<&Ha1>) -> Algorithm {
     let digest = fields.get("digest", |value| word(value, Algorithm::of_token, Algorithm::TOKENS)).unwrap_or_default();
     if ha1.is_some_and(|ha1| ha1.under(digest).is_none()) {
-        fields.wrong("digest", "it has no `ha1_sha256` to check SHA-256 with", "write `ha1_sha256` too, or `password`");
+        fields.wrong(
+            "digest",
+            "a SHA-256 digest needs `ha1_sha256`, which is missing",
+            "write `ha1_sha256` too, or `password`",
+        );
     }
     digest
 }
@@ -191,7 +203,7 @@ fn hash(value: &Value<'_>, length: usize) -> Read<String> {
     }
     Err(Problem {
         span: value.span(),
-        what: "it is not a valid hash of that type".into(),
+        what: "the password hash has the wrong length or is not hexadecimal".into(),
         mend: format!("write the {length} hexadecimal digits of H(username:{REALM}:password)"),
     })
 }

@@ -197,7 +197,7 @@ mod tests {
         let bad = good.replace("password", "pasword");
         let (end, said) = refused(&bad).expect("every row is wrong");
         assert!(end < 2 << 20, "{end}");
-        assert!(said[0].starts_with("t.toml:2: `user`: it has neither `password`"), "{}", said[0]);
+        assert!(said[0].starts_with("t.toml:2: `user`: the row has neither `password`"), "{}", said[0]);
         assert_eq!(said.len(), 101);
         let last = said.last().expect("the last");
         assert!(last.contains("more errors are above line") && last.contains("was not read"), "{last}");
@@ -233,7 +233,7 @@ mod tests {
                 "[[deck.rate]]\nprefix = \"1\"\nrate = \"1",
                 format!("t.toml:{}: the quote of \"1 is not closed", lines + 3),
             ),
-            ("[[user]]\nname = \"u\"\n", format!("t.toml:{}: `user`: it has neither", lines + 2)),
+            ("[[user]]\nname = \"u\"\n", format!("t.toml:{}: `user`: the row has neither", lines + 2)),
         ] {
             let (_, errors) = refused(&format!("{text}{wrong}")).expect("it is wrong");
             assert!(errors[0].starts_with(&said), "{errors:?}");

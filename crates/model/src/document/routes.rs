@@ -40,7 +40,7 @@ fn margin(value: &Value<'_>) -> Read<Margin> {
         Ok(_) => Err(bad(value, "a margin cannot exceed the sell price", "write at most \"100%\"")),
         Err(_) => Err(bad(
             value,
-            "it is not a valid percentage of the price",
+            "the margin is not a valid percentage of the price",
             "write for example \"5%\", or \"0.0020\" a minute",
         )),
     }
@@ -50,7 +50,7 @@ pub(super) fn route(fields: &mut Fields<'_, '_>, plan: Option<&Name>) -> Option<
     let prefix = fields.need("prefix", |value| one_prefix(value, "plan.route"));
     let hours = fields.get("hours", hours);
     let items = fields.need("trunks", |value| match items(value)? {
-        none if none.is_empty() => Err(bad(value, "it is empty", "name at least one trunk")),
+        none if none.is_empty() => Err(bad(value, "the route's list of trunks is empty", "name at least one trunk")),
         some => Ok(some),
     });
     let trunks: Vec<_> = items?.into_iter().filter_map(|item| route_trunk(fields, item)).collect();
@@ -65,7 +65,11 @@ pub(super) fn route(fields: &mut Fields<'_, '_>, plan: Option<&Name>) -> Option<
 /// Reads a single prefix. Several prefixes need one row each.
 fn one_prefix(value: &Value<'_>, row: &str) -> Read<Prefix> {
     if value.get_ref().is_array() {
-        return Err(bad(value, "it is a list, and a row has one prefix", &format!("write a `[[{row}]]` for each")));
+        return Err(bad(
+            value,
+            "the value is a list, but a row has only one prefix",
+            &format!("write a `[[{row}]]` for each"),
+        ));
     }
     prefix(value)
 }
@@ -123,7 +127,7 @@ pub(super) fn exchange(fields: &mut Fields<'_, '_>) -> Option<Row> {
         fields.wrong("rate", "an exchange `rate` cannot be zero", "write what one unit of `from` is worth");
     }
     if from.is_some() && from == to {
-        fields.wrong("to", "`from` and `to` are the same currency", "write two different ones");
+        fields.wrong("to", "`from` and `to` are the same currency", "write two different currencies");
     }
     Some(Row::Exchange(Exchange { from: from?, to: to?, rate: rate?, since }))
 }

@@ -41,16 +41,20 @@ pub(super) fn trunk(fields: &mut Fields<'_, '_>) -> Option<Row> {
         ..Trunk::named(name.as_deref().unwrap_or_default())
     };
     if row.codecs.iter().all(|codec| codec == NO_DIGITS) && !row.codecs.is_empty() {
-        fields.wrong("codecs", "it allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
+        fields.wrong("codecs", "the list allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
     }
     if !fields.has("ingress") && !fields.has("egress") {
-        fields.wrong("name", "it has neither `ingress` nor `egress`", "write [trunk.ingress], [trunk.egress] or both");
+        fields.wrong(
+            "name",
+            "the trunk has neither `ingress` nor `egress`",
+            "write [trunk.ingress], [trunk.egress] or both",
+        );
     }
     if row.egress.as_ref().is_some_and(|egress| egress.gateways.is_empty()) && !row.registers() {
         fields.wrong(
             "egress",
-            "it has no address to send calls to",
-            "write `gateways` in [trunk.egress], or let it register",
+            "the trunk has no address to send calls to",
+            "write `gateways` in [trunk.egress], or let the peer register",
         );
     }
     name.map(|_| Row::Trunk(row.into()))
@@ -138,21 +142,25 @@ fn check_ingress(fields: &Fields<'_, '_>, row: &Ingress) {
     if !digest && !fields.has("certificate") && (!fields.has("from") || fields.is_empty_list("from")) {
         fields.wrong(
             "from",
-            "it has no way to authenticate callers",
+            "the trunk has no way to authenticate callers",
             "write `from`, `username` and `password`, or `certificate`",
         );
     }
     if digest && !secret {
-        fields.wrong("username", "it has a `username` and no `password`", "write `password = \"…\"`");
+        fields.wrong("username", "the trunk has a `username` and no `password`", "write `password = \"…\"`");
     }
     if secret && !digest {
-        fields.wrong("password", "it has a `password` and no `username`", "write `username = \"…\"`");
+        fields.wrong("password", "the trunk has a `password` and no `username`", "write `username = \"…\"`");
     }
     if row.registers && !digest {
         fields.wrong("registers", "a trunk that registers needs digest credentials", "write `username` and `password`");
     }
     if row.caller_policy == CallerPolicy::Replace && !fields.has("default_caller") {
-        fields.wrong("caller_policy", "`replace` needs a caller ID to present", "write `default_caller = \"+…\"`");
+        fields.wrong(
+            "caller_policy",
+            "the caller policy `replace` needs a caller ID to present",
+            "write `default_caller = \"+…\"`",
+        );
     }
 }
 

@@ -152,7 +152,7 @@ pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
 /// A number such as `+442071230000`.
 pub(super) fn e164(value: &Value<'_>) -> Read<crate::digits::E164> {
     if value.get_ref().is_array() {
-        return problem(value, "it is a list, and a row has one number", "write a row for each");
+        return problem(value, "the value is a list, but a row has only one number", "write a row for each");
     }
     let text = text(value)?;
     // Strip the usual separators, but not brackets, which may hold a 0 that is not part of the number.
@@ -192,12 +192,12 @@ pub(super) fn tech_prefix(value: &Value<'_>) -> Read<String> {
 pub(super) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: &[&str]) -> Read<T> {
     let Some(text) = value.get_ref().as_str() else {
         let mend = format!("write one in quotes: {}", known.join(", "));
-        return problem(value, format!("it is {}, not a word", kind_of(value.get_ref())), mend);
+        return problem(value, format!("the value is {}, not a keyword", kind_of(value.get_ref())), mend);
     };
     let alike = known.iter().find(|known| known.eq_ignore_ascii_case(text));
     match of_word(alike.map_or(text, |known| known)) {
         Some(word) => Ok(word),
-        None => problem(value, format!("{text:?} is not known here"), format!("write {}", known.join(", "))),
+        None => problem(value, format!("{text:?} is not an allowed value"), format!("write {}", known.join(", "))),
     }
 }
 
@@ -284,9 +284,11 @@ pub(super) fn moment(value: &Value<'_>) -> Read<clock::Wall> {
     };
     match crate::import::date(&written) {
         Some(at) => Ok(at),
-        None => {
-            problem(value, "it is not a date or time after 1970", "write \"2026-01-31\", or \"2026-01-31T12:00:00Z\"")
-        }
+        None => problem(
+            value,
+            "the value is not a date or time after 1970",
+            "write \"2026-01-31\", or \"2026-01-31T12:00:00Z\"",
+        ),
     }
 }
 

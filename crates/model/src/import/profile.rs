@@ -60,7 +60,10 @@ impl Profile {
     pub fn set(&mut self, option: &str, value: &str) -> Result<(), BadOption> {
         let bad = |mend: &str| BadOption { what: format!("{value:?} is not valid"), mend: mend.to_owned() };
         if self.columns.len().max(self.remarks.len()).max(self.ignored_notes.len()) >= MAX_ENTRIES {
-            return Err(BadOption { what: format!("more than {MAX_ENTRIES} are given"), mend: "give fewer".into() });
+            return Err(BadOption {
+                what: format!("an import option is repeated more than {MAX_ENTRIES} times"),
+                mend: "give fewer".into(),
+            });
         }
         let text = normalized(value);
         let pair = value.rsplit_once('=').map(|(key, word)| (key.trim(), normalized(word)));

@@ -187,8 +187,9 @@ impl Edits {
             return Err(vec![Refusal::not_found(&above)]);
         }
         let rows = self.created(tables, kind, parent, row)?;
-        let new =
-            rows.first().ok_or_else(|| vec![Refusal::new(Code::Invalid, "there is no row", "send its fields")])?;
+        let new = rows
+            .first()
+            .ok_or_else(|| vec![Refusal::new(Code::Invalid, "the request contains no row", "send its fields")])?;
         let key = new.key();
         if let Some(account) = self.audience.account().filter(|account| new.account() != Some(account)) {
             let what = format!("{key} would not belong to account `{account}`");
@@ -221,7 +222,8 @@ impl Edits {
                 key_fields(kind).iter().find(|field| patch.get(**field).is_some_and(|new| *new != old[**field]));
             let mend = "delete the row and create it with its new key, in one request to /api/v1/changes";
             return Err(vec![
-                Refusal::new(Code::Invalid, "the key of a row cannot change", mend).field(*field.unwrap_or(&"")),
+                Refusal::new(Code::Invalid, "the key of a row, such as its name or number, cannot change", mend)
+                    .field(*field.unwrap_or(&"")),
             ]);
         };
         if self.audience.is_customer() {

@@ -121,7 +121,9 @@ impl<'t> Rules<'t> {
         let clash = pairs.map(|(one, other)| (one, other, bare(one) & bare(other))).find(|(.., both)| *both != 0);
         if let Some((one, other, both)) = clash {
             let digits = both.trailing_zeros();
-            let what = format!("{digits} digits may be `{one}` or `{other}` in {country}, which are different numbers");
+            let what = format!(
+                "in {country}, {digits} digits may be `{one}` or `{other}` dialling, which give different numbers"
+            );
             self.contradicts(owner, "dials", "country", what, "leave one of them out of `dials`");
         }
     }
@@ -165,7 +167,8 @@ impl<'t> Rules<'t> {
                 twice
             };
             if let Some((other, of)) = twice {
-                let what = format!("`{extension}` routes to it and overlaps `{other}`, which routes to {of}");
+                let what =
+                    format!("extension `{extension}` routes to this row and overlaps `{other}`, which routes to {of}");
                 self.clash((key, field), (of, field), what, "give each its own extensions");
             }
         }

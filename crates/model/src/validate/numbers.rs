@@ -37,6 +37,6 @@ impl Rules<'_> {
             }
         }
         let what = format!("`to` forwards through more than {MAX_CHAIN} numbers or in a loop");
-        self.fault(key.clone(), "to", what, "let it lead to a trunk, a user or a plan");
+        self.fault(key.clone(), "to", what, "end the chain at a trunk, a user or a plan");
     }
 }

@@ -33,7 +33,7 @@ impl Rules<'_> {
             let overlapping: Option<&Hours> =
                 hours.and_then(|hours| earlier.into_iter().find(|it| it.may_overlap(hours)));
             if let Some(other) = overlapping {
-                let what = format!("its hours may overlap with `{other}` of the same prefix");
+                let what = format!("its hours may overlap with `{other}` of another route for the same prefix");
                 self.fault(key, "hours", what, "write hours of one time zone that do not overlap");
             }
         }

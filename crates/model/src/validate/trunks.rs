@@ -23,7 +23,7 @@ impl Rules<'_> {
                 && let Some(other) = certificates.insert(certificate, &trunk.name)
             {
                 let what = format!("`certificate` `{certificate}` is also used by trunk `{other}`");
-                self.fault(key.clone(), "certificate", what, "give each its own name");
+                self.fault(key.clone(), "certificate", what, "give each trunk its own certificate name");
             }
             if ingress.username.is_none() && ingress.certificate.is_none() {
                 for block in &ingress.from {
@@ -45,7 +45,7 @@ impl Rules<'_> {
 
     fn owner(&mut self, key: &RowKey, trunk: &Trunk, ingress: &Ingress) {
         if ingress.caller_policy == CallerPolicy::Owned && trunk.account.is_none() {
-            let what = "`caller_policy` is `owned` without an account".to_owned();
+            let what = "`caller_policy` is `owned`, but the trunk has no account".to_owned();
             self.fault(key.clone(), "caller_policy", what, "write `account`, or another `caller_policy`");
         }
     }

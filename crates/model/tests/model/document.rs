@@ -96,7 +96,7 @@ fn a_line_or_a_trunk_may_want_a_stronger_digest() {
     assert_eq!(tables_of(&with("user", "password = \"p\"\n")).users()["a"].digest, Algorithm::Md5);
     complains(&with("user", "password = \"p\"\ndigest = \"SHA-1\"\n"), 4, "write MD5, SHA-256");
     let md5 = "ha1 = \"0123456789abcdef0123456789abcdef\"\n";
-    complains(&with("user", &format!("{md5}digest = \"SHA-256\"\n")), 4, "no `ha1_sha256`");
+    complains(&with("user", &format!("{md5}digest = \"SHA-256\"\n")), 4, "needs `ha1_sha256`");
 }
 
 #[test]

@@ -360,7 +360,7 @@ fn a_price_that_may_be_another_one_is_refused() {
         ("Code,Rate per sec\n44,0.01\n", "r.csv:1, column 2 `Rate per sec`: the rates are not per minute"),
         ("Our prices,\nCode,Rate per sec\n44,0.01\n", "r.csv:2, column 2 `Rate per sec`: the rates are not per minute"),
         ("Code,Rate,Date\n44,0.01,2027-01-04\n", "r.csv:2, column 3 `Date`: the column is not mapped"),
-        ("Code,Preis p. Min.\n44,0.01\n", "r.csv:1, column 2 `Preis p. Min.`: `p` can mean pence or per"),
+        ("Code,Preis p. Min.\n44,0.01\n", "r.csv:1, column 2 `Preis p. Min.`: `p` in the header can mean pence or per"),
         ("Code,Rate,Interval (min)\n44,0.01,1\n", "r.csv:1, column 3 `Interval (min)`: the increments are in minutes"),
         ("Code,Rate\n43,$0.01\n44,€0.01\n", "r.csv:3, column 2 `Rate`: the currency is EUR here, but $ in line 2"),
         ("Code,Rate,Currency\n43,0.01,EUR\n44,0.01,USD\n", "r.csv:3, column 3 `Currency`: the currency is USD here"),

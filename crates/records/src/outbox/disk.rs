@@ -124,7 +124,7 @@ impl Outbox {
         match found {
             Err(error) if had => tracing::error!(
                 %error,
-                "cdr: the disk is almost full; rejecting new calls and keeping the reserve for active ones"
+                "cdr: the disk is almost full; rejecting new calls, so that the remaining space can hold the CDRs of active calls"
             ),
             Ok(()) if !had => tracing::info!("cdr: disk space is available again"),
             Ok(()) | Err(_) => {}
@@ -153,7 +153,7 @@ impl Outbox {
     /// Removes obsolete segments. Failures are retried next time.
     pub(crate) fn settle(&self, pace: &mut Pace) {
         if let Err(error) = self.shorten(pace) {
-            tracing::error!(%error, "cdr: failed to truncate the log; retrying");
+            tracing::error!(%error, "cdr: failed to delete old segments of the CDR log; retrying");
         }
     }
 

@@ -122,7 +122,7 @@ impl Former {
         if lost > 0 {
             tracing::error!(
                 bytes = lost,
-                "cdr: the end of the journal is unreadable, probably after a machine crash; a copy is kept as .damaged"
+                "cdr: the end of an earlier release's CDR journal is unreadable, probably after a machine crash; a copy is kept as .damaged"
             );
             metrics::counter!("tandem_cdr_failed_total").increment(1);
         }

@@ -139,7 +139,7 @@ impl State {
             formers.drain(..formers.len().saturating_sub(CLUSTERS));
             tracing::warn!(
                 copies = moved.len(),
-                "cdr: the log belongs to another cluster; in an hour this node exports the CDRs of its nodes that have not joined this cluster"
+                "cdr: the CDR log was written in a previous cluster; in an hour, this node exports its replicas of CDRs from that cluster's nodes that have not joined the current one"
             );
         }
         for (node, number) in &moved {

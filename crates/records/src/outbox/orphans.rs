@@ -178,14 +178,14 @@ impl State {
     /// See [`Outbox::abandon`].
     pub(crate) fn abandon(&mut self, call: CallId, ended: Wall) {
         if let Err(error) = self.doubt(call) {
-            tracing::error!(%error, "cdr: failed to drop a call's row from an earlier incarnation; the call may get two CDRs");
+            tracing::error!(%error, "cdr: failed to delete a call's open CDR from before this node was restarted or fenced; the call may get two CDRs");
         }
         let keys = self.forget_open(call);
         if keys.is_empty() {
             return;
         }
         if let Err(error) = self.end_all(&keys, ended) {
-            tracing::error!(%error, "cdr: failed to store the end time of an abandoned call; after a restart its duration may be too long");
+            tracing::error!(%error, "cdr: failed to store the end time of a call that this node gave up to another node; after a restart its duration may be too long");
         }
         let orphans = keys.into_iter().map(|key| Orphan { key, why: Why::Abandoned });
         self.orphans.entry(call).or_default().extend(orphans);

@@ -122,7 +122,7 @@ impl Outbox {
                 tracing::error!(
                     segment = number,
                     byte = reader.byte,
-                    "cdr: a consumer's position in the log is no longer readable"
+                    "cdr: a segment of the CDR log is unreadable from this byte on; its reader skips the rest of the segment"
                 );
                 metrics::counter!("tandem_cdr_failed_total").increment(1);
             }

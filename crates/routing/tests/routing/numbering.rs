@@ -213,7 +213,7 @@ fn rules_that_contradict_each_other_are_refused_with_both_lines() {
     complains(
         &user("[user.numbering]\ndials = [\"national\", \"e164\"]\n"),
         11,
-        &["10 digits may be `national` or `e164` in US", "`country` in t.toml:5", "leave one"],
+        &["in US, 10 digits may be `national` or `e164`", "`country` in t.toml:5", "leave one"],
     );
     complains(
         &user("[user.numbering]\narea_code = \"1202\"\n"),
@@ -225,7 +225,7 @@ fn rules_that_contradict_each_other_are_refused_with_both_lines() {
     complains(
         &user(second),
         15,
-        &["`101` routes to it and overlaps `101`, which routes to user u", "`extension` in t.toml:10"],
+        &["extension `101` routes to this row and overlaps `101`, which routes to user u", "`extension` in t.toml:10"],
     );
     let screen = "extension = \"911\"\n[[trunk]]\nname = \"t\"\negress = { gateways = [{ address = \"h\" }] }\n\
                   [[screen]]\nname = \"s\"\nemergency = [{ number = \"911\", trunks = [\"t\"] }]\n";

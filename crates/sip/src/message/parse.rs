@@ -17,19 +17,19 @@ const USUAL_FIELDS: usize = 20;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ParseError {
     /// Only line breaks: a keepalive (RFC 5626 §3.5.1) rather than an error.
-    #[error("keep-alive")]
+    #[error("the data is a keep-alive, not a SIP message")]
     KeepAlive,
     /// Larger than [`MAX_MESSAGE`].
-    #[error("message too large")]
+    #[error("the SIP message is too large")]
     TooLarge,
     /// The first line is neither a request line nor a status line.
-    #[error("bad start line")]
+    #[error("the SIP message has an invalid start line")]
     StartLine,
     /// More than [`MAX_FIELDS`] header lines.
-    #[error("too many headers")]
+    #[error("the SIP message has too many headers")]
     TooManyHeaders,
     /// The header section never ends, or has no header that can be read.
-    #[error("bad header section")]
+    #[error("the SIP message has an invalid header section")]
     Headers,
 }
 

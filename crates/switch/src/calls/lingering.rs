@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// A panic is contained, as it would be with an actor, and the call is removed. Its CDR is already closed.
 pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message: CallMessage) {
     if let Taken::Failed(why) = (Turns { id, slot, actor: None, here }).take(message) {
-        tracing::error!(call = %id, reason = %why, "call: an ended call panicked and was discarded");
+        tracing::error!(call = %id, reason = %why, "call: panic in an ended call that was kept to answer retransmissions; its state is discarded");
         metrics::counter!("tandem_actor_restarts_total", "actor" => "call").increment(1);
     }
 }

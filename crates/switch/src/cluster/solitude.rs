@@ -28,7 +28,9 @@ impl Solitude {
         if leased {
             self.lasts.store(0, Ordering::Relaxed);
             if self.is_long.swap(false, Ordering::Relaxed) {
-                tracing::info!("cluster: no longer isolated; reconciling the quota and credit used meanwhile");
+                tracing::info!(
+                    "cluster: this node is no longer isolated; reporting the trunk channels and account credit that it used without a quorum"
+                );
             }
             return;
         }

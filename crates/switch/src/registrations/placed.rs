@@ -146,7 +146,7 @@ pub(super) async fn protect(registrar: &Registrar, aor: &str) {
     let Some(backup) = backup_of(&registrar.cluster, aor) else { return };
     let copies = Message::Copy(registrar.contacts.copies([aor], supervise::now())).encode();
     if registrar.cluster.ask(backup, Kind::Registration, copies, COPY).await.is_none() {
-        tracing::debug!(backup, "registrar: a registration is not replicated");
+        tracing::debug!(backup, "registrar: a registration is not replicated to a standby node");
         metrics::counter!("tandem_registrations_unprotected_total").increment(1);
         registrar.contacts.lacks_copy(aor);
     }

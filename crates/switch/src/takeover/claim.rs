@@ -251,7 +251,7 @@ impl Claims {
         };
         let silent = here.takeover.last_heard(life.node).since(entry.alive);
         if silent > STALE || !call.is_answered() && now.mono.since(entry.alive) > STALE_SETUP {
-            tracing::debug!(call = %id, ?silent, "takeover: a call of a failed node had already ended");
+            tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
             return Took::Never;
         }

@@ -63,7 +63,7 @@ impl Records {
         let here = Arc::clone(here);
         tokio::spawn(async move {
             if let Err(error) = decide(&here).await {
-                tracing::error!(%error, "takeover: failed to store the CDRs of an earlier incarnation");
+                tracing::error!(%error, "takeover: failed to finalise the CDRs of calls from before this node was restarted or fenced");
             }
             here.takeover.records.is_asking.store(false, Ordering::Release);
         });
@@ -185,7 +185,7 @@ async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<Call
             if here.takeover.records.may_complain() {
                 tracing::warn!(
                     node = %member.name, calls = calls.len(),
-                    "takeover: CDRs of an earlier incarnation are waiting for this node to confirm whether it took those calls over; if it is permanently lost, remove it"
+                    "takeover: CDRs from before a restart or fencing are delayed until the named node reports whether it took over their calls; if that node is permanently lost, run `tandem cluster remove`"
                 );
             }
             return None;

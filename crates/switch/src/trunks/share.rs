@@ -219,10 +219,14 @@ impl Share {
                     todo.denied.extend(waited.map(|waiter| (waiter, refusal)));
                 }
                 quota::member::Effect::Reach(true) => {
-                    tracing::debug!("trunk: the node that grants its quota responds again")
+                    tracing::debug!(
+                        "trunk: the node that coordinates the trunk's channel and CPS limits responds again"
+                    )
                 }
                 quota::member::Effect::Reach(false) => {
-                    tracing::debug!("trunk: the node that grants its quota does not respond");
+                    tracing::debug!(
+                        "trunk: the node that coordinates the trunk's channel and CPS limits does not respond"
+                    );
                     metrics::counter!("tandem_trunk_leader_lost_total").increment(1);
                 }
             }

@@ -161,7 +161,7 @@ impl Running {
         let stuck = self.log.stuck_at(long).filter(|_| now.current_leader == Some(self.me));
         let others_write = stuck.is_some_and(|first| now.cluster_committed.is_some_and(|last| last.index >= first));
         if others_write && self.given_away.swap(now.current_term, Ordering::Relaxed) != now.current_term {
-            tracing::error!("tables: this node's disk has stalled; transferring leadership");
+            tracing::error!("tables: this node's disk has stalled; transferring Raft leadership to another node");
             let running = Arc::clone(self);
             tokio::spawn(async move { running.hand_over().await });
         }
@@ -180,7 +180,7 @@ impl Running {
         let raft = self.raft.clone();
         tokio::spawn(async move {
             if let Err(error) = raft.change_membership(ChangeMembers::ReplaceAllVoters(voters), true).await {
-                tracing::warn!(%error, "tables: failed to complete a membership change; still in joint consensus");
+                tracing::warn!(%error, "tables: failed to complete a change of the Raft voters; commits still need a majority of both the old and the new voters");
             }
         });
     }
@@ -334,7 +334,7 @@ impl Running {
             if !is_taken {
                 tracing::warn!(
                     to = target,
-                    "tables: leadership transfer timed out; the other nodes will hold an election"
+                    "tables: the transfer of Raft leadership timed out; the other nodes will hold an election"
                 );
             }
             is_taken

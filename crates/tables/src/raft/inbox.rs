@@ -222,7 +222,7 @@ fn take_piece(
     }
     let Some(whole) = slot.take() else { return Ok(Taken::Next(0)) };
     if whole.at != length || whole.crc.finalize() != crc {
-        tracing::warn!(from = sending.0, "tables: received a corrupt snapshot; requesting it again");
+        tracing::warn!(from = sending.0, "tables: received a corrupt Raft snapshot; requesting it again");
         whole.to.discard();
         return Ok(Taken::Next(0));
     }

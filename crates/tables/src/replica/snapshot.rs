@@ -123,7 +123,7 @@ impl Replica {
 /// Deletes a snapshot file. Leftovers are deleted at the next start.
 pub(crate) fn remove(path: &Path) {
     if let Err(error) = std::fs::remove_file(path) {
-        tracing::warn!(path = %path.display(), %error, "tables: a snapshot could not be removed");
+        tracing::warn!(path = %path.display(), %error, "tables: failed to delete a temporary Raft snapshot file");
     }
 }
 

@@ -332,7 +332,7 @@ fn start_flush(db: &DB) {
     options.set_wait(false);
     for family in Family::ALL {
         if let Err(error) = db.flush_cf_opt(handle(db, family), &options) {
-            tracing::warn!(%error, "tables: failed to flush a large change; it stays in the write-ahead log");
+            tracing::warn!(%error, "tables: RocksDB failed to flush a large change; it is not lost, but stays in the write-ahead log");
         }
     }
 }

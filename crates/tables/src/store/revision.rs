@@ -106,7 +106,10 @@ impl Ahead<'_> {
 /// Rolls back the rows of a partially written revision.
 pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
     let Some(revision) = read::<Revision>(engine, Family::Meta, PENDING_KEY)? else { return Ok(()) };
-    tracing::info!(revision, "tables: rolling back the partly written revision; it is reapplied from the Raft log");
+    tracing::info!(
+        revision,
+        "tables: rolling back a revision that was only partly written to disk; it will be reapplied from the Raft log"
+    );
     let mut batch = Batch::default();
     let mut number = 0;
     while let Some(piece) = ledger::piece(engine, revision, Way::Back, number)? {

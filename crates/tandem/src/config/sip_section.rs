@@ -155,7 +155,7 @@ impl Sip {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
         let families: BTreeSet<bool> = self.advertise.addresses().iter().map(IpAddr::is_ipv4).collect();
         if families.len() != self.advertise.addresses().len() {
-            return Err(("sip.advertise", "name one address of each family at the most".to_owned()));
+            return Err(("sip.advertise", "name at most one IPv4 and one IPv6 address".to_owned()));
         }
         if self.udp.is_empty() && self.tcp.is_empty() {
             return Err(("sip.udp", "name at least one UDP or TCP address to listen on".to_owned()));

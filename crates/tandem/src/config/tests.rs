@@ -106,7 +106,7 @@ fn peers_may_see_an_address_of_each_family() {
     let both = with("[\"203.0.113.1\", \"2001:db8::1\"]").expect("valid");
     assert_eq!(both.sip.advertise.addresses().len(), 2);
     let twice = with("[\"203.0.113.1\", \"203.0.113.2\"]").expect_err("which one?");
-    assert!(twice.to_string().contains("one address of each family"), "{twice}");
+    assert!(twice.to_string().contains("at most one IPv4 and one IPv6 address"), "{twice}");
 }
 
 #[test]

@@ -58,7 +58,10 @@ pub(crate) async fn watch() {
         let now = lost.dropped_lines();
         counter.absolute(now as u64);
         if now > told && now == last {
-            tracing::warn!(lines = now - told, "log: the consumer of the log stalled; lines were dropped");
+            tracing::warn!(
+                lines = now - told,
+                "log: the process that reads the log output stalled; lines were dropped"
+            );
             // This warning may have been dropped too.
             told = if lost.dropped_lines() == now { now } else { told };
         }

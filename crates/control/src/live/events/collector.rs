@@ -37,7 +37,7 @@ pub(super) async fn run(local: &Arc<Local>) {
             Ok(()) if local.events.is_recording() => EVERY,
             Ok(()) => IDLE,
             Err(error) => {
-                tracing::error!(%error, "events: failed to store events; retrying those of calls and tables");
+                tracing::error!(%error, "events: failed to write to the event log; only call and table events are retried");
                 RETRY
             }
         };

@@ -24,7 +24,7 @@ pub(super) async fn watch(control: &Control) {
         if !found.is_empty()
             && let Err(error) = control.events().blocking(move |events| events.publish(&found)).await
         {
-            tracing::error!(%error, "events: failed to store a trunk's event; retrying");
+            tracing::error!(%error, "events: failed to store a `trunk.down` or `trunk.up` event; retrying");
         }
     }
 }

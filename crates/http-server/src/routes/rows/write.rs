@@ -85,7 +85,8 @@ pub(in crate::routes) fn idempotency_key(
     let Some(key) = headers.get(IDEMPOTENCY_KEY.0) else { return Ok(None) };
     let mend = format!("send 1 to {KEY_MAX} ASCII characters, such as a UUID");
     let key = key.to_str().ok().filter(|key| (1..=KEY_MAX).contains(&key.len()));
-    let key = key.ok_or_else(|| Problem::new(400, "the key is not valid").field(IDEMPOTENCY_KEY.0).mend(mend))?;
+    let key =
+        key.ok_or_else(|| Problem::new(400, "the idempotency key is not valid").field(IDEMPOTENCY_KEY.0).mend(mend))?;
     let client = format!("{} {}", principal.token, principal.account.as_deref().unwrap_or_default());
     Ok(Some(IdempotencyKey::new(&client, key, &serde_json::to_vec(request).unwrap_or_default())))
 }
@@ -121,8 +122,15 @@ impl Writer {
         if status == StatusCode::NO_CONTENT {
             return Ok((status, headers).into_response());
         }
-        let gone =
-            || Problem::new(404, format!("revision {} made this change, and the row is deleted", reply.revision));
+        let gone = || {
+            Problem::new(
+                404,
+                format!(
+                    "this change was already made in revision {}, but the row has since been deleted",
+                    reply.revision
+                ),
+            )
+        };
         let Shown { key, mut row, .. } = shown.ok_or_else(gone)?;
         if status == StatusCode::CREATED {
             let collection = table.path(key.parent().map_or("", |name| name));
@@ -202,7 +210,7 @@ pub(super) async fn batch(
     Body(Changes { changes }): Body<Changes>,
 ) -> Result<Response, Problem> {
     if changes.len() > CHANGES_MAX {
-        let what = format!("there are more than {CHANGES_MAX} changes");
+        let what = format!("the request has more than {CHANGES_MAX} changes");
         return Err(Problem::new(422, what).field("changes").mend("send them in parts, or import a file"));
     }
     let edits = changes.into_iter().enumerate().map(|(index, change)| edit_of(change, &format!("changes[{index}]")));

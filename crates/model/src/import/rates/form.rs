@@ -333,7 +333,7 @@ impl RateForm {
                 layout.line,
                 place,
                 &layout.headers[place],
-                "the time has no date column".into(),
+                "the file has a column for the time of day, but none for the date".into(),
                 mend.into(),
             );
         }
@@ -347,7 +347,13 @@ impl RateForm {
                 Zone::Utc => self.dates.zone = Some(TimeZone::UTC),
                 Zone::Other => {
                     let mend = "give it with --timezone, for example --timezone Europe/Berlin or --timezone +01:00";
-                    mistakes.cell(layout.line, place, header, "the header names a time zone".into(), mend.into());
+                    mistakes.cell(
+                        layout.line,
+                        place,
+                        header,
+                        "the header names a time zone, which is not applied automatically".into(),
+                        mend.into(),
+                    );
                 }
             }
         }

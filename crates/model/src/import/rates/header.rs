@@ -32,7 +32,7 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
     let is_open = words.windows(2).any(|pair| pair[0] == "p" && pair[1].starts_with("min"));
     let is_unclear = is_money && is_open && !header.to_lowercase().contains("(p");
     if is_unclear {
-        return Some(("`p` can mean pence or per", "write `pence` or `per` in the header"));
+        return Some(("`p` in the header can mean pence or per", "write `pence` or `per` in the header"));
     }
     let mend = if column == RATE {
         "make sure that the rates are per minute, then write a header such as `Rate (EUR/min)` or `Rate (cents/min)`"
