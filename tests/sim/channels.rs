@@ -75,8 +75,11 @@ impl Channels {
                     let apart = before.apart + standing.used - before.used;
                     (apart.max(before.adopted), apart)
                 }
-                // Of a life that was not seen to end all is of the former one.
-                Some(before) if before.incarnation != life && !before.ended => (standing.used, standing.used),
+                // These channels belong to the previous incarnation if its end was not observed. The same holds until
+                // the new one has a lease: the node may have taken a channel in isolation since the last look.
+                Some(before) if before.incarnation != life && !(before.ended && running.leased()) => {
+                    (standing.used, standing.used)
+                }
                 Some(before) if before.incarnation != life => (before.apart, before.apart.min(standing.used)),
                 Some(before) if ended && !before.ended => (standing.used, standing.used),
                 Some(before) => (before.adopted, before.apart.min(standing.used)),

@@ -10,9 +10,6 @@ use testkit::linear::{Deed, Event, LONGEST, is_linear};
 /// Deeds on one row: then the next row is taken, so that a history stays short enough to be searched.
 const ON_ONE: usize = 90;
 
-/// Revisions that a node keeps. A partition of minutes outlasts them.
-const HISTORY: usize = 1024;
-
 /// See the module.
 #[derive(Default)]
 pub(crate) struct Ledger {
@@ -104,7 +101,9 @@ impl Ledger {
     /// Checks the whole history against the revisions that a node has, and returns the violations.
     pub(crate) fn judge(&self, kept: &[Revision]) -> Vec<String> {
         let pages = self.pages.borrow();
-        let oldest = kept.iter().copied().min().filter(|_| kept.len() >= HISTORY).unwrap_or_default();
+        // A long run has more revisions than a node keeps.
+        let is_full = kept.len() >= tables::Options::new("unused").revisions_kept;
+        let oldest = kept.iter().copied().min().filter(|_| is_full).unwrap_or_default();
         let lost = pages.told.range(oldest..).filter(|(revision, _)| !kept.contains(revision));
         let lost = lost.map(|(revision, what)| format!("revision {revision}, acknowledged for {what:?}, is lost"));
         let torn = pages.rows.iter().enumerate().filter(|(_, events)| !is_linear(events));
