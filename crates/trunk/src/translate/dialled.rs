@@ -32,10 +32,10 @@ pub enum Unread {
     #[error("{0}")]
     Rule(Rules),
     /// No country is configured, and the digits are a number only in North America.
-    #[error("ten digits are a number in North America alone, so dial +1 first or set the caller's `country`")]
+    #[error("ten digits are a number in North America alone, and no `country` says that the caller stands there")]
     American,
     /// A service code contains a long run of digits that is not a valid number, or more than one number.
-    #[error("a dial string with * or # contains an invalid phone number or more than one")]
+    #[error("the service code does not contain exactly one valid number")]
     ServiceCode,
 }
 
