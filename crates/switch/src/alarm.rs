@@ -11,7 +11,7 @@ use std::time::Duration;
 pub const TICK: Duration = Duration::from_millis(10);
 /// Slots per rotation, covering 40.96 s. Later deadlines go round again.
 const SLOTS: usize = 4096;
-/// The number of emptied slot lists kept for reuse, and their maximum capacity.
+/// The most emptied slot lists that a timing wheel keeps for reuse, and the largest capacity of such a list.
 const SPARE: usize = 64;
 const USUAL: usize = 64;
 
@@ -25,11 +25,11 @@ struct Wheel<T> {
     /// The first tick that has not fired yet.
     next: u64,
     armed: usize,
-    /// Emptied lists for reuse. The last one was just used and is still in the CPU cache.
+    /// Emptied lists of timers, kept for reuse. The last one was just used and is still in the CPU cache.
     spare: Vec<Vec<Entry<T>>>,
 }
 
-/// The number of wheels; sharding reduces lock contention.
+/// The number of timing wheels. Timers are spread over several to reduce lock contention.
 const WHEELS: usize = 4;
 
 /// The timer wheels, shared by the actors that arm timers and the task that advances them.
@@ -42,7 +42,7 @@ impl<T> Alarms<T> {
         Self([0; WHEELS].map(|_| Mutex::new(Wheel::new(now))))
     }
 
-    /// Arms a timer for `who` at `deadline`.
+    /// Arms a timer that expires at `deadline`. `who` identifies its owner and is returned on expiry.
     pub fn arm(&self, deadline: Instant, who: T) {
         // The low digits of a deadline are random enough.
         let wheel = usize::try_from(deadline.as_micros() % WHEELS as u64).unwrap_or(0);

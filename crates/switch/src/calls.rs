@@ -59,7 +59,7 @@ const SHARDS: usize = 16;
 pub struct Calls {
     /// Maps messages to calls.
     pub directory: Directory,
-    /// The calls' timers.
+    /// The timers of all calls on this node.
     pub(crate) alarms: Alarms<CallId>,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) contexts: Arc<Contexts>,
@@ -71,11 +71,12 @@ pub struct Calls {
     pub(crate) elsewhere: Arc<Elsewhere>,
     /// Detects whether the process has just stalled.
     pub(crate) stall: Arc<Stall>,
-    /// Decides which new requests to reject.
+    /// Decides which new requests to reject while the node is overloaded.
     pub(crate) overload: Overload,
     /// The node is shutting down and accepts no new calls.
     pub(crate) stopping: AtomicBool,
-    /// The node is about to close its connections: new calls over them are not passed to other nodes either.
+    /// The node is about to close its SIP connections. New calls that arrive over them are therefore no longer passed
+    /// to other nodes.
     pub(crate) closing: AtomicBool,
     shards: Vec<Mutex<Option<ActorCell>>>,
     limit: usize,
@@ -93,7 +94,8 @@ pub enum NoCall {
 }
 
 impl Calls {
-    /// Allows at most `limit` concurrent calls. `kept` stores the checkpoints held for other nodes.
+    /// Creates a node's call state, for at most `limit` concurrent calls. `kept` stores the checkpoints held for other
+    /// nodes.
     pub(crate) fn new(
         limit: usize,
         contexts: Arc<Contexts>,
@@ -150,8 +152,8 @@ impl Calls {
         is_complete.then_some(dependents.calls)
     }
 
-    /// A trunk's channels held by calls of failed nodes whose parties have not yet confirmed the takeover. Some of
-    /// those calls may have ended with their node.
+    /// The number of a trunk's channels held by calls that this node took over and whose parties have not yet confirmed
+    /// the takeover. Some of those calls may have ended when their node failed.
     #[must_use]
     pub fn unsure(&self, trunk: &str) -> usize {
         self.takeover.unsure(self, trunk)
@@ -326,7 +328,7 @@ pub(crate) fn plan(here: &Arc<Calls>) -> Plan {
     Plan { name: "calls", strategy: Strategy::OneForOne, children }
 }
 
-/// Registers a supervisor shard, under which new calls are linked.
+/// Registers one of the call supervisors, so that new calls can be started under it.
 fn install(calls: &Calls, index: usize, cell: ActorCell) {
     *calls.shards[index].lock() = Some(cell);
 }

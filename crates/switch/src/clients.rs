@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// The branch prefix of these requests; no call's branch has it.
+/// The Via branch prefix of the requests that we send outside calls. No call's branch has it.
 const PREFIX: &str = "z9hG4bKc-";
 /// Maximum queued responses per request, for provisionals and retransmissions.
 const RESPONSES: usize = 8;
@@ -42,7 +42,7 @@ impl Clients {
         format!("{PREFIX}{:x}-{seed:x}", self.last.fetch_add(1, Ordering::Relaxed))
     }
 
-    /// Whether a response with this branch is for us.
+    /// Whether a response with this Via branch answers a request that we sent outside a call.
     pub(crate) fn is_ours(branch: &[u8]) -> bool {
         branch.starts_with(PREFIX.as_bytes())
     }
@@ -91,7 +91,8 @@ impl Clients {
     }
 }
 
-/// Removes the branch from the table when the wait ends, for any reason.
+/// A guard that removes a request from the table of pending requests when the wait for its response ends, for any
+/// reason.
 struct Waiting<'a> {
     clients: &'a Clients,
     branch: &'a str,

@@ -45,13 +45,13 @@ pub struct Cluster {
     mesh: Option<mesh::Handle>,
     /// The shards in which new call IDs may be generated.
     minting: ArcSwap<Minting>,
-    /// The last non-empty value of `minting`, possibly from an earlier incarnation. IDs from those epochs belong to
-    /// this node permanently.
+    /// The shards in which this node last generated call IDs (the last non-empty value of `minting`), possibly before
+    /// it was fenced. IDs with those shards' epochs belong to this node permanently.
     minted: ArcSwap<Minting>,
     /// When this value was created.
     began: Instant,
     epochs: absence::Epochs,
-    /// The node ID and cluster version at the last refresh.
+    /// This node's ID and the version of the cluster state when the shards for new call IDs were last computed.
     refreshed: Mutex<Option<(NodeId, u64)>>,
     /// Whether the node has served a shard since it started.
     settled: AtomicBool,
@@ -61,21 +61,22 @@ pub struct Cluster {
     pub(crate) reach: reach::Reach,
 }
 
-/// The state of this node's lease.
+/// The state of this node's lease: its time-limited permission from the Raft leader to serve its shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Lease {
     /// The lease is held, so the node serves its shards.
     Held,
     /// The lease was lost a moment ago, and deferrable work waits for it.
     Lost,
-    /// Lost for a long time; the node is isolated and continues alone.
+    /// The lease has been lost for a long time, so the node is isolated and continues alone.
     Alone,
 }
 
-/// The duration for which a lease is distrusted; longer than any lease lasts.
+/// How long this node treats its lease as invalid after the machine may have been paused. No lease lasts longer.
 const DOUBT: Duration = Duration::from_secs(1);
 
-/// A node that cannot get a lease counts as settled after this time and continues with its last tables.
+/// A node that cannot get a lease finishes starting after this time anyway, and continues with its last configuration
+/// tables.
 pub(crate) const SETTLE: Duration = Duration::from_secs(10);
 
 /// Which node handles a call, registration or trunk, according to its shard.
@@ -90,7 +91,7 @@ pub(crate) enum Whose {
 }
 
 impl Cluster {
-    /// Creates the view for a node with these tables. Without a mesh it is standalone.
+    /// Creates this node's view of the cluster. Without a mesh (connections to other nodes), the node is standalone.
     pub(crate) fn new(tables: tables::Handle, mesh: Option<mesh::Handle>) -> Self {
         let (replicated, began) = (tables.cluster(), supervise::now().mono);
         let returned = replicated.members().len() > 1;
@@ -111,13 +112,13 @@ impl Cluster {
         cluster
     }
 
-    /// The mesh, unless this node is standalone.
+    /// The connections to the other nodes; `None` if this node is standalone.
     #[must_use]
     pub const fn mesh(&self) -> Option<&mesh::Handle> {
         self.mesh.as_ref()
     }
 
-    /// The members and shards.
+    /// The cluster's members and shard assignments, as replicated through Raft.
     #[must_use]
     pub fn replicated(&self) -> Arc<Replicated> {
         self.tables.cluster()
@@ -129,7 +130,7 @@ impl Cluster {
         self.mesh.as_ref().map_or(1, mesh::Handle::me)
     }
 
-    /// This node's incarnation; 0 before it has started.
+    /// This node's incarnation, a number that changes whenever it rejoins the cluster; 0 before it has started.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.mesh.as_ref().map_or(1, mesh::Handle::incarnation)
@@ -151,8 +152,8 @@ impl Cluster {
         !self.minting.load().shards().is_empty() || (!self.minted.load().shards().is_empty() && !self.has_others())
     }
 
-    /// Recomputes this node's shards. An isolated node continues with those it had, since the IDs it generates are its
-    /// own in any case.
+    /// Recomputes the shards in which this node generates call IDs. An isolated node continues with the shards that it
+    /// had, since no other node can generate the same IDs.
     pub(crate) fn refresh(&self) {
         let (now, me) = (supervise::now().mono, self.me());
         let mut refreshed = self.refreshed.lock();
@@ -205,8 +206,8 @@ impl Cluster {
         !self.is_settled() && supervise::now().mono.since(self.began) <= SETTLE
     }
 
-    /// Whether the node was drained before it started, and so has no shards to wait for. Its previous incarnation's
-    /// calls are still closed and charged.
+    /// Whether the node was drained before it started, and so has no shards to wait for. The calls from before its
+    /// restart are still closed and charged.
     fn rests(&self) -> bool {
         let is_drained = |member: &Member| member.liveness == Liveness::Draining;
         self.replicated().member(self.me()).is_some_and(is_drained) && supervise::now().mono.since(self.began) > SETTLE
@@ -260,7 +261,7 @@ impl Cluster {
         self.solitude.is_long() && self.mesh.as_ref().is_none_or(mesh::Handle::is_whole)
     }
 
-    /// The number of nodes that share the trunk limits, including failed ones.
+    /// The number of nodes that share the trunk limits, including failed nodes.
     pub(crate) fn parts(&self) -> u32 {
         let carriers = self.replicated().members().values().filter(|member| !member.witness).count();
         u32::try_from(carriers).unwrap_or(u32::MAX).max(1)
@@ -333,7 +334,7 @@ impl Cluster {
         peers.iter().any(|peer| peer.is_up() && peer.linked && carries(peer.id))
     }
 
-    /// Whether a node is considered dead. One that has not been reached yet, or is only briefly silent, is not.
+    /// Whether a node is considered dead. A node that has not been reached yet, or is only briefly silent, is not.
     #[must_use]
     pub fn is_dead(&self, node: NodeId) -> bool {
         let Some(mesh) = &self.mesh else { return node != 1 };
@@ -389,14 +390,14 @@ impl Cluster {
         self.mesh.as_ref().map(|mesh| mesh.lease_remaining(now))
     }
 
-    /// Whether this node may act as an owner at all.
+    /// Whether this node holds its lease, without which it may not serve any shard.
     #[must_use]
     pub fn holds_lease(&self, now: Instant) -> bool {
         self.mesh.as_ref().is_none_or(|mesh| mesh.holds_lease(now) && !self.is_doubtful(now))
     }
 
-    /// Distrusts the lease for a while. The machine and its clock may have been paused, so the lease may have expired
-    /// for all other nodes.
+    /// Treats this node's lease as invalid for a while. The machine and its clock may have been paused, so the other
+    /// nodes may already consider the lease expired.
     pub(crate) fn doubt_lease(&self, now: Instant) {
         self.doubtful_until.store((now + DOUBT).as_micros(), Ordering::Release);
     }

@@ -10,14 +10,14 @@ use std::time::Duration;
 /// Builds the `Context` in which calls run.
 pub(crate) struct Contexts {
     pub(crate) tables: tables::Handle,
-    /// Bans and used credentials.
+    /// The authentication monitor, which tracks banned sources and the digest responses already used.
     pub(crate) auth: Arc<Monitor>,
     settings: OnceLock<Settings>,
     locals: Arc<Locals>,
 }
 
 impl Contexts {
-    /// Created before the node joins its cluster.
+    /// Creates the context builder. This happens before the node joins its cluster, so the settings are set later.
     pub(crate) fn new(tables: tables::Handle, locals: Arc<Locals>) -> Self {
         Self { tables, auth: Arc::new(Monitor::new(supervise::now())), settings: OnceLock::new(), locals }
     }
@@ -40,7 +40,7 @@ impl Contexts {
         Context { view, settings: self.settings(), locals: &self.locals }
     }
 
-    /// Runs `with` on the current tables.
+    /// Runs `with` on a call context that has the current configuration tables.
     pub(crate) fn with<R>(&self, with: impl FnOnce(&Context<'_>) -> R) -> R {
         with(&self.of(&self.tables.load()))
     }

@@ -10,9 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// A message's direction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Way {
-    /// Received.
+    /// The message was received.
     In,
-    /// Sent.
+    /// The message was sent.
     Out,
 }
 
@@ -37,7 +37,7 @@ const METHODS: [Method; 15] = [
 const CODES: usize = 700;
 const WAYS: usize = 2;
 
-/// `sip_messages_total{method,code,way}`.
+/// The counters behind the metric `sip_messages_total{method,code,way}`.
 pub struct Messages {
     counts: Vec<AtomicU64>,
 }
@@ -56,7 +56,7 @@ impl Messages {
         self.counts[index].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Counts a message that we send, from its own bytes.
+    /// Counts a SIP message that we send, reading its method and status from its bytes.
     pub fn count_sent(&self, bytes: &[u8]) {
         let (method, code) = describe(bytes);
         self.count(Way::Out, method, code);
@@ -84,10 +84,11 @@ pub(crate) fn reject(reason: &'static str) {
     metrics::counter!("tandem_sip_rejected_total", "reason" => reason).increment(1);
 }
 
-/// Built once, because building the finder costs as much as a search.
+/// The searcher for the CSeq header. It is built once, because building it costs as much as a search.
 static CSEQ: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(b"\r\nCSeq:"));
 
-/// Method and code of a message that we built: our own CSeq line is canonical, a copied one may not be.
+/// The method and status code of a SIP message that we built. A CSeq line that we wrote has the canonical form, but one
+/// copied from a request may not.
 fn describe(bytes: &[u8]) -> (Method, Option<u16>) {
     let word = bytes.split(|b| *b == b' ').next().unwrap_or_default();
     if word != b"SIP/2.0" {

@@ -51,7 +51,7 @@ pub struct Credit {
     cluster: Arc<Cluster>,
     run: OnceLock<Run>,
     purses: RwLock<FxHashMap<Name, Arc<Purse>>>,
-    /// Accounts with a pending deadline. Locked while holding the account's `Purse` lock.
+    /// The accounts whose credit state has a timer pending. This is locked while holding the account's `Purse` lock.
     busy: Mutex<FxHashMap<Name, Arc<Purse>>>,
     /// The credit requests to submit next.
     wishes: Mutex<Vec<(Arc<Purse>, Wish)>>,
@@ -76,7 +76,7 @@ struct State {
     row: Arc<Account>,
     calendar: Calendar,
     waiting: FxHashMap<Ticket, Box<dyn Waiter>>,
-    /// Whether it is among [`Credit::busy`].
+    /// Whether the account is listed in [`Credit::busy`] as having a timer pending.
     is_busy: bool,
 }
 
@@ -87,12 +87,12 @@ struct Todo {
     granted: Vec<(Box<dyn Waiter>, Stake)>,
     unclaimed: Vec<Stake>,
     denied: Vec<(Box<dyn Waiter>, Refusal)>,
-    /// Whether there is a pending deadline, if that has changed.
+    /// Whether the account's credit state has a timer pending; `None` if that has not changed.
     is_busy: Option<bool>,
 }
 
 impl Credit {
-    /// Creates the state of a node with no reservations.
+    /// Creates a node's credit state, with no reservations.
     pub(crate) fn new(tables: tables::Handle, cluster: Arc<Cluster>) -> Self {
         Self {
             tables,
@@ -191,7 +191,7 @@ impl Credit {
         });
     }
 
-    /// Whether calls taken over from other nodes have reservations here that the ledger does not know yet.
+    /// Whether calls taken over from other nodes have credit reservations here that are not yet recorded in the ledger.
     fn owes(&self) -> bool {
         let purses: Vec<Arc<Purse>> = self.purses.read().values().map(Arc::clone).collect();
         purses.iter().any(|purse| purse.state.lock().member.owes())

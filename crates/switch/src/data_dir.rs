@@ -12,7 +12,10 @@ pub(crate) struct Claim {
 }
 
 impl Claim {
+    /// Creates the data directory if it is missing, and locks it.
+    ///
     /// # Errors
+    ///
     /// [`Error::DataDir`] if the directory cannot be created or written, [`Error::DataDirTaken`] if another process has
     /// locked it.
     pub(crate) fn new(folder: &Path) -> Result<Self, Error> {

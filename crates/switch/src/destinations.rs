@@ -8,7 +8,7 @@ use sip::Flow;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-/// The rules for SIP and for media.
+/// The rules that decide to which addresses this node may send SIP and media.
 #[derive(Debug)]
 pub(crate) struct Guard {
     sip: Destinations,
@@ -16,7 +16,8 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// Completes the configured rules with the node's SIP listeners (bound and advertised) and media addresses.
+    /// Completes the configured destination rules with the node's SIP listeners (bound and advertised) and media
+    /// addresses.
     pub(crate) fn new(mut rules: Destinations, listeners: &[SocketAddr], media: &relay::Options) -> Self {
         let addresses = media.addresses.iter().chain(&media.advertise).copied();
         rules.own.extend(listeners.iter().map(SocketAddr::ip).chain(addresses));

@@ -29,9 +29,9 @@ use subscription::{Standing, Subscription, seconds};
 use tokio::sync::{Notify, watch};
 use tokio::task::AbortHandle;
 
-/// Maximum subscriptions per node.
+/// Maximum busy lamp field (BLF) subscriptions per node.
 const MOST: usize = 5_000;
-/// The only supported event package.
+/// The only SIP event package that can be subscribed to.
 const PACKAGE: &str = "dialog";
 /// The prefix of our subscription tags; no call's tag has it.
 const TAG: &str = "lamp-";
@@ -40,7 +40,7 @@ const TAG: &str = "lamp-";
 pub(crate) struct DialogEvents {
     calls: Arc<Calls>,
     clients: Arc<Clients>,
-    /// The subscriptions by our tag.
+    /// The active subscriptions, keyed by our tag in their dialogs.
     open: Mutex<FxHashMap<Box<str>, Watching>>,
     /// The call state of the watched users.
     doing: watch::Sender<Arc<Doing>>,
@@ -99,7 +99,7 @@ impl DialogEvents {
         self.asked.notify_one();
     }
 
-    /// At shutdown, asks phones to resubscribe, without waiting for their responses.
+    /// At shutdown, asks the subscribed phones to resubscribe, without waiting for their responses.
     pub(crate) fn end(&self) {
         let doing = Arc::clone(&*self.doing.borrow());
         for (_, (subscription, task)) in self.open.lock().drain() {
@@ -122,7 +122,7 @@ impl DialogEvents {
         Ok(subscription)
     }
 
-    /// Whether both users still exist and belong to the same account.
+    /// Whether the subscriber and the watched SIP user both still exist and belong to the same account.
     fn may_watch(&self, subscription: &Subscription) -> bool {
         let tables = &self.calls.contexts.tables;
         let view = tables.view();

@@ -41,12 +41,12 @@ const ALLOW_ALONE: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBS
 /// 6140).
 const REGISTRATION: [&str; 3] = ["path", "outbound", "gin"];
 
-/// A message's flow and handling mode.
+/// How a SIP message arrived: its flow, and whether it may be handled on the receiving thread.
 #[derive(Clone, Copy)]
 struct Arrival {
     flow: Flow,
     handling: Handling,
-    /// Its time in the socket's queue.
+    /// How long the message waited in the socket's receive queue.
     waited: Duration,
 }
 
@@ -110,7 +110,8 @@ impl Dispatcher {
         }
     }
 
-    /// A call that this node controls. Excludes moved calls, for which it only relays media.
+    /// Finds a call that this node controls. A call that has moved to another node is not returned, even if this node
+    /// still relays its media.
     fn here(&self, id: CallId) -> Option<Place> {
         self.calls.directory.find(id).filter(|call| !call.slot().has_left())
     }
@@ -161,7 +162,7 @@ impl Dispatcher {
         }
     }
 
-    /// Delivers an in-dialog request to its call, on whichever node.
+    /// Delivers an in-dialog request to its call, on this node or another.
     fn in_dialog(&self, method: Method, tag: &[u8], bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
         let flow = arrival.flow;
         let id = CallId::in_tag(tag);
@@ -358,7 +359,7 @@ impl Dispatcher {
         self.calls.effects.outlet.send_back(response.finish(), request, &flow);
     }
 
-    /// Classifies a message for the uplink monitor.
+    /// Determines what an incoming message proves about this node's connectivity to its SIP peers.
     fn sender(&self, bytes: &[u8], flow: Flow) -> reach::Sender {
         if bytes.starts_with(b"SIP/2.0 ") || !self.calls.contexts.tables.load().trunks_from(flow.remote.ip()).is_empty()
         {
@@ -376,7 +377,7 @@ impl Dispatcher {
     }
 }
 
-/// The first line up to the host: method and user.
+/// The request line up to the host of the Request-URI, which leaves the method and the called user.
 fn called(request: &[u8]) -> &[u8] {
     let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
     line.split(|byte| *byte == b'@').next().unwrap_or_default()

@@ -51,12 +51,12 @@ pub(crate) struct CallEffects {
 /// Why a call needs a channel.
 #[derive(Clone)]
 pub(crate) enum Purpose {
-    /// For the ingress leg.
+    /// The channel is for the ingress leg.
     Admit {
         /// The ingress trunk or SIP user.
         from: Target,
     },
-    /// For an egress attempt.
+    /// The channel is for an egress attempt.
     Seize {
         /// The attempt number.
         attempt: u32,
@@ -82,10 +82,10 @@ pub(crate) enum Step {
     Money,
 }
 
-/// The result of a request that had to wait.
+/// The result of a request for a channel or credit that a call had to wait for.
 pub struct Waited {
     pub(crate) purpose: Purpose,
-    /// The step that was waited for; all earlier ones succeeded.
+    /// The resource that the call waited for. It has already acquired all earlier ones.
     pub(crate) step: Step,
     pub(crate) result: Result<(), Refused>,
 }
@@ -338,7 +338,8 @@ impl CallEffects {
         }
     }
 
-    /// Continues with the account's channel, after the trunk's or SIP user's.
+    /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring the account's
+    /// channel.
     fn seized(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         match self.enter_pool(me, now, purpose) {
             ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),
@@ -346,7 +347,8 @@ impl CallEffects {
         }
     }
 
-    /// Continues with the credit of the remaining payers, after all channels.
+    /// Continues a call's admission after it has all its channels, by reserving credit from the remaining paying
+    /// accounts.
     fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         match self.enter_credit(me, purpose) {
             ControlFlow::Continue(purpose) => self.placed(me, now, purpose),
@@ -354,7 +356,7 @@ impl CallEffects {
         }
     }
 
-    /// Continues by resolving the targets, once an attempt has all its resources.
+    /// Resolves an attempt's next hops, once it has its channels and credit.
     fn placed(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         let Purpose::Seize { attempt, target, seed, urge, .. } = purpose else {
             return Performed::Answer(Input::Admitted(Ok(())));
@@ -381,7 +383,7 @@ impl CallEffects {
         Performed::Done
     }
 
-    /// Resolves an attempt to the registered contacts. If there are none, its channel is released.
+    /// Resolves an attempt to the registered contacts. If there are none, the attempt's channel is released.
     fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: Target, aor: String) -> Performed {
         if let Some(hops) = registrations::known(&self.registrar, &aor) {
             let result = self.or_release(&me.slot, &target, hops, Refused::NotRegistered);
@@ -395,7 +397,7 @@ impl CallEffects {
         Performed::Done
     }
 
-    /// Waits for a party that can only reconnect by itself, and notifies its call.
+    /// Waits for a party that we cannot connect to until it registers again, and then notifies its call.
     fn seek(&self, me: CallRef, absent: Absent) {
         let registrar = Arc::clone(&self.registrar);
         tokio::spawn(async move {
@@ -435,7 +437,7 @@ impl Purpose {
         }
     }
 
-    /// The kind of refusal for this request.
+    /// Which input reports to the call that this channel request was refused.
     pub(crate) const fn refusal(&self) -> Refusal {
         match self {
             Self::Admit { .. } => Refusal::Admit,
@@ -443,12 +445,12 @@ impl Purpose {
         }
     }
 
-    /// Whether other attempts remain.
+    /// Whether the call has other attempts left to try.
     const fn has_others(&self) -> bool {
         matches!(self, Self::Seize { urge, .. } if urge.has_others)
     }
 
-    /// Whether it is an emergency call, which bypasses all limits.
+    /// Whether the channel is for an emergency call, which bypasses all limits.
     pub(crate) const fn is_emergency(&self) -> bool {
         matches!(self, Self::Seize { urge, .. } if urge.is_emergency)
     }

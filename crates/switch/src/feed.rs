@@ -23,7 +23,7 @@ pub enum Report {
         aor: Arc<str>,
         /// The contact, and what happened to it.
         change: BindingChange,
-        /// When it happened.
+        /// When the binding was added or lost.
         at: Wall,
     },
 }
@@ -33,13 +33,13 @@ pub use ::registrar::Effect as BindingChange;
 /// The queue between call processing and the event log.
 #[derive(Default)]
 pub struct Feed {
-    /// Whether reports are wanted. The event log sets it.
+    /// Whether anything subscribes to events, so that reports must be queued. The event log sets this flag.
     pub is_on: Arc<AtomicBool>,
     waiting: Mutex<Vec<Report>>,
 }
 
 impl Feed {
-    /// Queues the reports that `reports` returns. It is called only if they are wanted.
+    /// Queues the reports that the closure `reports` returns. The closure runs only if anything subscribes to events.
     pub(crate) fn report<R: IntoIterator<Item = Report>>(&self, reports: impl FnOnce() -> R) {
         if !self.is_on.load(Ordering::Relaxed) {
             return;

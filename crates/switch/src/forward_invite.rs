@@ -14,20 +14,20 @@ use sip::Flow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// The first protocol version that accepts forwarded new calls. Earlier ones respond 481.
+/// The first inter-node protocol version that accepts forwarded new calls. Nodes with earlier versions respond 481.
 const PROTOCOL: u32 = 4;
 /// Maximum forwarded calls remembered: a few minutes' worth on a busy node.
 const MOST: usize = 200_000;
 /// How long a forwarded call is remembered; no call rings longer.
 const REMEMBERED: Duration = Duration::from_secs(300);
-/// The interval for removing expired entries.
+/// The interval for removing expired entries from the table of forwarded calls.
 const SWEEP: Duration = Duration::from_secs(10);
 
 /// The forwarded initial INVITEs and the node that took each.
 #[derive(Default)]
 pub(crate) struct Elsewhere {
     ways: Mutex<Ways>,
-    /// The entry count, so that lookups can skip the lock when there are none.
+    /// The number of forwarded calls remembered, so that lookups can skip the lock when there are none.
     len: AtomicUsize,
     next: AtomicUsize,
 }
@@ -54,7 +54,7 @@ impl Ways {
 }
 
 impl Elsewhere {
-    /// Forwards a new call to a node that has not `tried` it; `false` if no node can take it.
+    /// Forwards a new call to a node that is not listed in `tried`; `false` if no node can take it.
     pub(crate) fn pass(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let takers = takers(cluster, tried);
         let turn = self.next.fetch_add(1, Ordering::Relaxed);

@@ -12,13 +12,14 @@ use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
 use transport::resolver::{Resolver, Unresolved};
 
-/// After one name for an address is found, how long to wait for more. Other carriers' DNS zones may not respond.
+/// After one configured host name is found to resolve to a peer's address, how long to wait for the lookups of other
+/// names. Other carriers' DNS zones may not respond.
 const OTHERS: Duration = Duration::from_millis(100);
 
 /// An attempt's targets, best first.
 pub(crate) type Hops = SmallVec<[Hop; 1]>;
 
-/// The hops of one gateway.
+/// The lookup of one gateway's next hops.
 enum Search {
     Known(Hop),
     Asked(JoinHandle<Result<Vec<Hop>, Unresolved>>),
@@ -58,7 +59,7 @@ async fn look_up(resolver: &Resolver, gateway: &Gateway, seed: u64) -> Result<Ve
     Ok(targets.into_iter().map(|target| hop(gateway, target)).collect())
 }
 
-/// The hops, if no gateway needs DNS and so no waiting is required.
+/// The next hops for these gateways, if none of them needs a DNS lookup.
 #[must_use]
 pub(crate) fn literal(gateways: &[Gateway]) -> Option<Hops> {
     gateways.iter().map(literal_hop).collect()
@@ -108,8 +109,8 @@ pub(crate) async fn names_of(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: S
     names
 }
 
-/// The certificate name of a peer that calls us. Another node, to which it has not connected, may have to reach it for
-/// its calls.
+/// The certificate name configured for a trunk that may call us from `peer`. A node to which the peer has not connected
+/// needs this name to reach it for its calls.
 fn name_of_caller(trunk: &Trunk, peer: SocketAddr) -> Option<Box<str>> {
     let ingress = trunk.ingress.as_ref()?;
     let may_be_there = ingress.from.is_empty() || ingress.from.iter().any(|block| block.holds(peer.ip()));

@@ -16,10 +16,11 @@ use smallvec::SmallVec;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// An arbitrary port: see [`Media::locate`].
+/// An arbitrary port for DNS lookups of media hosts. With a port, only address records are queried: see
+/// [`Media::locate`].
 const PORT: u16 = 9;
 
-/// The relay, as calls use it.
+/// The interface through which calls use the media relay.
 #[derive(Clone)]
 pub(crate) struct Media {
     pub(crate) relay: relay::Handle,
@@ -135,7 +136,7 @@ fn events(call: CallRef) -> Events {
     })
 }
 
-/// Why a handshake produced no keys, for the CDR.
+/// Why a DTLS handshake produced no keys, for the CDR.
 const fn insecure(reason: &Failure) -> &'static str {
     match reason {
         Failure::Unreachable => "no ICE check has arrived",

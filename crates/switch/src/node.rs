@@ -76,7 +76,7 @@ pub struct Options {
     pub otlp: Option<otlp::Options>,
     /// Cluster settings; `None` for a standalone node. The node fills in its SIP addresses and clock.
     pub mesh: Option<mesh::Options>,
-    /// The environment; the default except in simulations.
+    /// The network, storage and random seed that the node uses. Only simulations change them from the default.
     pub surroundings: Surroundings,
 }
 
@@ -94,9 +94,9 @@ pub struct Surroundings {
 /// In-memory storage that preserves a node's state while it is down.
 #[derive(Clone, Debug, Default)]
 pub struct Shelves {
-    /// The tables.
+    /// The storage for the configuration tables.
     pub tables: tables::MemoryStore,
-    /// The CDRs.
+    /// The storage for CDRs.
     pub records: cdr::Shelf,
 }
 
@@ -180,7 +180,7 @@ impl Node {
         &self.parts
     }
 
-    /// The registrations.
+    /// The registrar's entry point for REGISTERs.
     #[must_use]
     pub fn registrations(&self) -> &Registrations {
         &self.registrations
@@ -271,7 +271,8 @@ struct Others {
 }
 
 impl Others {
-    /// Reads every row, which may take seconds, so it uses a blocking thread.
+    /// Opens the tables and the mesh. This reads every row of the tables, which may take seconds, so it uses a blocking
+    /// thread.
     async fn open(options: &Options, locals: &Locals, receiver: &Arc<ParcelReceiver>) -> Result<Self, Error> {
         let Surroundings { net, shelves, seed } = &options.surroundings;
         let storage = match shelves {
@@ -293,7 +294,8 @@ impl Others {
     }
 }
 
-/// Gives the mesh our SIP addresses, which others probe when we are unreachable, and the actors' clock.
+/// Completes the mesh options with the clock that the actors use, and with this node's SIP addresses, which other nodes
+/// probe when they cannot reach it over the mesh.
 fn surrounded(mut options: mesh::Options, locals: &Locals, net: &Arc<dyn transport::net::Net>) -> mesh::Options {
     let udp = locals.sip.iter().filter(|local| local.transport == sip::Transport::Udp);
     options.sip = udp.map(|local| local.advertised.to_string()).collect();
@@ -524,7 +526,7 @@ fn traces(parts: &Arc<Parts>, (node, site): (String, String), queue: otlp::Queue
     })
 }
 
-/// One actor per packet worker.
+/// The supervision plan for the media relay: one actor per packet worker.
 fn relay_plan(parts: &Arc<Parts>) -> Plan {
     let shards = (0..parts.relay.shards()).map(|index| {
         let relay = parts.relay.clone();

@@ -13,11 +13,11 @@ use std::sync::Arc;
 pub(crate) struct Outlet {
     pub(crate) transports: Arc<Transports>,
     pub(crate) cluster: Arc<Cluster>,
-    /// Our addresses.
+    /// This node's SIP listeners.
     pub(crate) locals: Arc<Locals>,
     pub(crate) messages: Arc<Messages>,
     pub(crate) guard: Arc<Guard>,
-    /// The trunks, whose addresses are exempt from the guard.
+    /// The configuration tables. Addresses configured on their trunks are exempt from the destination rules.
     pub(crate) tables: tables::Handle,
 }
 
@@ -27,7 +27,7 @@ impl Outlet {
         self.hand(None, bytes, None, to)
     }
 
-    /// Sends a message with a known outline, and notifies `sender` if it cannot be delivered.
+    /// Sends a message whose summary (`outline`) is already known, and notifies `sender` if it cannot be delivered.
     pub(crate) fn send_for(&self, sender: Sender, bytes: Bytes, outline: Outline, to: &Flow) -> Sent {
         self.hand(Some(sender), bytes, Some((outline.method, outline.code)), to)
     }
@@ -54,7 +54,8 @@ impl Outlet {
         self.send_here(bytes, &way, sender)
     }
 
-    /// Sends through a socket of this node, unless the destination is closed to peers. The message is not counted.
+    /// Sends a SIP message through a socket of this node, unless the destination rules forbid it. The message is not
+    /// counted in the metrics.
     pub(crate) fn send_here(&self, bytes: Bytes, to: &Flow, sender: Option<Sender>) -> Sent {
         if !self.guard.permits_sip(to, bytes.starts_with(b"SIP/2.0 "), || self.tables.view()) {
             return Sent::Unreachable;

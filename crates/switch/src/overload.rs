@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-/// The slots for rejected requests. A new entry replaces the one in its slot.
+/// The size of the hash table that remembers requests rejected for overload. A new entry replaces the one in its slot.
 const REJECTED: usize = 262_144;
 /// The interval for publishing metrics.
 const PUBLISH: Duration = Duration::from_millis(500);
@@ -19,11 +19,11 @@ pub(crate) struct Overload {
     controller: Mutex<Controller>,
     /// Mirrors [`Controller::is_engaged`], so that requests normally take no lock.
     is_engaged: AtomicBool,
-    /// When the next tick is due, in microseconds; 0 before the first.
+    /// When the next measurement of the scheduler's delay is due, in microseconds; 0 before the first.
     due: AtomicU64,
-    /// How late the last tick was, in microseconds.
+    /// How late the last measurement tick ran, in microseconds.
     lag: AtomicU64,
-    /// The longest delay since the metrics were published, in microseconds.
+    /// The longest delay measured since the metrics were last published, in microseconds.
     longest: AtomicU64,
     /// Hashes of rejected requests; allocated at the first rejection.
     rejected: OnceLock<Box<[AtomicU64]>>,
@@ -37,8 +37,9 @@ struct Published {
 }
 
 impl Overload {
-    /// Decides on a new request that has `waited` in its socket. `key` is a hash that its retransmissions share.
-    /// `classify` is only called while the node is late; it returns `None` for a request that must be admitted.
+    /// Decides whether to admit a new request that has `waited` in its socket. `key` is a hash that its retransmissions
+    /// share. `classify` is only called while the node is falling behind; it returns `None` for a request that must be
+    /// admitted.
     pub(crate) fn decide(
         &self,
         key: u64,
@@ -68,8 +69,8 @@ impl Overload {
         decision
     }
 
-    /// Must be called every `interval` by a task that is scheduled like any other. Its lateness is the time that work
-    /// waits for a thread.
+    /// Measures how long work waits for a thread. A task that is scheduled like any other must run this every
+    /// `interval`; how late it runs is the measurement.
     pub(crate) fn tick(&self, now: Instant, interval: Duration) {
         let lag = micros(self.overdue(now));
         self.lag.store(lag, Relaxed);
@@ -88,7 +89,7 @@ impl Overload {
         }
     }
 
-    /// Returns whether the node is overloaded.
+    /// Publishes the overload metrics, and returns whether the node is overloaded.
     fn publish(&self, now: Instant, was_overloaded: bool) -> bool {
         let mut controller = self.controller.lock();
         controller.advance(now);

@@ -18,7 +18,7 @@ use trace::Traces;
 pub struct Parts {
     /// The calls.
     pub calls: Arc<Calls>,
-    /// Bans and used credentials.
+    /// The authentication monitor, which tracks banned sources and the digest responses already used.
     pub auth: Arc<protection::auth::Monitor>,
     /// Capacity and gateways of trunks.
     pub trunks: Arc<Trunks>,
@@ -26,9 +26,9 @@ pub struct Parts {
     pub credit: Arc<Credit>,
     /// The registered contacts.
     pub contacts: Contacts,
-    /// The registrar, which changes them.
+    /// The registrar, which updates the registered contacts.
     pub registrations: Registrations,
-    /// CDRs.
+    /// The CDR storage.
     pub cdr: cdr::Handle,
     /// Reports for the event log.
     pub feed: Arc<Feed>,
@@ -42,7 +42,7 @@ pub struct Parts {
     pub cluster: Arc<Cluster>,
     /// Sockets and connections.
     pub transports: Arc<Transports>,
-    /// Messages by method and code.
+    /// Counters of SIP messages, by method and status code.
     pub messages: Arc<Messages>,
     /// Detects whether the process has just stalled.
     pub stall: Arc<Stall>,

@@ -21,8 +21,8 @@ use std::sync::Arc;
 const PHONE: &str = "phone:";
 
 impl CallEffects {
-    /// Acquires the account's channel, if it has a limit, after the trunk's or SIP user's. If it is not granted
-    /// immediately, returns the effect's result instead of the purpose.
+    /// Acquires the account's channel, if the account has a limit, after that of the trunk or SIP user. Returns
+    /// `Continue` if the call can proceed immediately, and otherwise `Break` with the effect's result.
     pub(crate) fn enter_pool(&self, me: &CallRef, now: Now, purpose: Purpose) -> ControlFlow<Performed, Purpose> {
         let view = self.trunks.view();
         let leg = purpose.leg();
@@ -45,7 +45,8 @@ impl CallEffects {
         }
     }
 
-    /// Releases a leg's own channel, and its account's if no other leg belongs to that account.
+    /// Releases a leg's own channel, and also its account's channel if no other leg of the call belongs to that
+    /// account.
     pub(crate) fn leave(&self, slot: &CallSlot, leg: &Target, is_caller: bool) {
         match leg {
             Target::Trunk(trunk) | Target::Registered(trunk) => self.release(slot, &trunk.name),
@@ -97,7 +98,7 @@ fn account_of<'v>(view: &'v View, name: &str) -> Option<&'v str> {
     }
 }
 
-/// Which input reports a refused channel request.
+/// The kind of channel request, ingress or egress, which determines the input that reports its refusal to the call.
 #[derive(Clone, Copy)]
 pub(crate) enum Refusal {
     Admit,

@@ -44,7 +44,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The number of registration supervisors per node.
 const SHARDS: usize = 16;
-/// Maximum queued REGISTERs per supervisor shard.
+/// Maximum queued REGISTERs per registration supervisor.
 const WAITING: usize = 2_000;
 
 /// The AoR of a SIP user.
@@ -78,7 +78,7 @@ pub struct Registrations {
 }
 
 impl Registrations {
-    /// Creates the dispatcher for the supervisor shards.
+    /// Creates the entry point that distributes REGISTERs over the registration supervisors.
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
         let doors = Arc::new((0..SHARDS).map(|_| Default::default()).collect());
         Self { registrar, doors, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
@@ -114,7 +114,7 @@ impl Registrations {
         self.place(Pending { aor, request, flow, at: supervise::now().mono, with: None, is_carried: false });
     }
 
-    /// Reports a closed connection to the owners of the addresses that registered over it. If a report is lost, the
+    /// Reports a closed connection to the nodes that own the AoRs that registered over it. If a report is lost, the
     /// binding expires as usual.
     pub(crate) fn closed(&self, flow: Flow) {
         let cluster = &self.registrar.cluster;
@@ -165,7 +165,8 @@ impl Registrations {
         }
     }
 
-    /// Keeps a pending REGISTER that arrived over a reliable transport and will not be retransmitted.
+    /// Holds a REGISTER until its AoR's owner has processed it, because over a reliable transport it will not be
+    /// retransmitted.
     fn keep(&self, pending: Pending) {
         let refused = match pending.flow.transport.is_reliable() {
             true => self.waiting.keep(pending).err(),
@@ -176,8 +177,8 @@ impl Registrations {
         }
     }
 
-    /// Handles a REGISTER for a local AoR. If its shard is overloaded, it is dropped and counted, and the phone
-    /// retransmits.
+    /// Handles a REGISTER for an AoR that this node serves. If its supervisor's queue is full, the request is dropped
+    /// and counted, and the phone retransmits.
     fn take(&self, aor: Arc<str>, request: Message, flow: Flow) {
         let (door, waiting) = &self.doors[usize::from(shard_of(&aor)) % SHARDS];
         if waiting.fetch_add(1, Ordering::Relaxed) >= WAITING {
@@ -260,7 +261,7 @@ impl Registrations {
         true
     }
 
-    /// Reacts to shard moves.
+    /// Starts transferring registrations between nodes if shards have changed owner or standby.
     pub(crate) fn follow(&self) {
         self.keeper.follow(&self.registrar);
         let now = supervise::now().mono;
@@ -270,7 +271,7 @@ impl Registrations {
     }
 }
 
-/// The supervision plan: the shards and the disk writer.
+/// The supervision plan: the registration supervisors and the disk writer.
 pub(crate) fn plan(registrations: &Registrations) -> Plan {
     let shards = (0..SHARDS).map(|index| {
         let shared = registrations.clone();

@@ -32,10 +32,10 @@ use store::{Entry, Store};
 use stream::{Item, Sent, Stream, Urgency};
 use tokio::task::AbortHandle;
 
-/// Each call is visited once in this many passes, to send its standby a keepalive.
+/// The periodic replication scan visits each call once in this many passes, to send the call's standby a keepalive.
 const LOOKS: usize = 10;
 
-/// The streams to the standbys, each with the task that drains it.
+/// The checkpoint streams to the standby nodes, each with the task that drains it.
 type Streams = BTreeMap<NodeId, (Arc<Stream>, AbortHandle)>;
 
 /// This node's call replication state.
@@ -44,16 +44,17 @@ pub(crate) struct Replication {
     pub(crate) kept: Arc<Store>,
     /// The checkpoints of this node's calls that other nodes have yet to delete.
     pub(crate) releases: Releases,
-    /// Lock-free, because each call looks up a stream several times.
+    /// The checkpoint stream to each standby node. It is read without a lock, because each call looks up a stream
+    /// several times.
     streams: ArcSwap<Streams>,
-    /// Held while starting a stream.
+    /// Held while starting the checkpoint stream to a standby.
     beginning: Mutex<()>,
     backups: ArcSwap<Backups>,
-    /// This node's incarnation when the held checkpoints were received.
+    /// This node's incarnation (membership period) when it received the checkpoints that it holds for other nodes.
     life: Mutex<u64>,
-    /// The next directory stripe to visit.
+    /// The partition of the call directory that the periodic replication scan visits next.
     next: AtomicUsize,
-    /// The number of unreplicated calls in each stripe.
+    /// The number of unreplicated calls in each partition of the call directory.
     unprotected: Mutex<Vec<usize>>,
 }
 
@@ -84,7 +85,8 @@ impl Replication {
         self.backup(id).is_some()
     }
 
-    /// Records a state change while there is no standby, so that a later one is sent the state.
+    /// Records that a call's state changed while it has no standby, so that a standby assigned later is sent that
+    /// state.
     pub(crate) fn note(&self, slot: &CallSlot, point: Point, now: Now) {
         slot.replica(|replica| replica.write(now.mono, None, point, now.mono, |_| ()));
     }
@@ -124,7 +126,7 @@ impl Replication {
         }
     }
 
-    /// Sends the state to the second standby, if any, and has a previous one drop it.
+    /// Sends a call's state to its second standby, if any, and asks a previous second standby to drop it.
     fn write_second(
         &self,
         here: &Arc<Calls>,
@@ -171,7 +173,8 @@ impl Replication {
         slot.replica(|replica| replica.write(entry.written, to, Point::C4, now, put));
     }
 
-    /// Runs periodically and when members, shards or liveness may have changed.
+    /// Brings call replication up to date with the cluster. Runs periodically and when members, shards or liveness may
+    /// have changed.
     pub(crate) fn follow(&self, here: &Arc<Calls>) {
         let Some(mesh) = here.cluster.mesh() else { return };
         let (now, incarnation) = (supervise::now().mono, here.cluster.incarnation());
@@ -192,7 +195,8 @@ impl Replication {
         metrics::gauge!("tandem_checkpoints_kept").set(count(self.kept.len()));
     }
 
-    /// Visits some of the calls, or all of them.
+    /// Scans the next share of this node's calls, or all of them with `at_all`, and sends their standbys any missing
+    /// state.
     fn look(&self, here: &Arc<Calls>, now: Instant, at_all: bool) {
         let parts = here.directory.parts();
         let count = if at_all { parts } else { parts.div_ceil(LOOKS) };
@@ -262,7 +266,7 @@ impl Replication {
         }
     }
 
-    /// Queues an item on the stream to a standby.
+    /// Queues an update for a call on the checkpoint stream to a standby.
     fn put(&self, here: &Arc<Calls>, node: NodeId, id: CallId, item: Item) {
         if let Some((stream, _)) = self.streams.load().get(&node).filter(|(_, task)| !task.is_finished()) {
             stream.put(id, item);
@@ -271,7 +275,7 @@ impl Replication {
         }
     }
 
-    /// Starts the stream to a standby, unless another thread just did.
+    /// Starts the checkpoint stream to a standby, unless another thread just did.
     fn begin(&self, here: &Arc<Calls>, node: NodeId) -> Arc<Stream> {
         let _one_at_a_time = self.beginning.lock();
         let mut streams = Streams::clone(&self.streams.load());

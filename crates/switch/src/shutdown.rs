@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 /// The marker file for a node that is draining only to shut down.
 const MARK: &str = "drains-to-end";
-/// The polling interval for remaining calls.
+/// How often a stopping node checks whether any calls remain.
 const LOOK: Duration = Duration::from_millis(50);
 /// How often the other nodes are asked whether they still need this node's sockets.
 const ASK: Duration = Duration::from_millis(250);

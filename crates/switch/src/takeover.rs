@@ -36,7 +36,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Number of attempts to notify the other nodes that the parties have ended a call here.
 const OVER_TRIES: usize = 15;
-/// Time between a failed node's last message and when it stopped counting as up.
+/// The time from a failed node's last message until it stops counting as up.
 const UNHEARD: Duration = Duration::from_millis(600);
 
 /// This node's takeover and drain state.
@@ -218,8 +218,8 @@ impl Takeover {
     }
 }
 
-/// A call that this node carries and has not handed over. The owner of a call from an ended incarnation is still
-/// undecided ([`reclaim`]).
+/// Finds a call that this node carries and has not handed over. Calls from before this node was fenced are excluded,
+/// because their owner is still undecided ([`reclaim`]).
 fn carried(here: &Calls, call: CallId) -> Option<Place> {
     let is_of_now = |slot: &CallSlot| !slot.is_of_former_life(here.cluster.incarnation());
     here.directory.find(call).filter(|place| !place.slot().has_left() && is_of_now(place.slot()))

@@ -78,7 +78,7 @@ struct Followed {
 }
 
 impl Default for Followed {
-    /// Matches no revision.
+    /// A value that matches no configuration revision, so that the first check updates the trunk's state.
     fn default() -> Self {
         Self { revision: AtomicU64::new(u64::MAX), is_gone: AtomicBool::new(false), row: Mutex::default() }
     }
@@ -103,17 +103,19 @@ pub struct Trunks {
 /// The status of a trunk, for listings.
 #[derive(Clone, Debug)]
 pub struct Standing {
-    /// Its name.
+    /// The trunk's name.
     pub name: Arc<str>,
     /// Channels in use.
     pub used: u32,
-    /// Channels that this node may use without asking the trunk's leader; `None` where there is no limit.
+    /// Channels that this node may use without asking the trunk's leader, the node that allocates them; `None` where
+    /// there is no limit.
     pub leased: Option<u32>,
     /// Channels that this node holds, in use or free.
     pub held: u32,
-    /// The incarnation of this node that holds the channels.
+    /// The incarnation (membership period) of this node to which the channels are allocated.
     pub incarnation: u64,
-    /// Channels allocated by the trunk's leader, if the leader is on this node and is not still counting them.
+    /// The channels allocated to all nodes. Set only if this node is the trunk's leader, which allocates them, and has
+    /// finished counting them.
     pub lent: Option<u32>,
     /// Channels that this node may use while it is isolated.
     pub alone: Option<u32>,
@@ -134,7 +136,7 @@ pub struct Standing {
 }
 
 impl Trunks {
-    /// Creates an empty set. Each trunk's state is created on first use.
+    /// Creates an empty set of trunks. Each trunk's state is created on first use.
     pub(crate) fn new(
         tables: tables::Handle,
         cluster: Arc<Cluster>,
@@ -271,7 +273,7 @@ impl Trunks {
         }
     }
 
-    /// Resolves the addresses of these gateways. Subsequent calls try unresolvable ones later.
+    /// Resolves the addresses of these gateways. Subsequent calls try the unresolvable gateways after the others.
     ///
     /// # Errors
     /// Returns the reason, for the call to report, if no address is found.

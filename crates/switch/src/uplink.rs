@@ -36,7 +36,8 @@ struct Observed {
     recent: VecDeque<SocketAddr>,
 }
 
-/// Runs until the node stops. A standalone node and a witness have nothing to watch.
+/// Monitors whether SIP peers can reach this node, until the node stops. A standalone node and a witness have nothing
+/// to watch.
 pub(crate) async fn watch(here: Arc<Calls>, data_dir: PathBuf, is_witness: bool) {
     metrics::gauge!("tandem_uplink_lost").set(0.0);
     if here.cluster.mesh().is_none() || is_witness {
@@ -108,7 +109,7 @@ impl Monitor<'_> {
         std::mem::replace(&mut self.packets, packets) != packets || has_sip
     }
 
-    /// The other nodes in service that can probe for this one.
+    /// The other nodes in service that can probe SIP peers on this node's behalf.
     fn others(&self) -> Vec<NodeId> {
         let cluster = &self.here.cluster;
         let is_fit = |node: &NodeId| *node != cluster.me() && cluster.reach.says(*node, |report| !report.is_lost);
@@ -200,8 +201,8 @@ async fn report(here: &Calls, observed: &Mutex<Observed>) {
     }
 }
 
-/// Drains the node while its uplink is lost. Compares the wanted with the actual state on every tick, because rejoining
-/// the cluster ends a drain.
+/// Drains the node while SIP peers cannot reach it. Compares the wanted with the actual state on every tick, because
+/// rejoining the cluster ends a drain.
 async fn drain_while_lost(here: &Calls, data_dir: &Path) {
     let is_kept_drained = &here.cluster.reach.is_kept_drained;
     let mut is_own_drain = false;

@@ -23,18 +23,19 @@ pub(super) struct Whose {
 
 /// How a call begins.
 pub(super) enum Beginning {
-    /// With an INVITE, which follows as the first message.
+    /// A new call. Its INVITE follows as the actor's first message.
     Invite,
-    /// After a panic: restored from the last checkpoint, taken at `written`, only to be ended.
+    /// A call that has panicked. It is restored from its last checkpoint, taken at `written`, only to be ended.
     Clear { checkpoint: Bytes, written: Instant },
-    /// Taken over from a failed node that last carried it at `alive`. Its channels are already recorded in its slot.
+    /// A call taken over from a failed node that last carried it at `alive`. The channels that it holds are already
+    /// recorded in its `CallSlot`.
     TakeOver { call: Box<Call>, alive: Instant },
 }
 
 /// The actor that processes one call's mailbox.
 pub(super) struct CallActor;
 
-/// The actor's state: a reference to its call.
+/// The state of a call's actor: a reference to the call.
 pub(super) struct Held {
     id: CallId,
     me: CallRef,

@@ -8,17 +8,18 @@ use sip::Flow;
 /// The state from which a call can be restored after a panic, in order to end it.
 #[derive(Default)]
 pub(super) enum CrashState {
-    /// There is none, because the call had not started.
+    /// There is no state to restore, because the call had not started.
     #[default]
     Nothing,
-    /// From its INVITE, which still awaits a final response.
+    /// The call is restored from its INVITE, which still awaits a final response.
     Invite(Bytes, Flow),
-    /// From its last checkpoint, not yet serialised because the next one is due soon or the standby is updated a moment
-    /// later.
+    /// The call is restored from its last checkpoint. That is not serialised yet, because the next checkpoint is due
+    /// soon or the standby node is updated a moment later.
     Snapshot(Box<Checkpoint>, Instant),
-    /// From its last serialised checkpoint, with its time.
+    /// The call is restored from its last serialised checkpoint, taken at the given time.
     Checkpoint(Bytes, Instant),
-    /// From the call itself, which is consistent while it is idle. Holds the time of its last checkpoint.
+    /// The call's own state machine is used, which is consistent while the call is idle. Holds the time of the last
+    /// checkpoint.
     Whole(Instant),
 }
 

@@ -13,19 +13,21 @@ use tokio::task::JoinSet;
 
 /// The first inter-node protocol version with [`Kind::Dependents`].
 const PROTOCOL: u32 = 8;
-/// The timeout for each node's count. It must be shorter than the one-second timeout of the API query that triggers it.
+/// The timeout for another node to report how many of its calls depend on this node. It must be shorter than the
+/// one-second timeout of the API query that triggers the count.
 const TIMEOUT: Duration = Duration::from_millis(600);
 
-/// Calls that depend on a node.
+/// Counts of the calls on other nodes that signal through one node's sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Dependents {
-    /// The total number of such calls.
+    /// The total number of calls that signal through the node's sockets.
     pub(crate) calls: u64,
-    /// The calls that a restart would harm right now: see [`Dependence::InProgress`].
+    /// How many of the dependent calls a restart of the node would harm right now: see [`Dependence::InProgress`].
     pub(crate) in_progress: u64,
 }
 
-/// Queries every node that is up. Returns the sum of their counts, and whether all have responded.
+/// Asks every node that is up how many of its calls signal through this node's sockets. Returns the sum, and whether
+/// all have responded.
 pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
     let (peers, replicated) = (here.cluster.mesh().map(mesh::Handle::peers), here.cluster.replicated());
     let has_calls = |peer: &&mesh::Peer| peer.is_up() && replicated.member(peer.id).is_some_and(|it| !it.witness);

@@ -23,18 +23,19 @@ const STRIPES: usize = 64;
 pub struct InviteKey(u64, u64);
 
 impl InviteKey {
-    /// Half of the hash.
+    /// Returns 64 of the key's 128 bits.
     pub(crate) const fn bits(self) -> u64 {
         self.1
     }
 }
 
-/// The keys of an initial INVITE.
+/// The two keys under which the call directory finds an initial INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Keys {
-    /// The transaction key.
+    /// The key of the INVITE's transaction.
     pub(super) invite: InviteKey,
-    /// The path-independent request key, because a proxy may send the request over two paths (RFC 3261 §8.2.2.2).
+    /// A key that is the same whichever way the INVITE was routed, because a proxy may send it over two paths (RFC 3261
+    /// §8.2.2.2).
     pub(super) request: InviteKey,
 }
 
@@ -47,7 +48,7 @@ pub struct Directory {
     by_id: Vec<Stripe<CallId, Place>>,
     by_invite: Vec<Stripe<InviteKey, CallId>>,
     by_request: Vec<Stripe<InviteKey, CallId>>,
-    /// The hash key for INVITE keys.
+    /// The secret for the keyed hash from which INVITE keys are made.
     secret: [u64; 2],
     live: AtomicUsize,
 }
@@ -108,7 +109,7 @@ impl Directory {
         }
     }
 
-    /// Replaces the actor of a call whose first one failed.
+    /// Replaces a call's actor after the previous actor has failed.
     pub fn replace(&self, id: CallId, call: CallRef) {
         self.stripe(id).lock().insert(id, Place::Actor(call));
     }
@@ -134,7 +135,7 @@ impl Directory {
         }
     }
 
-    /// The number of calls, including lingering ones.
+    /// The number of calls, including ended ones that still answer retransmissions.
     #[must_use]
     pub fn len(&self) -> usize {
         self.live.load(Ordering::Relaxed)
@@ -151,13 +152,13 @@ impl Directory {
         STRIPES
     }
 
-    /// The calls in one stripe that have an actor.
+    /// The calls that have an actor in one partition of the directory.
     pub(crate) fn part(&self, part: usize) -> Vec<(CallId, CallRef)> {
         let stripe = self.by_id[part % STRIPES].lock();
         stripe.iter().filter_map(|(id, place)| Some((*id, place.actor()?.clone()))).collect()
     }
 
-    /// Visits every call's slot. New calls block while their stripe is being visited.
+    /// Runs `look` on the state of every call. A new call blocks while its partition of the directory is being visited.
     pub(crate) fn each(&self, mut look: impl FnMut(&CallSlot)) {
         for stripe in &self.by_id {
             stripe.lock().values().for_each(|place| look(place.slot()));
@@ -251,7 +252,7 @@ impl Vacant<'_> {
     }
 }
 
-/// Keys and IDs are random, so their low bits are evenly distributed.
+/// The directory partition for a key or call ID. Both are random, so their low bits are evenly distributed.
 fn stripe_of(bits: u64) -> usize {
     usize::try_from(bits % STRIPES as u64).unwrap_or(0)
 }

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use ractor::RpcReplyPort;
 use sip::Flow;
 
-/// One message.
+/// A message to a call.
 pub enum CallMessage {
-    /// From a party, not yet parsed.
+    /// A SIP message from a party, not yet parsed.
     Sip {
-        /// Its bytes.
+        /// The SIP message as received.
         bytes: Bytes,
-        /// The flow on which it arrived.
+        /// The flow on which the SIP message arrived.
         flow: Flow,
     },
     /// From this node: the call's timer fired.
@@ -23,7 +23,7 @@ pub enum CallMessage {
     Show(RpcReplyPort<Summary>),
     /// From a trunk's or account's limits: the result of waiting for a channel.
     Channel(Box<Waited>),
-    /// From the standby: it has stored the checkpoint that effects were waiting for.
+    /// From the standby node: it has stored the call's checkpoint, so the effects that were held back may proceed.
     Kept,
     /// From the task that moves the call to another node.
     Move(Move),
@@ -33,15 +33,15 @@ pub enum CallMessage {
 
 /// A step in moving a call to another node.
 pub enum Move {
-    /// Return a checkpoint if the call can move right now, and then stay silent.
+    /// Asks the call for a checkpoint if it can move right now. After returning one, the call sends no more messages.
     Pack(RpcReplyPort<Option<Bytes>>),
     /// No other node took the call, so resume it.
     Stay,
-    /// Another node has the call; only its media continues here, briefly.
+    /// Another node has taken the call. This node only relays its media for a short while.
     Left,
     /// This node was fenced, but no other node has taken the call over, so it resumes here.
     Resume {
-        /// This node's incarnation when that was established.
+        /// This node's incarnation (membership period) at the time when the call was found not to have been taken over.
         life: u64,
     },
     /// This node was fenced, and another node has taken the call over.

@@ -17,9 +17,9 @@ use std::sync::Arc;
 /// A reference to a call that has an actor.
 #[derive(Clone)]
 pub struct CallRef {
-    /// The actor.
+    /// The call's actor.
     pub actor: ActorRef<Mail>,
-    /// The state that outlives the actor.
+    /// The call's state, which outlives its actor.
     pub slot: Arc<CallSlot>,
 }
 
@@ -101,7 +101,8 @@ fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) ->
     }
 }
 
-/// Processes a message inline for an idle call. The message must already be counted as pending.
+/// Processes a message for an idle call on the current thread. The message must already be included in the call's count
+/// of pending messages.
 fn drive(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
     let taken = Turns { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
     call.slot.taken();

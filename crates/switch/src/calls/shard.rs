@@ -16,7 +16,8 @@ use std::sync::Arc;
 /// The actor that supervises one share of the calls.
 struct Shard;
 
-/// A shard takes no messages; it only handles its children's exits.
+/// The message type of a call supervisor. It is empty because the supervisor only handles the exits of its calls'
+/// actors.
 enum Nothing {}
 
 pub(super) async fn spawn(here: Arc<Calls>, index: usize, supervisor: ActorCell) -> Spawned {

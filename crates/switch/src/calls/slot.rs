@@ -33,20 +33,20 @@ const QUIET: Duration = Duration::from_secs(4);
 /// A call's lifecycle stage on this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Stage {
-    /// It has not processed any input yet.
+    /// The call has not processed any input yet.
     #[default]
     New,
-    /// It is active on this node.
+    /// The call is active on this node.
     Live,
-    /// It has ended and only answers retransmissions. The same INVITE over another path starts a new call.
+    /// The call has ended and only answers retransmissions. The same INVITE over another path starts a new call.
     Ended,
-    /// Like `Ended`, without an actor.
+    /// Like `Ended`, but the call's actor has already stopped.
     Lingering,
-    /// Its checkpoint is being sent to another node; it stays silent until that node responds.
+    /// The call's checkpoint is being handed to another node. The call sends nothing until that node responds.
     Leaving,
-    /// Another node controls it. This one relays its media until the parties have switched over.
+    /// Another node controls the call. This node relays its media until the parties have switched over.
     Left,
-    /// It has panicked.
+    /// The call has panicked.
     Failed,
 }
 
@@ -60,16 +60,16 @@ impl Stage {
 pub struct CallSlot {
     /// The number of messages queued or being handled.
     pending: AtomicU32,
-    /// The index of its [`Stage`] in [`Stage::ALL`]; changed only while the call processes an input.
+    /// The index of the call's [`Stage`] in [`Stage::ALL`]; changed only while the call processes an input.
     stage: AtomicU8,
-    /// Whether the call was ever replicated. Lets other calls skip the replica checks, which run several times per
-    /// turn.
+    /// Whether the call was ever replicated to a standby. If not, the checks of its replication state, which run
+    /// several times per input, are skipped.
     is_replicated: AtomicBool,
     turn: Mutex<TurnState>,
     shared: Mutex<Shared>,
     /// The key of the initial INVITE.
     pub(super) key: Option<InviteKey>,
-    /// The INVITE's path-independent key.
+    /// The key that identifies the initial INVITE even if a proxy sends it again over another path.
     pub(super) request: Option<InviteKey>,
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct TurnState {
     pub(crate) memory: Memory,
 }
 
-/// State kept from one input to the next.
+/// The node's data about a call that is kept from one of its inputs to the next.
 #[derive(Default)]
 pub(crate) struct Memory {
     /// An effect held back while this node has no lease; all later effects wait behind it.
@@ -91,9 +91,9 @@ pub(crate) struct Memory {
     /// Finished CDR rows that another node may write as well. They are held until the call is known to belong to this
     /// node.
     pub(super) held_rows: Vec<Row>,
-    /// The tables pinned for the call's setup.
+    /// The revision of the configuration tables that the call uses throughout its setup.
     pub(super) view: Option<Weak<View>>,
-    /// Until when this node relays the media of a call that has moved.
+    /// Until when this node relays the media of a call that has moved to another node.
     pub(super) carries_until: Instant,
     /// The call's SIP trace.
     pub(crate) trace: CallTrace,
@@ -122,17 +122,18 @@ impl TurnState {
     }
 }
 
-/// State that other threads also access.
+/// The part of a call's state that other threads may access while the call processes an input.
 #[derive(Default)]
 struct Shared {
     crash: CrashState,
-    /// The trunks on which it holds a channel, one entry per channel. A channel not listed here is never released.
+    /// The trunks on which the call holds a channel, one entry per channel. A channel not listed here is never
+    /// released.
     channels: SmallVec<[Arc<str>; 2]>,
-    /// The call has been removed, so anything recorded now would never be released.
+    /// The call has been removed, so a channel or credit reservation recorded now would never be released.
     is_forgotten: bool,
-    /// The credit reserved by its legs.
+    /// The credit reserved by the call's legs.
     stakes: Stakes,
-    /// Its chargeable legs.
+    /// The call's answered, chargeable legs that have no final CDR yet.
     unbilled: Unbilled,
     /// The relay session, once there is one.
     media: Option<relay::SessionId>,
@@ -145,7 +146,7 @@ struct Shared {
 struct Alarm {
     /// The call's current deadline.
     deadline: Option<Instant>,
-    /// The earliest armed timer.
+    /// When the earliest of the call's timers in the timing wheel fires.
     armed: Option<Instant>,
 }
 
@@ -161,25 +162,25 @@ pub(super) enum Rung {
 }
 
 impl CallSlot {
-    /// A slot for a call that started on another node, with its INVITE key.
+    /// Creates the per-call state for a call that started on another node. `key` identifies its initial INVITE.
     #[must_use]
     pub fn new(key: Option<InviteKey>) -> Self {
         Self { key, ..Self::default() }
     }
 
-    /// A slot for a new call that is about to receive the INVITE with these keys.
+    /// Creates the per-call state for a new call that is about to receive the INVITE with these keys.
     pub(super) fn beginning(keys: Keys, call: Call) -> Self {
         let turn = TurnState { call: Some(Box::new(call)), ..TurnState::default() };
         Self { key: Some(keys.invite), request: Some(keys.request), turn: Mutex::new(turn), ..Self::default() }
     }
 
-    /// The call's stage.
+    /// The call's lifecycle stage on this node.
     #[must_use]
     pub fn stage(&self) -> Stage {
         Stage::ALL.get(usize::from(self.stage.load(Ordering::Acquire))).copied().unwrap_or_default()
     }
 
-    /// Sets the stage. Call this only while holding the call's processing lock.
+    /// Sets the call's lifecycle stage. Use it only while holding the lock under which the call processes inputs.
     pub(super) fn set_stage(&self, stage: Stage) {
         self.stage.store(stage as u8, Ordering::Release);
     }
@@ -189,7 +190,7 @@ impl CallSlot {
         self.stage() == Stage::Left
     }
 
-    /// Whether it has ended.
+    /// Whether the call has ended.
     pub(crate) fn has_ended(&self) -> bool {
         matches!(self.stage(), Stage::Ended | Stage::Lingering)
     }
@@ -204,7 +205,8 @@ impl CallSlot {
         self.turn.try_lock()
     }
 
-    /// Counts a message about to be queued; returns `false` if it `is_bounded` and the queue is full.
+    /// Counts a message that is about to be queued for the call. Returns `false` if the message is subject to the queue
+    /// limit (`is_bounded`) and the queue is full.
     pub(super) fn expect(&self, is_bounded: bool) -> bool {
         let fits = self.pending.fetch_add(1, Ordering::Relaxed) < PENDING || !is_bounded;
         if !fits {
@@ -213,7 +215,8 @@ impl CallSlot {
         fits
     }
 
-    /// Counts a message for inline handling; returns `false` if another is queued or being handled.
+    /// Counts a message that is to be handled on the current thread. Returns `false` if another message for the call is
+    /// queued or being handled.
     pub(super) fn expect_none_before(&self) -> bool {
         self.pending.compare_exchange(0, 1, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
@@ -231,33 +234,34 @@ impl CallSlot {
         result
     }
 
-    /// Like `replica`, but only if the call was ever replicated.
+    /// Runs `work` on the call's replication state. Returns `None` if the call was never replicated.
     fn replicated<R>(&self, work: impl FnOnce(&mut Replica) -> Option<R>) -> Option<R> {
         if self.is_replicated.load(Ordering::Acquire) { self.replica(work) } else { None }
     }
 
-    /// This node's incarnation when the call was replicated, if it ever was.
+    /// This node's incarnation (membership period) at the time when the call was replicated, if it ever was.
     pub(crate) fn replicated_in(&self) -> Option<u64> {
         self.replicated(|replica| replica.life())
     }
 
-    /// Whether the call was replicated in an incarnation of this node other than `life`.
+    /// Whether the call was replicated in an incarnation (membership period) of this node other than `life`.
     pub(crate) fn is_of_former_life(&self, life: u64) -> bool {
         self.replicated_in().is_some_and(|then| then != life)
     }
 
-    /// Whether the call is still active here but dates from an earlier incarnation, so that the other nodes must
-    /// confirm its owner.
+    /// Whether the call is still active here but was replicated before this node was fenced and rejoined. The other
+    /// nodes must then confirm that none of them has taken it over.
     pub(crate) fn is_in_doubt(&self, life: u64) -> bool {
         matches!(self.stage(), Stage::New | Stage::Live | Stage::Ended) && self.is_of_former_life(life)
     }
 
-    /// Until when effects are held back.
+    /// Until when the call's effects are held back to wait for the standby's acknowledgement of a checkpoint.
     pub(super) fn held_until(&self) -> Option<Instant> {
         self.replicated(|replica| replica.held_until())
     }
 
-    /// Releases held effects once the wait for the standby has timed out. Returns whether they proceed unreplicated.
+    /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
+    /// although the checkpoint is unacknowledged.
     pub(super) fn lose_patience(&self, now: Instant) -> bool {
         self.replicated(|replica| replica.lose_patience(now).then_some(())).is_some()
     }
@@ -265,12 +269,12 @@ impl CallSlot {
 
 /// Recovery after a panic.
 impl CallSlot {
-    /// Sets the recovery state.
+    /// Stores the state from which the call is restored after a panic.
     pub(super) fn set_crash(&self, crash: CrashState) {
         self.shared.lock().crash = crash;
     }
 
-    /// Takes the recovery state.
+    /// Removes and returns the state from which the call is restored after a panic.
     pub(super) fn take_crash(&self) -> CrashState {
         std::mem::take(&mut self.shared.lock().crash)
     }
@@ -281,7 +285,7 @@ impl CallSlot {
         Some((bytes.clone(), *flow))
     }
 
-    /// Whether the call itself is the only recovery state.
+    /// Whether no separate snapshot is kept for recovery from a panic, because the idle call itself serves as one.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         matches!(self.shared.lock().crash, CrashState::Whole(_))
@@ -315,8 +319,8 @@ impl CallSlot {
         }
     }
 
-    /// Call before processing an input, since a panic may corrupt the call. If the call itself is the only recovery
-    /// state, takes a snapshot and returns the last checkpoint's time.
+    /// Prepares the call for processing an input, during which a panic may corrupt it. If no separate snapshot exists
+    /// for recovery, takes one and returns the time of the last checkpoint.
     pub(super) fn rise(&self, turn: &TurnState) -> Option<Instant> {
         let mut shared = self.shared.lock();
         let CrashState::Whole(written) = shared.crash else { return None };
@@ -324,8 +328,8 @@ impl CallSlot {
         Some(written)
     }
 
-    /// Call after an input was processed successfully, to drop the snapshot. A checkpoint of this same state that was
-    /// serialised meanwhile is kept for a while ([`Self::let_go`]).
+    /// Drops the recovery snapshot after the call has processed an input successfully. A checkpoint of this same state
+    /// that was serialised meanwhile is kept for a while ([`Self::let_go`]).
     pub(super) fn rest(&self, since: Instant) {
         let mut shared = self.shared.lock();
         if !matches!(shared.crash, CrashState::Checkpoint(_, written) if written == since) {
@@ -357,17 +361,17 @@ impl CallSlot {
         shared.media.is_some() || !shared.channels.is_empty()
     }
 
-    /// How many channels of a trunk it holds.
+    /// How many channels of a trunk the call holds.
     pub(crate) fn holds(&self, trunk: &str) -> usize {
         self.shared.lock().channels.iter().filter(|held| ***held == *trunk).count()
     }
 
-    /// The trunks and SIP users on which it holds channels, one entry per channel.
+    /// The trunks and SIP users on which the call holds channels, one entry per channel.
     pub(crate) fn held(&self) -> SmallVec<[Arc<str>; 2]> {
         self.shared.lock().channels.clone()
     }
 
-    /// Removes a channel from the list; returns `false` if the call holds none on that trunk.
+    /// Removes one channel of `trunk` from those that the call holds; returns `false` if it holds none.
     #[must_use]
     pub(crate) fn gave(&self, trunk: &str) -> bool {
         let mut shared = self.shared.lock();
@@ -398,22 +402,22 @@ impl CallSlot {
         work(&mut self.shared.lock().stakes)
     }
 
-    /// Accesses the chargeable legs.
+    /// Runs `work` on the call's answered, chargeable legs that have no final CDR yet.
     pub(crate) fn unbilled<R>(&self, work: impl FnOnce(&mut Unbilled) -> R) -> R {
         work(&mut self.shared.lock().unbilled)
     }
 
-    /// Its relay session.
+    /// The call's media relay session, if it has one.
     pub(crate) fn media(&self) -> Option<relay::SessionId> {
         self.shared.lock().media
     }
 
-    /// Records its relay session.
+    /// Records the call's media relay session.
     pub(crate) fn set_media(&self, session: relay::SessionId) {
         self.shared.lock().media = Some(session);
     }
 
-    /// Takes its relay session.
+    /// Removes and returns the call's media relay session.
     pub(crate) fn take_media(&self) -> Option<relay::SessionId> {
         self.shared.lock().media.take()
     }
@@ -421,7 +425,7 @@ impl CallSlot {
 
 /// The call's timer.
 impl CallSlot {
-    /// Sets the deadline. Returns the time to arm in the wheel if no earlier timer is armed.
+    /// Sets the call's deadline. Returns the time to arm in the timing wheel if no earlier timer is armed.
     ///
     /// Postponing a deadline does not touch the wheel, and costs the call nothing when the old timer fires.
     #[must_use]

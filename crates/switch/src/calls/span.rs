@@ -15,7 +15,8 @@ thread_local! {
 }
 static BY_LINE: AtomicBool = AtomicBool::new(false);
 
-/// Disables per-call spans, because this process's subscriber creates them on demand.
+/// Disables per-call tracing spans, because this process's `tracing` subscriber creates a span for each log line
+/// itself.
 pub fn told_by_line() {
     BY_LINE.store(true, Ordering::Relaxed);
 }
@@ -51,7 +52,8 @@ impl Drop for Turn {
     }
 }
 
-/// The logging guard for one processing step, in either logging mode.
+/// A guard that attributes log lines to a call while it processes one input, through either its span or a thread-local
+/// call ID.
 #[expect(dead_code, reason = "what is in it ends as it is dropped")]
 pub(super) enum Within<'a> {
     Span(Entered<'a>),

@@ -30,33 +30,34 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The recheck interval for a call that may not act. Meanwhile its peers retransmit and its timers wait.
+/// How often a call that may not send, for example while this node has no lease, checks whether it may again. Meanwhile
+/// its peers retransmit and its timers wait.
 const LOOK: Duration = Duration::from_millis(100);
 /// How long this node keeps relaying a moved call's media while its parties switch over.
 const FOLLOW: Duration = Duration::from_secs(3);
 
 /// The result of delivering a message.
 pub(super) enum Taken {
-    /// The call has handled it.
+    /// The call has handled the message.
     Done,
-    /// The slot has no call.
+    /// The call has not begun or is already over, so the message is returned.
     Vacant(CallMessage),
     /// The call panicked with this message. It is gone, and its actor must fail.
     Failed(String),
 }
 
-/// Processes the inputs of one call, one turn at a time.
+/// Processes the inputs of one call, one at a time.
 #[derive(Clone, Copy)]
 pub(super) struct Turns<'a> {
     pub(super) id: CallId,
     pub(super) slot: &'a Arc<CallSlot>,
-    /// `None` if the call no longer has an actor.
+    /// The mailbox of the call's actor; `None` if the call no longer has an actor.
     pub(super) actor: Option<&'a ActorRef<Mail>>,
     pub(super) here: &'a Arc<Calls>,
 }
 
 impl Turns<'_> {
-    /// Puts a restored call into its slot and runs its first turn.
+    /// Puts a restored call into its slot and lets `take` process its first input.
     ///
     /// # Errors
     /// Returns the panic message if the call panics.
@@ -110,8 +111,9 @@ impl Turns<'_> {
         }
     }
 
-    /// Handles a panic. The call is removed without clearing if it is lingering, because it holds nothing and its CDR
-    /// is closed, or if another node may have it, because this node must not contact its parties.
+    /// Handles a panic of the call. In two cases the call is removed without signalling its parties: if it has ended
+    /// and only answers retransmissions, because it holds nothing and its CDR is closed; and if another node may have
+    /// it, because this node must not contact its parties.
     fn fail(&self, state: &mut TurnState) {
         let stage = self.slot.stage();
         let is_elsewhere = matches!(stage, Stage::Leaving | Stage::Left);
@@ -174,7 +176,8 @@ pub(super) struct Turn<'a> {
     actor: Option<&'a ActorRef<Mail>>,
     here: &'a Arc<Calls>,
     memory: &'a mut Memory,
-    /// The last checkpoint's time, if the call itself will serve as its recovery state after this turn.
+    /// The time of the last checkpoint, if no separate recovery snapshot is needed after this input because the idle
+    /// call itself serves as one.
     whole: Option<Instant>,
     /// Whether the input is a message from a party.
     asked: bool,
@@ -182,7 +185,7 @@ pub(super) struct Turn<'a> {
 }
 
 impl Turn<'_> {
-    /// Runs the whole turn.
+    /// Processes one message for the call, and executes the resulting effects.
     pub(super) fn take(&mut self, now: Now, message: CallMessage) {
         match self.voice(now) {
             Voice::Gone => return self.abandon(),
@@ -240,7 +243,7 @@ impl Turn<'_> {
         self.say_over();
     }
 
-    /// Drops a call from an earlier incarnation that another node has taken over. The messages that would end it are
+    /// Drops a call that another node took over while this node was fenced. The messages that would end the call are
     /// kept, for parties that the other node does not reach.
     fn give_up(&mut self, now: Now) {
         let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
@@ -355,7 +358,7 @@ impl Turn<'_> {
         self.settle(now);
     }
 
-    /// Counts the call's legs as active on this node, or as no longer active.
+    /// Updates the trunk metrics after the call has moved to this node (`here`) or away from it.
     fn carried(&mut self, here: bool) {
         let call = &mut *self.call;
         // Still count events that already happened, although this node must not execute the other effects.
@@ -508,7 +511,8 @@ impl Turn<'_> {
         self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, effect)
     }
 
-    /// Stores a finished row. The final row of a replicated call waits until no standby can take the call over.
+    /// Stores a finished CDR row. The final row of a replicated call is not finalised until no standby can take the
+    /// call over.
     fn close_row(&mut self, now: Now, row: Box<Row>) {
         let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), Record::Close(row));
         let Some(incarnation) = replicated_in else { return drop(self.perform(now, Effect::Record(record))) };

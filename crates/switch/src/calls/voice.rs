@@ -6,23 +6,23 @@ use super::slot::{CallSlot, Stage};
 use ::call::Effect;
 use clock::Instant;
 
-/// Whether a call may act externally.
+/// Which messages and CDRs a call may currently produce, given that another node may have taken it over.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Voice {
-    /// Unrestricted.
+    /// The call is not restricted.
     Free,
     /// This node has no lease, or was fenced and does not yet know whether another node has taken the call over. The
     /// parties' requests are forwarded, but we originate no in-dialog requests, and CDRs are held back.
     Curbed,
-    /// Silent, because this node has just stalled or is asking another to take the call.
+    /// The call sends nothing, because this node has just stalled or is asking another node to take the call.
     Mute,
-    /// Permanently silent: another node has taken the call over, or it ended in an earlier incarnation of this node.
+    /// The call never sends again: another node has taken it over, or it ended before this node rejoined the cluster.
     Gone,
 }
 
 impl Voice {
-    /// Determines a call's restriction. A replicated call may be taken over as soon as this node has no lease.
-    /// `carries_until` is when this node stops relaying a moved call's media.
+    /// Determines what a call may currently send. A replicated call may be taken over as soon as this node has no
+    /// lease. `carries_until` is when this node stops relaying a moved call's media.
     pub(super) fn of(here: &Calls, slot: &CallSlot, now: Instant, carries_until: Instant) -> Self {
         match slot.stage() {
             Stage::Leaving => return Self::Mute,

@@ -10,25 +10,26 @@ use std::time::Duration;
 /// How long after a shard moves to a node its calls may still be handed over.
 const HANDED_OVER: Duration = Duration::from_secs(10);
 
-/// When this node first saw each shard's current epoch.
+/// For each shard, when this node first saw its current epoch, which changes with the shard's owner.
 pub(super) struct Epochs(ArcSwap<Vec<Seen>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Seen {
     epoch: u32,
-    /// `None` if the epoch predates any call in the shard.
+    /// When this node first saw the shard's epoch; `None` if no call of the shard can be older than that.
     since: Option<Instant>,
 }
 
 impl Epochs {
-    /// The state at node startup. A returning member may be given its calls back.
+    /// Records each shard's epoch at node startup. A member that has `returned` after a restart may still be given its
+    /// calls back.
     pub(super) fn new(cluster: &Cluster, returned: bool, now: Instant) -> Self {
         let since = returned.then_some(now);
         let seen = (0..SHARDS).map(|number| Seen { epoch: cluster.shard(number).epoch, since });
         Self(ArcSwap::from_pointee(seen.collect()))
     }
 
-    /// Updates the epochs from the cluster state.
+    /// Records the shards whose epoch has changed in the cluster state.
     pub(super) fn follow(&self, cluster: &Cluster, now: Instant) {
         let before = self.0.load();
         let moved = |number: u16, was: Seen| cluster.shard(number).epoch != was.epoch;

@@ -7,23 +7,25 @@ use placement::NodeId;
 use protection::auth::{Event, Monitor, Notice, Output, Reason, Subject};
 use std::collections::{BTreeMap, VecDeque};
 
-/// The first inter-node protocol version with these events.
+/// The first inter-node protocol version that supports the exchange of authentication events.
 const PROTOCOL: u32 = 9;
-/// Events per message.
+/// The most authentication events per inter-node message.
 const BATCH: usize = 2_048;
-/// Messages of a snapshot that are sent to a node per round, so that they do not fill its link.
+/// The most messages with a snapshot of the authentication state that are sent to a node per round, so that they do not
+/// fill its link.
 const SNAPSHOT_BATCHES: usize = 16;
 
 /// The sending side.
 #[derive(Default)]
 pub(super) struct Sender {
-    /// The reachable nodes with their incarnations, and the part of the snapshot that each still needs.
+    /// The reachable nodes with their incarnations (membership periods), and the part of the authentication state's
+    /// snapshot that each still needs.
     peers: BTreeMap<(NodeId, u64), VecDeque<Bytes>>,
 }
 
 impl Sender {
-    /// Sends the new events to all reachable nodes, and a snapshot to those that have just become reachable. A lost
-    /// message only makes its recipient more lenient.
+    /// Sends the new authentication events to all reachable nodes, and a snapshot of the authentication state to those
+    /// that have just become reachable. A lost message only makes its recipient more lenient.
     pub(super) fn follow(&mut self, cluster: &Cluster, monitor: &Monitor) {
         let output = monitor.take_output();
         report(&output);
@@ -42,7 +44,7 @@ impl Sender {
     }
 }
 
-/// Applies another node's events; `false` if they cannot be decoded.
+/// Applies another node's authentication events; `false` if they cannot be decoded.
 pub(super) fn receive(monitor: &Monitor, message: &[u8]) -> bool {
     body::decode(message).map(|events| monitor.apply(supervise::now().mono, events)).is_some()
 }

@@ -10,17 +10,17 @@ use sip::Flow;
 /// A SIP message for another node's call, registration or socket.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Carried {
-    /// The whole message.
+    /// The complete SIP message.
     pub(crate) bytes: Bytes,
-    /// The flow on which it arrived or must be sent. Its edge node is always set.
+    /// The flow on which the message arrived or must be sent. It always names the node that holds the socket.
     pub(crate) flow: Flow,
-    /// The nodes that have already forwarded it because they did not have its call.
+    /// The nodes that have already forwarded the message because they did not have its call.
     pub(crate) tried: Vec<NodeId>,
 }
 
 impl Carried {
-    /// Maximum forwarding nodes: every remembered owner of the shard, plus the current owner again for the final
-    /// response.
+    /// The most nodes that may forward one SIP message: every remembered owner of its call's shard, plus the current
+    /// owner again for the final response.
     pub(crate) const MAX_TRIED: usize = PAST + 2;
 
     pub(crate) fn encode(&self) -> Bytes {

@@ -13,16 +13,18 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// A delivery is remembered for at least this long, which covers a menu and a ring timeout, and at most twice as long.
+/// The delivery of a call to a customer's PBX is remembered for at least this long, which covers an IVR menu and a ring
+/// timeout, and at most twice as long.
 const WINDOW: Duration = Duration::from_secs(300);
-/// The most deliveries stored per window. Beyond that they expire sooner.
+/// The most delivered calls remembered per time window. Beyond that they are forgotten sooner.
 const CAPACITY: usize = 100_000;
-/// How long a call waits for other nodes before it proceeds with the trunk's default caller ID.
+/// How long a forwarded call waits for other nodes to confirm its original caller ID before it proceeds with the
+/// trunk's default caller ID.
 const TIMEOUT: Duration = Duration::from_millis(500);
-/// The first inter-node protocol version with this query.
+/// The first inter-node protocol version that supports the query for delivered calls.
 const PROTOCOL: u32 = 8;
 
-/// This node's recent deliveries.
+/// The calls that this node recently delivered to customers, by caller ID and account.
 #[derive(Default)]
 pub(crate) struct Deliveries(Mutex<Generations>);
 
@@ -66,7 +68,8 @@ impl Deliveries {
         generations.current.contains(delivery) || generations.previous.contains(delivery)
     }
 
-    /// Answers another node's query; `false` if it cannot be decoded.
+    /// Answers another node's query whether this node recently delivered a caller to an account; `false` if the query
+    /// cannot be decoded.
     pub(crate) fn answer(&self, query: &[u8], reply: Option<Reply>) -> bool {
         let (Some(delivery), Some(reply)) = (body::decode(query), reply) else { return false };
         reply.send(body::encode(&self.contains(supervise::now().mono, &delivery)));
@@ -74,7 +77,7 @@ impl Deliveries {
     }
 }
 
-/// Whether any other node made this delivery.
+/// Whether any other node recently delivered a call from this caller to this account.
 pub(crate) async fn query_peers(cluster: Arc<Cluster>, delivery: &Delivery) -> bool {
     let (peers, query) = (cluster.mesh().map(mesh::Handle::peers).unwrap_or_default(), body::encode(delivery));
     let mut queries = JoinSet::new();

@@ -15,7 +15,7 @@ const LOOK: Duration = Duration::from_millis(200);
 struct Follower;
 
 enum Message {
-    /// Something may have changed.
+    /// The members, shards or liveness of nodes may have changed.
     Look,
     /// The watching task ended.
     Ended(String),
@@ -28,7 +28,7 @@ struct State {
     _watching: Task,
 }
 
-/// Starts the actor.
+/// Starts the actor that watches the cluster's members, shards and liveness.
 ///
 /// # Errors
 /// [`Error::Spawn`].

@@ -7,8 +7,8 @@ use placement::NodeId;
 use rand::Rng;
 use std::time::Duration;
 
-/// How long one standby is used. Long compared with the time to answer, so that both of a call's checkpoints can be
-/// batched with others.
+/// How long new calls are placed in the shards of one standby node before the next is used. This is long compared with
+/// the time to answer, so that both of a call's checkpoints can be batched with others.
 const TURN: Duration = Duration::from_millis(500);
 
 /// A shard, and the epoch in which this node owns it.
@@ -19,7 +19,7 @@ pub(super) type Place = (u16, u32);
 pub(super) struct Minting {
     /// Sorted so that shards with the same standby are adjacent.
     shards: Vec<Place>,
-    /// The end index of each standby's group.
+    /// For each standby, the index in `shards` at which its group of shards ends.
     ends: Vec<usize>,
 }
 
@@ -35,13 +35,13 @@ impl Minting {
         Self { ends: ends.collect(), shards: shards.iter().map(|(_, shard)| *shard).collect() }
     }
 
-    /// All the shards.
+    /// All shards in which this node may generate call IDs, each with its epoch.
     pub(super) fn shards(&self) -> &[Place] {
         &self.shards
     }
 
-    /// Picks a shard of the current standby. Each standby gets turns in proportion to its shards. `None` if there are
-    /// no shards.
+    /// Picks the shard for a new call from those of the standby currently in use. Each standby is used for a share of
+    /// the time proportional to its shards. `None` if there are no shards.
     pub(super) fn pick(&self, random: &mut impl Rng, now: Instant) -> Option<Place> {
         /// 2^64 divided by the golden ratio, whose multiples are spread as evenly as possible.
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;

@@ -22,21 +22,22 @@ const REPORT_TTL: Duration = Duration::from_secs(6);
 #[derive(Default)]
 pub(crate) struct Reach {
     is_heard: AtomicBool,
-    /// The flow of the message that set `is_heard`, if its sender may be probed.
+    /// The flow of the SIP message that set `is_heard`, if its sender may be probed with OPTIONS.
     sample: Mutex<Option<Flow>>,
     reports: ArcSwap<Reports>,
-    /// When each report arrived. Its lock also orders the writers of `reports`.
+    /// When each node's reachability report arrived. This lock also orders the writers of `reports`.
     received: Mutex<BTreeMap<NodeId, Instant>>,
     /// Calls taken over here although another node owns their shard.
     guests: Mutex<FxHashSet<CallId>>,
-    /// Signalled when this node's report should go out at once.
+    /// Signalled when this node's reachability report should be sent at once.
     pub(crate) changed: Notify,
     /// An operator has drained this node, so the return of its uplink must not end the drain.
     pub(crate) is_kept_drained: AtomicBool,
 }
 
 impl Reach {
-    /// Records that a SIP message arrived. Further calls cost a single atomic load until [`Self::take_heard`].
+    /// Records that a SIP message arrived. Until the next [`Self::take_heard`], recording another costs a single atomic
+    /// load.
     pub(crate) fn hear(&self, classify: impl FnOnce() -> Sender) {
         if self.is_heard.load(Ordering::Relaxed) {
             return;
@@ -49,18 +50,18 @@ impl Reach {
         self.is_heard.store(true, Ordering::Relaxed);
     }
 
-    /// Whether SIP has arrived since the last call, and the flow of one peer that sent it.
+    /// Whether a SIP message has arrived since this method last ran, and the flow of one peer that sent one.
     pub(crate) fn take_heard(&self) -> (bool, Option<Flow>) {
         let sample = self.sample.lock().take();
         (self.is_heard.swap(false, Ordering::Relaxed), sample)
     }
 
-    /// The current reports, including this node's.
+    /// The current reachability reports of all nodes, including this node's.
     pub(crate) fn reports(&self) -> Guard<Arc<Reports>> {
         self.reports.load()
     }
 
-    /// Whether a node's report satisfies a predicate; `false` if it has no report.
+    /// Whether a node's reachability report satisfies a predicate; `false` if it has no report.
     pub(crate) fn says(&self, node: NodeId, what: impl FnOnce(&Report) -> bool) -> bool {
         self.reports.load().0.get(&node).is_some_and(|report| what(report))
     }
@@ -77,7 +78,7 @@ impl Reach {
         Some(Instant::from_micros(received.get(&node)?.as_micros().saturating_sub(u64::from(quiet_ms) * 1000)))
     }
 
-    /// Stores the report of a node and drops the expired ones.
+    /// Stores a node's reachability report and drops the expired reports.
     pub(crate) fn store(&self, now: Instant, node: NodeId, report: Arc<Report>) {
         let mut received = self.received.lock();
         received.insert(node, now);
@@ -96,7 +97,8 @@ impl Reach {
         }
     }
 
-    /// Drops the guest calls that have ended, and returns whether any remain.
+    /// Forgets the ended calls among those that this node took over in place of their shard's owner, and returns
+    /// whether any remain.
     pub(crate) fn has_guests(&self, is_here: impl Fn(CallId) -> bool) -> bool {
         let mut guests = self.guests.lock();
         guests.retain(|call| is_here(*call));
@@ -109,12 +111,12 @@ impl Reach {
     }
 }
 
-/// What an incoming message proves about the uplink.
+/// What an incoming SIP message proves about the uplink, this node's connectivity to its SIP peers.
 pub(crate) enum Sender {
-    /// Nothing: an OPTIONS from outside any trunk is usually a health check from within the site.
+    /// The message proves nothing: an OPTIONS from outside any trunk is usually a health check from within the site.
     Irrelevant,
-    /// The uplink works.
+    /// The message proves that SIP peers reach this node, but its sender is not a probe target.
     Unknown,
-    /// The uplink works, and this flow is a good probe target if traffic stops.
+    /// The message proves that SIP peers reach this node, and this flow is a good probe target if traffic stops.
     Partner(Flow),
 }

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::lookup_host;
 
-/// The probe timeout.
+/// The timeout for the OPTIONS probe of another node's SIP address.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The retransmission interval, in case a datagram is lost.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// Sends OPTIONS over UDP from a dedicated port.
+/// Probes another node's SIP address with OPTIONS, over UDP from a dedicated port.
 pub(crate) struct Probe(pub(crate) Arc<dyn Net>);
 
 impl SipProbe for Probe {

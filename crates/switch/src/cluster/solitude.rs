@@ -8,8 +8,8 @@ use std::time::Duration;
 
 /// The time without a lease that counts as isolation. During a shorter gap, calls wait.
 const LONG: Duration = Duration::from_secs(2);
-/// The most time counted between two checks. A stalled process has no lease when it resumes, but regains one
-/// immediately.
+/// The most time without a lease that is counted between two checks. This keeps a stalled process from counting as
+/// isolated: it has no lease when it resumes, but regains one immediately.
 const STEP: Duration = Duration::from_millis(400);
 
 /// Tracks how long this node has been without a lease.

@@ -87,8 +87,9 @@ fn count(why: Refusal) {
 }
 
 impl CallEffects {
-    /// Reserves credit from each payer in turn, once an attempt has all its channels. If one is not granted immediately,
-    /// returns the effect's result instead of the purpose. After a refusal, the attempt's CDR releases the others.
+    /// Reserves credit from each paying account, once an attempt has all its channels. Returns `Continue` if all of it
+    /// is granted immediately, and otherwise `Break` with the effect's result. After a refusal, closing the attempt's
+    /// CDR releases the reservations already made.
     pub(crate) fn enter_credit(&self, me: &CallRef, mut purpose: Purpose) -> ControlFlow<Performed, Purpose> {
         while let Purpose::Seize { attempt, wants, .. } = &mut purpose
             && let Some(wants) = wants.pop()
@@ -115,7 +116,7 @@ impl CallEffects {
         ControlFlow::Continue(purpose)
     }
 
-    /// Extends an answered leg's reservation. A call that has ended keeps what it has.
+    /// Extends an answered leg's credit reservation. The reservation of a call that has ended is left unchanged.
     pub(crate) fn reserve(&self, slot: &CallSlot, me: Option<CallRef>, attempt: u32, wants: &Reservation) -> Performed {
         let want = missing(slot, attempt, wants);
         if let Some(me) = me.filter(|_| want.most > Money::ZERO) {
@@ -141,7 +142,7 @@ impl CallEffects {
         }
     }
 
-    /// Releases the unspent reservation of a leg that has ended.
+    /// Releases the unspent credit reservation of a leg that has ended.
     pub(crate) fn charge(&self, slot: &CallSlot, record: &Record) {
         let Record::Close(row) = record else { return };
         if row.answered.is_some() && *row.reason == *NO_CREDIT {
@@ -166,14 +167,14 @@ impl CallEffects {
         }
     }
 
-    /// Releases all of a call's remaining reservations.
+    /// Releases all of a call's remaining credit reservations.
     pub(crate) fn return_stakes(&self, slot: &CallSlot) {
         for (account, stake) in slot.stakes(Stakes::take_all) {
             self.credit.release(&account, stake, Money::ZERO);
         }
     }
 
-    /// Recreates the reservations of a call taken over from another node.
+    /// Recreates the credit reservations of a call taken over from another node.
     pub(crate) fn adopt_stakes(&self, slot: &CallSlot, call: &Call) {
         for (attempt, account, amount) in call.reservations() {
             let stake = self.credit.adopt(&account, amount);
@@ -182,12 +183,12 @@ impl CallEffects {
     }
 }
 
-/// Reports the total that a leg has reserved from an account.
+/// Builds the input that reports to a call how much credit one of its legs has reserved from an account.
 fn reserved(slot: &CallSlot, attempt: u32, account: &Name) -> Input {
     Input::Reserved { attempt, account: account.clone(), total: slot.stakes(|stakes| stakes.total(attempt, account)) }
 }
 
-/// The amount that a leg still needs beyond its reservation.
+/// The credit that a leg still needs beyond what it has reserved.
 fn missing(slot: &CallSlot, attempt: u32, wants: &Reservation) -> Want {
     let total = slot.stakes(|stakes| stakes.total(attempt, &wants.account));
     let rest = |amount: Money| (amount - total).max(Money::ZERO);

@@ -13,16 +13,17 @@ use tokio::task::JoinHandle;
 /// The interval for checking for table changes when nothing else wakes the task.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Maximum accounts per log entry, which must fit in one message. The rest go in the next entry.
+/// The most accounts whose credit requests share one Raft log entry, which must fit in one inter-node message. The rest
+/// go in the next entry.
 const TOGETHER: usize = 4_096;
 
-/// The credit requests in flight and their result.
+/// The credit requests currently being proposed to the ledger, and the pending result.
 struct Entering {
     wishes: Vec<(Arc<Purse>, Wish)>,
     ended: JoinHandle<Result<(), tables::Error>>,
 }
 
-/// Starts the task.
+/// Starts the task that submits this node's credit requests to the ledger.
 ///
 /// # Errors
 /// [`Error::Spawn`].
@@ -63,7 +64,7 @@ async fn changed(changes: &mut watch::Receiver<u64>) -> bool {
     changes.changed().await.is_ok()
 }
 
-/// Waits for the proposal in flight; never returns if there is none.
+/// Waits for the result of the credit requests being proposed to the ledger; never returns if there are none.
 async fn ended(entering: &mut Option<Entering>) -> Result<(), tables::Error> {
     match entering {
         Some(entering) => match (&mut entering.ended).await {
@@ -75,7 +76,8 @@ async fn ended(entering: &mut Option<Entering>) -> Result<(), tables::Error> {
 }
 
 impl Credit {
-    /// Marks all outstanding requests as failed, because this task does not know what its predecessor submitted.
+    /// Marks all outstanding credit requests as failed, because after a restart this task does not know which of them
+    /// were already submitted.
     fn begin_anew(&self) {
         let purses: Vec<Arc<Purse>> = self.purses.read().values().map(Arc::clone).collect();
         self.wishes.lock().clear();
@@ -85,7 +87,7 @@ impl Credit {
         }
     }
 
-    /// Handles expired timers and returns the next deadline.
+    /// Handles the expired timers of the accounts' credit state, and returns the next deadline.
     fn tick(&self) -> Option<Instant> {
         let busy: Vec<Arc<Purse>> = self.busy.lock().values().map(Arc::clone).collect();
         let now = supervise::now();
@@ -98,7 +100,7 @@ impl Credit {
         next.min()
     }
 
-    /// Submits the pending requests, if any.
+    /// Submits the pending credit requests to the ledger, if there are any.
     fn enter(&self) -> Option<Entering> {
         let wishes: Vec<(Arc<Purse>, Wish)> = {
             let mut waiting = self.wishes.lock();

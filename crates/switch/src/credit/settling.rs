@@ -7,20 +7,23 @@ use mesh::Kind;
 use placement::NodeId;
 use std::time::Duration;
 
-/// The query timeout.
+/// The timeout for asking another node whether it has credit reservations that the ledger lacks.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Whether the ledger may not yet know all reservations and costs of calls here that another process had: calls just
-/// taken over, calls being handed to their new owners, or calls that ended with an earlier process of this node.
+/// Whether the ledger may still lack credit reservations or costs of calls that came to this node from another process.
+/// These are calls just taken over, calls being handed to their new owners, and calls that ended with an earlier
+/// process of this node.
 pub(crate) fn owes(here: &Calls) -> bool {
     here.effects.credit.owes()
         || here.replication.kept.is_sharing_out(&here.cluster, supervise::now().mono)
         || !here.effects.records.has_booked_its_past()
 }
 
-/// Whether the credit of these nodes' processes before the given run numbers can be released, because no node
-/// [owes](owes) an update. All members are queried in turn, twice, since a call may move from an unqueried node to a
-/// queried one. A member that is down may have died with unreported amounts.
+/// Whether the credit allocated to ended processes can be released, because no node [owes](owes) the ledger an update.
+/// `due` gives each node with a run number; its processes before that run have ended.
+///
+/// All members are queried one after another, twice, since a call may move from an unqueried node to a queried one. A
+/// member that is down may have died with unreported amounts.
 pub(crate) async fn is_told(here: &Calls, due: &[(NodeId, u64)]) -> bool {
     let has_lent = {
         let books = here.contexts.tables.books();

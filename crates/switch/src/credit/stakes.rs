@@ -4,11 +4,11 @@
 use ::credit::{Money, Stake};
 use model::Name;
 
-/// A call's reservations, by leg and account.
+/// A call's credit reservations, by leg and account.
 #[derive(Default)]
 pub(crate) struct Stakes(Vec<Leg>);
 
-/// One leg's reservation from one account. The attempt number identifies the leg.
+/// One leg's credit reservation from one account. The attempt number identifies the leg.
 struct Leg {
     attempt: u32,
     account: Name,
@@ -31,23 +31,23 @@ impl Stakes {
         }
     }
 
-    /// The total that a leg has reserved from an account.
+    /// The total credit that a leg has reserved from an account.
     pub(super) fn total(&self, attempt: u32, account: &str) -> Money {
         self.0.iter().find(|leg| leg.is(attempt, account)).map_or(Money::ZERO, |leg| leg.stake.amount)
     }
 
-    /// Removes a leg's reservation from an account.
+    /// Removes and returns a leg's credit reservation from an account.
     pub(super) fn take(&mut self, attempt: u32, account: &str) -> Option<Stake> {
         let at = self.0.iter().position(|leg| leg.is(attempt, account))?;
         Some(self.0.swap_remove(at).stake)
     }
 
-    /// Removes all reservations of a leg.
+    /// Removes and returns all credit reservations of a leg.
     pub(super) fn take_leg(&mut self, attempt: u32) -> Vec<(Name, Stake)> {
         self.0.extract_if(.., |leg| leg.attempt == attempt).map(|leg| (leg.account, leg.stake)).collect()
     }
 
-    /// Removes all remaining reservations.
+    /// Removes and returns all of the call's remaining credit reservations.
     pub(crate) fn take_all(&mut self) -> Vec<(Name, Stake)> {
         std::mem::take(&mut self.0).into_iter().map(|leg| (leg.account, leg.stake)).collect()
     }

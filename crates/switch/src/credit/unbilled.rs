@@ -19,7 +19,7 @@ struct Leg {
     /// The attempt that created the leg.
     attempt: u32,
     deal: Arc<Deal>,
-    /// When its CDR was opened on this node, and its duration by then.
+    /// When the leg's CDR was opened on this node, and the leg's duration at that time.
     opened: Instant,
     lasted: Duration,
 }
@@ -31,7 +31,7 @@ impl Leg {
 }
 
 impl Unbilled {
-    /// Updates the legs from a CDR event of the call.
+    /// Updates the list of chargeable legs when the call opens, ends or closes a CDR row.
     pub(crate) fn follow(&mut self, record: &Record, now: Instant) {
         match record {
             Record::Open(row) => {

@@ -11,18 +11,20 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The first protocol version that supports this query.
+/// The first inter-node protocol version that supports the query for SIP users' call state.
 const PROTOCOL: u32 = 7;
-/// The polling interval.
+/// How often the nodes are polled for the call state of the watched SIP users.
 const LOOK: Duration = Duration::from_millis(500);
-/// The timeout for each node, including this one, where a call may be blocked on the disk.
+/// How long each node may take to report the watched users' call state. This includes the local node, where a call may
+/// be blocked on the disk.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How long a node's response stays valid. If the node has died, its calls have been taken over by then.
+/// How long a node's report of the watched users' call state stays valid. If the node has died, its calls have been
+/// taken over by then.
 const KEPT: Duration = Duration::from_secs(3);
 
 /// The users in calls, with their state.
 pub(super) type Doing = FxHashMap<Box<str>, Engaged>;
-/// Each node's last response and its time. `None` is the local node.
+/// Each node's last report of the watched users' call state, with its time. The key `None` is the local node.
 type Heard = FxHashMap<Option<NodeId>, (Instant, Doing)>;
 
 /// Ends all subscriptions when the polling task stops.
@@ -91,7 +93,7 @@ impl DialogEvents {
         true
     }
 
-    /// These users' state in this node's calls; `None` on timeout.
+    /// The state of these SIP users in this node's calls; `None` on timeout.
     async fn of_calls(&self, lines: FxHashSet<Box<str>>) -> Option<Doing> {
         let calls = Arc::clone(&self.calls);
         let look = move || {

@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// The maximum expiry granted, in seconds. A phone whose node has died resubscribes within this time.
+/// The maximum expiry granted to a subscription, in seconds. A phone whose node has died resubscribes within this time.
 const LONGEST: u32 = 300;
 
 /// One BLF subscription.
@@ -27,7 +27,7 @@ pub(super) struct Subscription {
     first: u32,
     /// The watched user's URI as the phone sent it.
     entity: Box<str>,
-    /// Event, with the phone's own parameters.
+    /// The value of the Event header, including the phone's own parameters.
     event: Box<str>,
     state: Mutex<State>,
     /// The phone has sent a SUBSCRIBE, so a NOTIFY is due even if nothing changed.
@@ -46,9 +46,9 @@ struct State {
 /// The Subscription-State (RFC 6665 §4.1.3).
 #[derive(Clone, Copy)]
 pub(super) enum Standing {
-    /// Active for this many seconds unless refreshed.
+    /// The subscription is active for this many seconds unless refreshed.
     Active(u64),
-    /// Expired.
+    /// The subscription has expired.
     Timeout,
     /// This node is shutting down; the phone should resubscribe immediately.
     Deactivated,
@@ -118,12 +118,12 @@ impl Subscription {
         &self.line
     }
 
-    /// Our tag.
+    /// Our tag in the subscription's dialog.
     pub(super) fn tag(&self) -> &str {
         &self.tag
     }
 
-    /// The time until expiry.
+    /// The time until the subscription expires.
     pub(super) fn left(&self, now: Instant) -> Duration {
         self.state.lock().until.since(now)
     }
@@ -134,7 +134,7 @@ impl Subscription {
         self.woken.notify_one();
     }
 
-    /// Returns and clears the pending NOTIFY request.
+    /// Returns whether a NOTIFY has been requested, and clears the request.
     pub(super) fn is_owed(&self) -> bool {
         self.owed.swap(false, Ordering::AcqRel)
     }

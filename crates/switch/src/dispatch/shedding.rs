@@ -11,11 +11,13 @@ use sip::uri::Uri;
 use sip::{Flow, Method};
 use std::sync::LazyLock;
 
-/// How the To tag of these rejections begins, so that their ACKs can be dropped at once.
+/// The prefix of the To tag in overload rejections, so that their ACKs can be recognised and dropped at once.
 pub(super) const TAG: &str = "overload";
-/// Retry-After for calls. A peer sends nothing at all for this long (RFC 3261 §21.5.4), so it is short.
+/// The Retry-After, in seconds, for calls rejected because of overload. A peer sends nothing at all for this long (RFC
+/// 3261 §21.5.4), so it is short.
 const CALL_RETRY_S: u32 = 1;
-/// The longest Retry-After for registrations. Each gets a random value, which spreads a storm.
+/// The longest Retry-After, in seconds, for REGISTERs rejected because of overload. Each gets a random value, which
+/// spreads out the retries of a registration storm.
 const REGISTRATION_RETRY_S: u32 = 10;
 /// The most digits of an emergency number with a country code or a service code in front, such as `*67112`.
 const EMERGENCY_DIGITS: usize = 7;
@@ -46,7 +48,8 @@ impl Dispatcher {
         true
     }
 
-    /// The share that a new call is counted in; `None` for an emergency call.
+    /// The source that overload control attributes a new call to: its trunk, if one is recognised. `None` for a
+    /// possible emergency call, which is never rejected.
     fn caller(&self, peek: &Peek<'_>, flow: &Flow) -> Option<Source> {
         let view = self.calls.contexts.tables.load();
         let names = self.calls.effects.outlet.transports.names(flow);
@@ -61,7 +64,7 @@ impl Dispatcher {
 }
 
 /// Whether a Request-URI may be an emergency call, without the caller's dialling rules. `tech_prefix` is the length of
-/// the caller's tech prefix, if the caller is known. In doubt the answer is yes.
+/// the caller's tech prefix, if the caller is known. Returns `true` if in doubt.
 fn may_be_emergency(view: &View, uri: &[u8], tech_prefix: Option<usize>) -> bool {
     let Some(uri) = std::str::from_utf8(uri).ok().and_then(Uri::parse) else { return false };
     if uri.is_emergency() {

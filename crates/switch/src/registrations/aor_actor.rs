@@ -13,23 +13,23 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-/// The idle time after which the actor stops. A challenge and its response reach the same actor; a refresh an hour
-/// later does not.
+/// The idle time after which an AoR's actor stops. The actor lives from a digest challenge to its response, but not
+/// until a refresh an hour later.
 const IDLE: Duration = Duration::from_secs(5);
 
-/// The most by which an expiry is shortened. It is small because some phones ignore the granted expiry, and refresh
-/// shortly before the one that they requested.
+/// The most by which a registration's expiry is shortened, in thousandths. It is small because some phones ignore the
+/// granted expiry, and refresh shortly before the one that they requested.
 const SPREAD_PERMILLE: u64 = 100;
 
 pub(super) struct AorActor;
 
 pub(super) enum Act {
     Register(Box<Registering>),
-    /// A connection closed, identified by its node and ID.
+    /// A connection has closed. Holds the node that had it and the connection's ID.
     Closed(placement::NodeId, u64),
     /// Remove all bindings, and report whether there were any.
     Unregister(oneshot::Sender<bool>),
-    /// The idle timeout expired.
+    /// The idle timeout expired, so the actor stops.
     Sleep,
 }
 

@@ -23,12 +23,12 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Maximum AoRs per cluster shard.
 const ROWS: usize = 8_000;
-/// Maximum AoRs waiting to be replicated; any beyond are replicated at their next REGISTER. Half is reserved for
-/// updates to standbys and owners.
+/// Maximum AoRs waiting to be replicated; any beyond are replicated at their next REGISTER. Half of this capacity is
+/// reserved for updates to standbys and owners.
 const LACKING: usize = 100_000;
 
-/// An AoR whose latest state must still be sent to another node: one that its phones registered through, or `None` for
-/// the shard's standby or owner.
+/// An AoR whose latest state must still be sent to another node, and that node. It is either a node that the AoR's
+/// phones registered through, or `None` for the standby or owner of the AoR's shard.
 pub(super) type Lack = (Option<NodeId>, Box<str>);
 
 /// This node's registration bindings.
@@ -36,9 +36,11 @@ pub(super) type Lack = (Option<NodeId>, Box<str>);
 pub struct Contacts {
     /// One store per cluster shard, so that taking over or dropping a shard touches no other.
     shards: Arc<Vec<Mutex<Registrar>>>,
-    /// Per cluster shard, the epoch in which all other nodes' rows for it had been fetched.
+    /// For each cluster shard, the epoch (ownership period) in which this node finished fetching the shard's
+    /// registrations from all other nodes.
     whole: Arc<Vec<AtomicU32>>,
-    /// Pending updates for other nodes, each with a counter that increases on every change.
+    /// The AoRs whose latest state must still be sent to other nodes, each with a counter that increases on every
+    /// change.
     lacking: Arc<Mutex<BTreeMap<Lack, u64>>>,
     /// Persistent storage; `None` in simulations.
     disk: Option<Arc<Disk>>,
@@ -46,7 +48,8 @@ pub struct Contacts {
     pub(crate) feed: Arc<Feed>,
 }
 
-/// The version context of a write: the epoch of the AoR's shard and the incarnation of its owner.
+/// The values that version a write to an AoR: the epoch (ownership period) of its shard and the incarnation (membership
+/// period) of the shard's owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Turn {
     pub(super) epoch: u32,
@@ -73,7 +76,7 @@ impl Default for Contacts {
 pub struct Address {
     /// The address of record.
     pub aor: Arc<str>,
-    /// Its bindings, preferred ones first; empty if they have just expired.
+    /// The address's bindings, preferred ones first; empty if they have just expired.
     pub bindings: Vec<Listed>,
 }
 
@@ -82,22 +85,22 @@ pub struct Address {
 pub struct Listed {
     /// The SIP user or PBX.
     pub name: String,
-    /// Its contact.
+    /// The registered Contact.
     pub contact: String,
-    /// Seconds until expiry.
+    /// Seconds until the binding expires.
     pub expires: u32,
-    /// The transport that it came over.
+    /// The transport over which the REGISTER arrived.
     pub transport: &'static str,
     /// The User-Agent header.
     pub user_agent: String,
-    /// The source address of its last REGISTER.
+    /// The source address of the binding's last REGISTER.
     pub source: SocketAddr,
-    /// Seconds since that REGISTER; at most the uptime of this node.
+    /// Seconds since the binding's last REGISTER; at most the uptime of this node.
     pub age: u64,
 }
 
-/// The clock for rows. Its wall time follows the monotonic clock, so a jump of the real clock neither ends nor extends
-/// a registration.
+/// The clock for stored registrations. Its wall time follows the monotonic clock, so a jump of the real clock neither
+/// ends nor extends a registration.
 fn steady(now: Now) -> Now {
     Now { wall: Wall(now.mono.as_micros() / 1000), ..now }
 }
@@ -146,8 +149,8 @@ impl Contacts {
         })
     }
 
-    /// The bindings of phones behind NAT that are due for a keepalive in `round` of `rounds`. Covers the given share of
-    /// the shards, limited to those for which `acts` is true.
+    /// The bindings of phones behind NAT that are due for a keepalive in `round` of `rounds`. Covers every `of`-th
+    /// shard from index `share`, limited to those for which `acts` is true.
     pub(super) fn behind_nat(
         &self,
         (share, of): (usize, usize),
@@ -181,8 +184,8 @@ impl Contacts {
         self.rows(aor).lock().peek(steady(now), aor)
     }
 
-    /// The AoRs in the given share of the shards whose bindings were made with a credential for which `holds` is now
-    /// false.
+    /// The AoRs whose bindings were made with a credential for which `holds` is now false. Covers every `of`-th shard
+    /// from index `share`.
     pub(super) fn revoked(&self, share: usize, of: usize, holds: impl Fn(&str, u32) -> bool) -> Vec<Arc<str>> {
         let shards = self.shards.iter().skip(share).step_by(of);
         let of_shard = |rows: &Mutex<Registrar>| {
@@ -193,24 +196,24 @@ impl Contacts {
         shards.flat_map(of_shard).collect()
     }
 
-    /// The AoRs of all rows.
+    /// All AoRs stored on this node.
     pub(super) fn names(&self) -> Vec<Arc<str>> {
         let of_shard =
             |rows: &Mutex<Registrar>| rows.lock().rows().map(|(name, _)| Arc::clone(name)).collect::<Vec<_>>();
         self.shards.iter().flat_map(of_shard).collect()
     }
 
-    /// Records that all other nodes' rows for a shard have been fetched.
+    /// Records that a shard's registrations have been fetched from all other nodes in this epoch.
     pub(super) fn set_whole(&self, shard: u16, epoch: u32) {
         self.whole[usize::from(shard)].store(epoch, Ordering::Relaxed);
     }
 
-    /// Whether the local rows of a shard are complete in this epoch.
+    /// Whether this node has fetched a shard's registrations from all other nodes in this epoch (ownership period).
     pub(super) fn is_whole(&self, shard: u16, epoch: u32) -> bool {
         self.whole[usize::from(shard)].load(Ordering::Relaxed) == epoch
     }
 
-    /// Queues an AoR for replication to the shard's other holder, as soon as that node is reachable.
+    /// Queues an AoR for replication to its shard's standby or owner, as soon as that node is reachable.
     pub(super) fn lacks_copy(&self, aor: &str) {
         self.lacks((None, aor.into()));
     }
@@ -228,7 +231,7 @@ impl Contacts {
         }
     }
 
-    /// The pending updates for other nodes.
+    /// The AoRs whose latest state must still be sent to other nodes, each with its change counter.
     pub(super) fn lacking(&self) -> BTreeMap<Lack, u64> {
         self.lacking.lock().clone()
     }
@@ -246,7 +249,7 @@ impl Contacts {
         self.rows(aor).lock().peek(steady(now), aor).unwrap_or_else(|| Aor::new(Arc::clone(aor)))
     }
 
-    /// Stores the state machine's current bindings.
+    /// Stores the current bindings of an AoR's state machine.
     pub(super) fn store(&self, aor: &Aor, turn: Turn, now: Now) -> Result<(), ::registrar::Error> {
         let (at, now, mut rows) = (now.wall, steady(now), self.rows(aor.name()).lock());
         let row = aor.checkpoint(now);
@@ -262,8 +265,8 @@ impl Contacts {
         Ok(())
     }
 
-    /// Drops expired bindings in the given share of the shards. Standbys drop them too, so only those of shards for
-    /// which `acts` is true are reported.
+    /// Drops expired bindings in every `of`-th shard from index `share`. Standbys drop them too, so an expiry is
+    /// reported to the event log only for shards for which `acts` is true.
     pub(super) fn expire(&self, share: usize, of: usize, now: Now, acts: impl Fn(u16) -> bool) {
         for rows in self.shards.iter().skip(share).step_by(of) {
             let mut rows = rows.lock();
@@ -286,8 +289,8 @@ impl Contacts {
         copies
     }
 
-    /// Merges rows from another node where they are newer than ours. Returns the shards that changed. A row that fails
-    /// does not block the others.
+    /// Merges registration rows from another node where they are newer than ours. Returns the shards that changed. A
+    /// row that fails does not block the others.
     pub(super) fn adopt(&self, copies: &Copies, now: Now) -> Result<BTreeSet<u16>, ::registrar::Error> {
         let (mut news, mut all) = (BTreeSet::new(), Ok(()));
         for (name, row, stamp) in copies.iter() {
@@ -302,7 +305,7 @@ impl Contacts {
         all.map(|()| news)
     }
 
-    /// Merges one row and returns whether it was newer.
+    /// Merges one AoR's row from another node, and returns whether it was newer than the local row.
     fn adopt_one(
         &self,
         name: &str,
@@ -325,7 +328,7 @@ impl Contacts {
         Ok(is_news)
     }
 
-    /// The next page of the local rows of these cluster shards, ordered by shard and name.
+    /// The next page of this node's registrations in these cluster shards, ordered by shard and name.
     pub(super) fn page(&self, shards: &[u16], after: Option<&str>, now: Now) -> Copies {
         let mut page = Copies { at: steady(now).wall, ..Copies::default() };
         let first = after.map(shard_of);
@@ -349,7 +352,7 @@ impl Contacts {
         page
     }
 
-    /// Drops a cluster shard's rows, except for AoRs with phones registered through this node.
+    /// Drops a cluster shard's registrations, except for AoRs with phones registered through this node.
     pub(super) fn forget(&self, shard: u16, me: NodeId) {
         let now = steady(supervise::now());
         let mut rows = self.shards[usize::from(shard)].lock();
@@ -499,9 +502,9 @@ fn hop(binding: &Binding) -> Option<Hop> {
     })
 }
 
-/// The address for a new connection once the REGISTER's is gone. It uses the port of the next hop, which is the first
-/// Path entry or else the Contact (RFC 3261 §18.1.1). The host is always the one that registered, because any other
-/// address is behind NAT or belongs to someone else.
+/// The address for a new connection to a phone once the connection of its REGISTER has closed. It uses the port of the
+/// next hop, which is the first Path entry or else the Contact (RFC 3261 §18.1.1). The host is always the one that
+/// registered, because any other address is behind NAT or belongs to someone else.
 fn listens_at(binding: &Binding) -> Option<SocketAddr> {
     let Flow { transport, remote, .. } = binding.flow;
     if !matches!(transport, Transport::Tcp | Transport::Tls) {

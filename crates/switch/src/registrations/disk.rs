@@ -28,9 +28,9 @@ use tokio::sync::{Notify, watch};
 
 /// AoRs written per batch.
 const TOGETHER: usize = 1_000;
-/// How long the 200 to a REGISTER waits for the disk: the same as for the standby.
+/// How long the 200 to a REGISTER waits for the disk write. It waits equally long for the standby's confirmation.
 const PATIENCE: Duration = Duration::from_millis(500);
-/// The backoff after a failure.
+/// The backoff after a failed disk operation.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The disk sync interval.
 const SYNC: Duration = Duration::from_secs(1);
@@ -38,11 +38,11 @@ const SYNC: Duration = Duration::from_secs(1);
 /// The on-disk store of registrations.
 pub(super) struct Disk {
     folder: PathBuf,
-    /// `None` after a failure, until it is reopened.
+    /// The database; `None` after a failure, until it is reopened.
     db: Mutex<Option<DB>>,
     noted: Mutex<Noted>,
     wake: Notify,
-    /// The number of the last change that is written.
+    /// The sequence number of the last registration change that has been written to disk.
     written: watch::Sender<u64>,
     /// Since when there has been unsynced data.
     unsynced: Mutex<Option<Instant>>,
@@ -52,7 +52,7 @@ pub(super) struct Disk {
 #[derive(Default)]
 struct Noted {
     names: FxHashSet<Arc<str>>,
-    /// The number of the last change.
+    /// The sequence number of the last registration change.
     number: u64,
 }
 
@@ -61,7 +61,7 @@ struct Noted {
 struct Kept {
     /// The wall time of the write, needed because the row's monotonic clock restarts with the machine.
     written: Wall,
-    /// This node's ID at that time; that process's connections are gone.
+    /// This node's ID when the row was written. The connections of the process that wrote it no longer exist.
     edge: NodeId,
     /// The AoR's bindings, in the inter-node format.
     copies: Copies,
@@ -164,7 +164,7 @@ impl Disk {
         let _ = tokio::time::timeout(PATIENCE, written.wait_for(|written| *written >= number)).await;
     }
 
-    /// Writes changes for as long as this runs.
+    /// Writes changed AoRs to disk for as long as this future runs.
     pub(super) async fn keep(self: Arc<Self>, contacts: Contacts, me: impl Fn() -> NodeId) -> String {
         loop {
             // Wake up even when idle, so that the last writes are synced within a second or so.

@@ -30,7 +30,7 @@ pub(super) fn is_behind_nat(binding: &Binding) -> bool {
     binding.flow.transport == Transport::Udp && binding.path.is_none() && told() != Some(binding.flow.remote)
 }
 
-/// Sends this round's keepalives for one of this node's [`SHARDS`].
+/// Sends the NAT keepalives that are due in `round`, for the phones of supervisor number `share` out of [`SHARDS`].
 pub(super) fn send(registrar: &Registrar, share: usize, round: usize) {
     let now = supervise::now();
     // An isolated node serves no shard, but is the only node that its phones can reach.

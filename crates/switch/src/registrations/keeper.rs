@@ -15,28 +15,29 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The timeout for one page.
+/// The timeout for transferring one page of registrations to or from another node.
 const PAGE: Duration = Duration::from_secs(2);
-/// AoRs per page of missed updates.
+/// The most AoRs per message when a node is sent the registration updates that it missed.
 const MISSED: usize = 256;
-/// Maximum shards dropped per check, since each of their rows must be read.
+/// The most shards whose registrations are dropped in one check, since each of their rows must be read.
 const FORGOTTEN: usize = 16;
 
 /// The pending replication work for this node's shards, and the locks of the tasks that do it.
 #[derive(Default)]
 pub(super) struct Keeper {
     work: Mutex<Work>,
-    /// Held by the single task that transfers rows. Remaining or new work is done after the next check.
+    /// Held by the single task that transfers registrations between nodes. Remaining or new work is done after the next
+    /// check.
     moving: Arc<tokio::sync::Mutex<()>>,
-    /// Held by the task that sends missed updates.
+    /// Held by the task that sends other nodes the registration updates that they missed.
     telling: Arc<tokio::sync::Mutex<()>>,
 }
 
-/// The pending updates for each reachable node, with their change counters from [`super::Contacts`].
+/// The pending registration updates for each reachable node, with their change counters from [`super::Contacts`].
 type Missed = BTreeMap<NodeId, Vec<(Lack, u64)>>;
 
 impl Keeper {
-    /// Checks whether shards have moved, and transfers their rows in the background.
+    /// Checks whether shards have moved, and transfers their registrations in the background.
     pub(super) fn follow(self: &Arc<Self>, registrar: &Arc<Registrar>) {
         self.tell(registrar);
         let (me, replicated, now) = (registrar.cluster.me(), registrar.cluster.replicated(), supervise::now().mono);
@@ -63,8 +64,9 @@ impl Keeper {
         });
     }
 
-    /// Delays dropping the shards of incoming rows, since this node may not know yet that it is their standby. Rows
-    /// sent because their phones registered here are kept anyway and delay nothing.
+    /// Delays dropping the shards for which registrations have just arrived, since this node may not know yet that it
+    /// is their standby. Registrations that were sent here because their phones registered through this node are kept
+    /// anyway and delay nothing.
     pub(super) fn expect(&self, copies: &Copies, me: NodeId) {
         let now = supervise::now();
         let sent = Now { wall: copies.at, ..now };
@@ -74,8 +76,8 @@ impl Keeper {
         shards.into_iter().for_each(|shard| work.comes(shard, now.mono));
     }
 
-    /// Sends missed updates to all nodes concurrently, so that many phones on one node do not delay a standby's
-    /// updates.
+    /// Sends all nodes the registration updates that they missed, concurrently, so that many phones on one node do not
+    /// delay a standby's updates.
     fn tell(&self, registrar: &Arc<Registrar>) {
         let Ok(turn) = Arc::clone(&self.telling).try_lock_owned() else { return };
         let missed = missed(registrar);
@@ -94,7 +96,8 @@ impl Keeper {
         });
     }
 
-    /// Contacts all nodes concurrently, so that the slowest delays no other. Failures are retried next time.
+    /// Performs the given transfers of registrations, with all nodes concurrently, so that the slowest node delays no
+    /// other. Failures are retried next time.
     async fn perform(&self, registrar: &Arc<Registrar>, todo: Todo) {
         let mut asked = JoinSet::new();
         for (node, shards) in todo.ask {
@@ -131,7 +134,7 @@ async fn tell_one(registrar: &Registrar, node: NodeId, lacks: &[(Lack, u64)]) {
     }
 }
 
-/// The updates that can be sent now. Those without a recipient are cleared.
+/// The pending registration updates that can be sent now, by node. Updates that no node needs are discarded.
 fn missed(registrar: &Registrar) -> Missed {
     let (mut missed, cluster) = (Missed::new(), &registrar.cluster);
     if !cluster.holds_lease(supervise::now().mono) {
@@ -149,9 +152,9 @@ fn missed(registrar: &Registrar) -> Missed {
     missed
 }
 
-/// The node that needs an AoR's update. For another node's shard that is its owner, because this node accepted a
-/// REGISTER while isolated. There is none if the shard has no owner or standby, since a new one gets a full copy, or if
-/// the edge node is dead and has lost its phones.
+/// The node that needs an AoR's update. If another node owns the AoR's shard, it is that owner, because this node
+/// accepted the REGISTER while isolated. Returns `None` if the shard has no owner or standby, since a new one gets a
+/// full copy, or if the node that the phones registered through is dead and has lost them.
 fn hearer((edge, aor): &Lack, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
     let shard = cluster.shard(shard_of(aor));
     let lives = |edge: NodeId| cluster.member(edge).is_some_and(|member| member.liveness != Liveness::Fenced);
@@ -163,8 +166,8 @@ fn hearer((edge, aor): &Lack, cluster: &placement::Cluster, me: NodeId) -> Optio
     hearer.filter(|node| *node != me)
 }
 
-/// Fetches and merges a node's rows for these shards. Returns the shards that changed, or `None` if the transfer was
-/// incomplete.
+/// Fetches and merges another node's registrations for these shards. Returns the shards that changed, or `None` if the
+/// transfer was incomplete.
 async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BTreeSet<u16>> {
     let (mut after, mut news) = (None, BTreeSet::new());
     loop {
@@ -181,7 +184,7 @@ async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BT
     }
 }
 
-/// Sends a standby all local rows of these shards, and returns whether it received them.
+/// Sends a standby all of this node's registrations in these shards, and returns whether it received them.
 async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
     let mut after: Option<Box<str>> = None;
     loop {

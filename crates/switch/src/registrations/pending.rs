@@ -11,26 +11,26 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a REGISTER is held; a failed node has been replaced by then.
+/// How long a REGISTER is held while waiting for its AoR's owner. A failed owner has been replaced by then.
 const PATIENCE: Duration = Duration::from_secs(4);
 /// Maximum held REGISTERs; further ones are asked to retry.
 const MOST: usize = 20_000;
 
-/// One REGISTER.
+/// A REGISTER received over a connection, held until its AoR's owner has processed it.
 pub(super) struct Pending {
     pub(super) aor: Arc<str>,
     pub(super) request: Message,
     pub(super) flow: Flow,
-    /// When it was received.
+    /// When the REGISTER was received.
     pub(super) at: Instant,
-    /// The node it was forwarded to, if any.
+    /// The node to which the REGISTER was forwarded, if any.
     pub(super) with: Option<NodeId>,
-    /// Whether another node forwarded it here, in which case it is not forwarded again.
+    /// Whether another node forwarded the REGISTER here, in which case it is not forwarded again.
     pub(super) is_carried: bool,
 }
 
 impl Pending {
-    /// Whether it can be dispatched, given its AoR's current owner.
+    /// Whether the REGISTER can be dispatched, given its AoR's current owner.
     fn is_due(&self, whose: Whose) -> bool {
         match whose {
             Whose::Ours => true,
@@ -55,7 +55,7 @@ impl Waiting {
         Ok(())
     }
 
-    /// Removes and returns the REGISTERs that have a new owner, and those that timed out without one.
+    /// Removes and returns the REGISTERs whose AoR has a new owner, and those that timed out without one.
     pub(super) fn sort(&self, now: Instant, whose: impl Fn(u16) -> Whose) -> [Vec<Pending>; 2] {
         let (mut due, mut late) = (Vec::new(), Vec::new());
         let mut waiting = self.0.lock();

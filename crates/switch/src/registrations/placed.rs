@@ -16,9 +16,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The timeout for a lookup at the owner or standby, short enough for call setup.
+/// The timeout for looking up an AoR at its shard's owner or standby, short enough for call setup.
 const LOOKUP: Duration = Duration::from_millis(500);
-/// The timeout for the owner's queries to other nodes, short enough that its own requester is still waiting.
+/// The timeout when an AoR's owner asks other nodes for their bindings. It is short enough that the node that queried
+/// the owner is still waiting.
 const HELD: Duration = Duration::from_millis(250);
 /// How long the 200 to a REGISTER waits for the standby to store its replica.
 const COPY: Duration = Duration::from_millis(500);
@@ -68,7 +69,7 @@ async fn look_up(registrar: &Arc<Registrar>, aor: &str) -> Option<Aor> {
     registrar.contacts.find(aor, supervise::now())
 }
 
-/// Whether all other nodes' rows for one of this node's shards have been fetched.
+/// Whether this node has fetched the registrations of one of its shards from all other nodes.
 pub(super) fn is_whole(registrar: &Registrar, shard: u16) -> bool {
     let alone = registrar.cluster.mesh().is_none();
     alone || registrar.contacts.is_whole(shard, registrar.cluster.replicated().shard(shard).epoch)
@@ -122,12 +123,12 @@ fn way(cluster: &Cluster, flow: Flow) -> Option<Flow> {
     Some(flow).filter(|flow| flow.edge == 0 || cluster.is_up(flow.edge))
 }
 
-/// Sets a flow's edge node explicitly, so that any node reading the binding knows whose socket it is.
+/// Writes into a flow which node holds its socket, so that any node can use the binding.
 pub(super) fn absolute(cluster: &Cluster, flow: Flow) -> Flow {
     Flow { edge: if flow.edge == 0 { cluster.me() } else { flow.edge }, ..flow }
 }
 
-/// The version context for storing a REGISTER.
+/// The shard epoch and owner incarnation with which a REGISTER's changes to this AoR are versioned.
 pub(super) fn turn(cluster: &Cluster, aor: &str) -> Turn {
     let replicated = cluster.replicated();
     let shard = replicated.shard(shard_of(aor));
@@ -162,8 +163,8 @@ pub(super) fn edges(aor: &Aor) -> BTreeSet<NodeId> {
     aor.contacts(supervise::now().mono).iter().map(|binding| binding.flow.edge).collect()
 }
 
-/// Queues an AoR's update for its current edge nodes and those in `before`, so that an isolated node can still serve
-/// its own phones. The phone does not wait for this.
+/// Queues an AoR's update for the nodes that its phones are registered through and those in `before`, so that an
+/// isolated node can still serve its own phones. The phone does not wait for this.
 pub(super) fn tell_edges(registrar: &Registrar, aor: &Aor, before: &BTreeSet<NodeId>) {
     let (me, backup, now) = (registrar.cluster.me(), backup_of(&registrar.cluster, aor.name()), edges(aor));
     let others = now.union(before).filter(|edge| **edge != 0 && **edge != me && Some(**edge) != backup);

@@ -40,11 +40,11 @@ fn name_in_to(request: &Message) -> Option<String> {
 pub(super) enum Asked {
     /// Send a digest challenge, with this WWW-Authenticate value.
     Challenge(String),
-    /// Reject it.
+    /// Reject the REGISTER with this status and reason phrase.
     Refuse(u16, &'static str),
-    /// It is authenticated.
+    /// The REGISTER is authenticated.
     User {
-        /// The name in its AOR.
+        /// The name of the SIP user or PBX, as used in its AoR.
         name: String,
         /// A short hash of the credential used.
         grant: u32,
@@ -76,7 +76,7 @@ pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow
     }
 }
 
-/// The name used in the AoR, and the HA1.
+/// Looks up a digest username, and returns the name used in its AoR and its password hash (HA1).
 fn secret(view: &View, name: &str) -> Option<(String, Ha1)> {
     if let Some(user) = view.user(name) {
         return Some((user.name.to_string(), user.ha1.clone()));

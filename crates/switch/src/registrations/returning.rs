@@ -10,12 +10,12 @@ use sip::uri::Uri;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The minimum and maximum polling interval. It grows over time, because a failed site leaves thousands of parties to
-/// wait for.
+/// The minimum and maximum interval for polling the registrar for a party's new registration. The interval grows over
+/// time, because a failed site leaves thousands of parties to wait for.
 const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2)];
 
-/// After this wait an older registration is tried too, because a connection may have broken long before the call needed
-/// it.
+/// After waiting this long for a party to register again, its older registrations are tried too, because a connection
+/// may have broken long before the call needed it.
 const RECENT: Duration = Duration::from_secs(10);
 /// How old a registration may be and still count as the party reconnecting. Phones leave a node that has lost its
 /// uplink about 10 s before its calls do.
@@ -53,7 +53,7 @@ pub(crate) async fn returned(registrar: &Arc<Registrar>, absent: &Absent) -> Opt
 /// Determines which of a SIP user's phones is the one in the call.
 struct Search<'a> {
     contact: &'a str,
-    /// The flows already tried, starting with that of the leg.
+    /// The flows already tried, starting with the one that the party's leg was using.
     tried: &'a [Flow],
     is_line: bool,
     /// When the search began.
@@ -108,9 +108,9 @@ impl Search<'_> {
         (is_same_socket || same_uri(&binding.contact, self.contact)).then_some(true)
     }
 
-    /// Whether a binding belongs to the phone. A browser keeps its Contact, but a phone's often contains its
-    /// connection's port and changes with it. A sole binding must have replaced the previous one. A similar phone that
-    /// registered long before is the last resort.
+    /// Guesses whether a binding belongs to the phone in the call. A browser keeps its Contact, but a phone's Contact
+    /// often contains the port of its connection and so changes on reconnecting. A sole binding must have replaced the
+    /// previous one. A similar phone that registered long before is the last resort.
     fn looks_like(&self, binding: &Binding, lost: &Flow, is_only: bool) -> bool {
         if !self.is_late && self.began.since(binding.refreshed_at) > LOOK_BACK {
             return false;

@@ -16,10 +16,10 @@ use tokio::sync::oneshot;
 /// The interval for expiring rows. Calls never see an expired binding, however late the sweep is.
 const SWEEP: Duration = Duration::from_secs(1);
 
-/// The most AoR actors per shard. Each stops after a few idle seconds.
+/// The most AoR actors per registration supervisor. Each stops after a few idle seconds.
 const ACTORS: usize = 16_384;
 
-/// A slot in a shard's queue, released on drop.
+/// A slot in a registration supervisor's queue of REGISTERs, released on drop.
 pub(crate) struct Permit(pub(super) Arc<AtomicUsize>);
 
 impl Drop for Permit {
@@ -37,10 +37,11 @@ pub(crate) struct Registering {
     pub(super) permit: Permit,
 }
 
-/// A shard's messages.
+/// A message to a registration supervisor.
 pub(crate) enum Ask {
     Register(Box<Registering>),
-    /// A connection has closed: address of record, its node, and the connection.
+    /// A connection has closed. Holds the address of record that registered over it, the node that had the connection,
+    /// and the connection's ID.
     Closed(Arc<str>, placement::NodeId, u64),
     /// Remove all bindings of an address of record, and report whether it had any.
     Unregister(Arc<str>, oneshot::Sender<bool>),
@@ -55,9 +56,10 @@ struct State {
     index: usize,
     awake: FxHashMap<Arc<str>, ActorRef<Act>>,
     names: FxHashMap<ActorId, Arc<str>>,
-    /// The table revision and cluster version at the last revocation check.
+    /// The table revision and cluster version when registrations were last checked for removed users and changed
+    /// passwords.
     judged: Option<(u64, u64)>,
-    /// Sweeps so far.
+    /// The number of expiry sweeps so far.
     round: usize,
 }
 

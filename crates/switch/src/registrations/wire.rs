@@ -6,28 +6,31 @@ use bytes::Bytes;
 use clock::Wall;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// Maximum names and bytes per response to [`Message::Fetch`]; an inter-node message holds 1 MB.
+/// The most AoRs in one response to [`Message::Fetch`]. Its size in bytes is limited too, because an inter-node message
+/// holds 1 MB.
 pub(super) const PAGE: usize = 500;
 pub(super) const PAGE_BYTES: usize = 256 << 10;
 
-/// The version of a row from a node that sends none. It is newer than no row and than another such row.
+/// The version assumed for a registration row from an older node that sends no versions. Such a row replaces a missing
+/// row, and another row without a version.
 pub(super) const UNSTAMPED: Stamp = Stamp { epoch: 0, life: 0, number: 1 };
 
-/// One message.
+/// An inter-node message about registrations.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Message {
     /// A REGISTER for an address of record that the other node owns.
     Register(Carried),
     /// The current state of some AoRs, for their standby. The response is empty.
     Copy(Copies),
-    /// A new owner's request for all the receiver's rows of these shards, after a name.
+    /// A request from a shard's new owner for the receiver's registrations in these shards, one page at a time.
     Fetch {
-        /// Which shards.
+        /// The shards whose registrations are requested.
         shards: Vec<u16>,
-        /// Where the last page ended.
+        /// The last AoR of the previous page; `None` for the first page.
         after: Option<Box<str>>,
     },
-    /// Looks up an AoR. Its owner queries other nodes if its rows are incomplete. The response has one row.
+    /// Looks up an AoR. The AoR's owner queries other nodes if it has not fetched all of the shard's registrations yet.
+    /// The response has one row.
     Lookup(Box<str>),
     /// An owner's query for the receiver's own row of an AoR. The response has one row.
     Held(Box<str>),
@@ -38,16 +41,16 @@ pub(super) enum Message {
 /// AoRs with their rows. The times in a row are on the sender's clock.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Copies {
-    /// The sender's clock when it wrote this.
+    /// The sender's wall clock time when it built this message.
     pub(super) at: Wall,
-    /// Names and rows; `None` is a tombstone.
+    /// Each AoR with its row of bindings; `None` marks a deleted AoR.
     pub(super) rows: Vec<(Box<str>, Option<Row>)>,
-    /// More follow after the last name.
+    /// Whether more AoRs follow after the last one in this page.
     pub(super) more: bool,
     /// Each row's version. Older nodes send none and ignore the fields from here on.
     #[serde(deserialize_with = "or_none")]
     pub(super) stamps: Vec<Stamp>,
-    /// [`Row::grant`] of each row; nodes on the previous release send none.
+    /// The credential hash ([`Row::grant`]) of each row; nodes on the previous release send none.
     #[serde(deserialize_with = "or_none")]
     pub(super) grants: Vec<u32>,
 }
@@ -93,7 +96,7 @@ impl Copies {
         body::decode(bytes).map(Self::complete)
     }
 
-    /// Copies the separately sent grants into their rows.
+    /// Copies the credential hashes, which are sent separately in `grants`, into their rows.
     pub(super) fn complete(mut self) -> Self {
         for ((_, row), grant) in self.rows.iter_mut().zip(&self.grants) {
             row.iter_mut().for_each(|row| row.grant = *grant);

@@ -1,39 +1,39 @@
-//! Tracks the transfers needed for this node's shards to be complete here and on their standbys. It only plans them and
-//! transfers nothing.
+//! Plans the transfers of registrations that are needed for this node's shards to be complete here and on their
+//! standbys. It performs none of them.
 
 use clock::Instant;
 use placement::{Cluster, Liveness, NodeId, SHARDS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long to wait for an unreachable node's rows. A node that has just started cannot reach any other yet.
+/// How long to wait for an unreachable node's registrations. A node that has just started cannot reach any other yet.
 const UNHEARD: Duration = Duration::from_secs(10);
-/// How long a node keeps the rows of a shard that has moved away, since the new owner may die before its standby has a
-/// replica.
+/// How long a node keeps the registrations of a shard that has moved away, since the new owner may die before its
+/// standby has a replica.
 const KEPT: Duration = Duration::from_secs(60);
-/// The interval for non-urgent work.
+/// The interval for the non-urgent scan of all shards.
 const LOOK: Duration = Duration::from_millis(500);
 
-/// The pending transfers.
+/// The pending transfers of registrations between this node and others.
 #[derive(Debug)]
 pub(super) struct Work {
     /// The cluster version and this node's ID at the last check. Just after startup it has no ID and so owns no shards.
     seen: Option<(u64, NodeId)>,
     shards: Vec<Place>,
-    /// The nodes whose rows are still to be fetched, with the shards.
+    /// The nodes whose registrations are still to be fetched, each with the shards to fetch.
     ask: BTreeMap<NodeId, Waiting>,
-    /// The standbys that still need a full copy, with the shards.
+    /// The standbys that still need a full copy of some shards' registrations, each with those shards.
     copy: BTreeMap<NodeId, BTreeSet<u16>>,
     looked: Instant,
 }
 
-/// A shard's state at the last check.
+/// This node's role for one shard at the last check.
 #[derive(Clone, Copy, Debug, Default)]
 struct Place {
-    /// The epoch in which this node owns it; 0 if it does not.
+    /// The epoch (ownership period) in which this node owns the shard; 0 if it does not own it.
     epoch: u32,
     backup: Option<NodeId>,
-    /// Since when this node has been neither its owner nor its standby.
+    /// Since when this node has been neither the shard's owner nor its standby.
     left: Option<Instant>,
 }
 
@@ -43,7 +43,7 @@ struct Waiting {
     shards: BTreeSet<u16>,
 }
 
-/// The transfers that can start now, by node to fetch from or copy to.
+/// The transfers of registrations that can start now, by node to fetch from or copy to.
 #[derive(Default, Debug, PartialEq, Eq)]
 pub(super) struct Todo {
     pub(super) ask: BTreeMap<NodeId, Vec<u16>>,
@@ -63,9 +63,9 @@ impl Default for Work {
 }
 
 impl Work {
-    /// Updates the work from the current shard placement, and returns whether anything may have changed. A new owner
-    /// fetches from all nodes, because if the owner died before the next one had the rows, only a former standby may
-    /// have them.
+    /// Updates the pending transfers from the current shard placement, and returns whether anything may have changed. A
+    /// new owner fetches from all nodes, because if the owner died before the next one had the registrations, only a
+    /// former standby may have them.
     pub(super) fn see(&mut self, cluster: &Cluster, me: NodeId, now: Instant) -> bool {
         if self.seen.replace((cluster.version, me)) == Some((cluster.version, me)) {
             return false;
@@ -124,7 +124,7 @@ impl Work {
         self.ask.len() < before
     }
 
-    /// The transfers that can start now.
+    /// The transfers of registrations that can start now, because the other node is up.
     pub(super) fn todo(&self, is_up: impl Fn(NodeId) -> bool) -> Todo {
         let now = |(node, shards): (&NodeId, &BTreeSet<u16>)| {
             (is_up(*node) && !shards.is_empty()).then(|| (*node, shards.iter().copied().collect()))
@@ -135,7 +135,8 @@ impl Work {
         }
     }
 
-    /// Records a completed fetch from a node. The shards in `news` changed and must be copied to their standbys.
+    /// Records that a node's registrations in these shards have been fetched. The shards in `news` changed and must be
+    /// copied to their standbys.
     pub(super) fn said(&mut self, node: NodeId, shards: &[u16], news: &BTreeSet<u16>, cluster: &Cluster) {
         if let Some(waiting) = self.ask.get_mut(&node) {
             waiting.shards.retain(|shard| !shards.contains(shard));
@@ -147,19 +148,19 @@ impl Work {
         }
     }
 
-    /// Records that a copy of these shards to a standby is starting.
+    /// Records that a copy of these shards' registrations to a standby is starting.
     pub(super) fn copies(&mut self, node: NodeId, shards: &[u16]) {
         if let Some(lacks) = self.copy.get_mut(&node) {
             lacks.retain(|shard| !shards.contains(shard));
         }
     }
 
-    /// Records that the copy failed.
+    /// Records that copying these shards' registrations to a standby failed.
     pub(super) fn has_no_copy(&mut self, node: NodeId, shards: &[u16]) {
         self.copy.entry(node).or_default().extend(shards);
     }
 
-    /// This node's shards that have been fetched from all nodes, with their epochs.
+    /// This node's shards whose registrations have been fetched from all nodes, with their epochs.
     pub(super) fn whole(&self) -> impl Iterator<Item = (u16, u32)> + '_ {
         let awaited = |shard: &u16| self.ask.values().any(|waiting| waiting.shards.contains(shard));
         let ours =
@@ -175,8 +176,9 @@ impl Work {
         }
     }
 
-    /// The shards to drop because they moved away long ago. Each is returned periodically, since rows may still arrive.
-    /// A node without a lease may be its phones' only node and drops nothing; the time restarts when it reconnects.
+    /// The shards whose registrations should be dropped because the shards moved away long ago. Each is returned
+    /// periodically, since registrations may still arrive. A node without a lease drops nothing, because its phones may
+    /// reach no other node; the retention time restarts when it reconnects.
     pub(super) fn forgets(&mut self, now: Instant, is_leased: bool) -> impl Iterator<Item = u16> {
         (0..SHARDS).zip(&mut self.shards).filter_map(move |(number, shard)| {
             if !is_leased {

@@ -6,9 +6,9 @@ use placement::{NodeId, SHARDS};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The time allowed for a standby's confirmation, on top of the round trip.
+/// The time allowed for a standby to confirm a checkpoint, on top of the round trip.
 const MARGIN: Duration = Duration::from_millis(10);
-/// The minimum time allowed, before the message that waits for the checkpoint is sent without confirmation.
+/// The minimum time that a SIP message waits for the standby to confirm the call's checkpoint before it is sent anyway.
 const LEAST: Duration = Duration::from_millis(20);
 /// The number of other nodes that a site needs before calls get a second replica there. The site can then lose one node
 /// and keep operating.
@@ -25,12 +25,13 @@ pub(super) struct Backup {
     pub(super) patience: Duration,
     /// The second standby, in a site of three or more nodes.
     pub(super) second: Option<NodeId>,
-    /// Whether it supports being notified of an answer's ACK without the full state.
+    /// Whether the standby supports a short update that reports only the ACK of the call's answer, instead of a full
+    /// checkpoint.
     pub(super) acknowledges: bool,
 }
 
-/// Picks, per shard, its standby or its owner: a node other than this one, in another site if possible and otherwise in
-/// this one. Only nodes that are up qualify.
+/// Picks, for each shard, the node that stores the checkpoints of this node's calls: the shard's standby or owner. It
+/// is never this node, and is in another site if possible and otherwise in this one. Only nodes that are up qualify.
 pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> Backups {
     let replicated = cluster.replicated();
     let own = replicated.member(cluster.me()).map(|member| &member.site);

@@ -27,7 +27,8 @@ const MAX_UNCONFIRMED: usize = 200_000;
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Ticket(u64);
 
-/// The unconfirmed deletions of this node's current incarnation.
+/// The checkpoint deletions that this node has requested since it last joined the cluster, and that standbys have not
+/// confirmed yet.
 #[derive(Default)]
 pub(crate) struct Releases(Mutex<Table>);
 
@@ -42,12 +43,12 @@ struct Table {
 struct Unconfirmed {
     /// The nodes that may still have a checkpoint of the call. Never empty.
     holders: SmallVec<[(NodeId, Ticket); 2]>,
-    /// Whether the call's final row waits for them.
+    /// Whether the call's final CDR row is waiting for these nodes to confirm deleting its checkpoint.
     has_row: bool,
 }
 
 impl Table {
-    /// Returns `None` if the table is full.
+    /// Records that `node` must confirm deleting the call's checkpoint. Returns `None` if the table is full.
     fn expect(&mut self, call: CallId, node: NodeId) -> Option<Ticket> {
         if self.calls.len() >= MAX_UNCONFIRMED && !self.calls.contains_key(&call) {
             return None;
@@ -59,14 +60,16 @@ impl Table {
         Some(self.last)
     }
 
-    /// Returns whether the call's row was waiting only for this confirmation.
+    /// Records a confirmed checkpoint deletion. Returns whether the call's final CDR row was waiting only for this
+    /// confirmation.
     fn confirm(&mut self, call: CallId, ticket: Ticket) -> bool {
         let Some(unconfirmed) = self.calls.get_mut(&call) else { return false };
         unconfirmed.holders.retain(|(_, expected)| *expected != ticket);
         unconfirmed.holders.is_empty() && self.calls.remove(&call).is_some_and(|it| it.has_row)
     }
 
-    /// Stops waiting for the nodes for which `is_gone` holds. Returns the calls whose rows no longer wait.
+    /// Stops waiting for deletion confirmations from the nodes for which `is_gone` holds. Returns the calls whose final
+    /// CDR rows no longer wait.
     fn excuse(&mut self, is_gone: impl Fn(NodeId) -> bool) -> Vec<CallId> {
         let mut free = Vec::new();
         self.calls.retain(|call, unconfirmed| {
@@ -77,7 +80,8 @@ impl Table {
         free
     }
 
-    /// Starts a new incarnation. Returns the calls whose rows were waiting.
+    /// Clears the table because this node has rejoined the cluster as `incarnation`. Returns the calls whose final CDR
+    /// rows were waiting.
     fn restart(&mut self, incarnation: u64) -> impl Iterator<Item = CallId> + use<> {
         self.incarnation = incarnation;
         std::mem::take(&mut self.calls).into_iter().filter(|(_, it)| it.has_row).map(|(call, _)| call)
@@ -85,8 +89,9 @@ impl Table {
 }
 
 impl Releases {
-    /// Locks the table. If the incarnation has changed, the waiting rows are abandoned first: a deletion sent from now
-    /// on would not reach the checkpoints of the earlier incarnation.
+    /// Locks the table of unconfirmed deletions. If this node has rejoined the cluster with a new incarnation, the
+    /// waiting CDR rows are abandoned first: a deletion sent from now on would not reach the checkpoints of the earlier
+    /// incarnation.
     fn lock(&self, here: &Calls) -> MutexGuard<'_, Table> {
         let mut table = self.0.lock();
         let incarnation = here.cluster.incarnation();
@@ -110,7 +115,8 @@ impl Releases {
         table.calls.get(&call)?.holders.iter().find(|(holder, _)| *holder == node).map(|(_, ticket)| *ticket)
     }
 
-    /// Records a confirmed deletion, and finalises the call's row if it was the last one.
+    /// Records a confirmed checkpoint deletion, and finalises the call's CDR row if no other confirmation is
+    /// outstanding.
     pub(super) fn confirm(&self, here: &Calls, call: CallId, ticket: Ticket) {
         let is_free = self.lock(here).confirm(call, ticket);
         if is_free {
@@ -123,7 +129,8 @@ impl Releases {
         self.lock(here).calls.contains_key(&call)
     }
 
-    /// Stores the final row of a call that was replicated in `incarnation` and has been released.
+    /// Stores the final CDR row of a call that was replicated in this node's `incarnation`, after its standbys were
+    /// asked to delete its checkpoint. The row is finalised once they have confirmed.
     pub(crate) fn close(&self, here: &Calls, incarnation: u64, row: Box<Row>) {
         let (call, mut table) = (row.call, self.lock(here));
         // Under the lock, so that neither a confirmation nor a new incarnation can miss the row.
@@ -137,7 +144,7 @@ impl Releases {
         }
     }
 
-    /// Stops waiting for standbys that were fenced or removed while this incarnation is live. They discard their
+    /// Stops waiting for standbys that were fenced or removed while this node itself was not. They discard their
     /// checkpoints, and no node accepts one from them until they have.
     pub(super) fn follow(&self, here: &Calls, peers: &[mesh::Peer]) {
         let (mut table, replicated) = (self.lock(here), here.cluster.replicated());

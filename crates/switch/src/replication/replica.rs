@@ -1,8 +1,8 @@
 //! Replication state of one call. It is stored in the call's slot and outlives the call's actor.
 //!
-//! The call's turns write checkpoints and releases, while a periodic scan of all calls sends a new standby whatever it
-//! lacks. Every message for a standby is therefore queued under the lock that guards this state, so no checkpoint is
-//! sent after the call's release, and no older checkpoint after a newer one.
+//! The call writes checkpoints and releases (requests to delete them) as it processes inputs, while a periodic scan of
+//! all calls sends a new standby whatever it lacks. Every message for a standby is therefore queued under the lock that
+//! guards this state, so no checkpoint is sent after the call's release, and no older checkpoint after a newer one.
 
 use super::stream::Urgency;
 use ::call::effect::Point;
@@ -21,24 +21,25 @@ pub(crate) struct Replica {
     kept: u32,
     /// The node that holds the secondary replica, and the checkpoint number it has acknowledged.
     second: Option<(NodeId, u32)>,
-    /// The incarnation of this node that sent the checkpoint; once it ends, another node may own the call. Only
-    /// [`Self::resume`] changes it. It is kept after the call ends, because a standby that misses the end notification
-    /// may still take the call over.
+    /// The incarnation (membership period) of this node that sent the checkpoint; once that ends, another node may own
+    /// the call. Only [`Self::resume`] changes this field. It is kept after the call ends, because a standby that
+    /// misses the end notification may still take the call over.
     life: Option<u64>,
     /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
     hold: Option<(u32, Instant)>,
     /// Set after a takeover: when the previous node last served the call, and how many legs have moved since.
     taken: Option<(Instant, u8)>,
-    /// The same time as in `taken`, and the number of sides from which media has arrived since.
+    /// Set after a takeover: when the previous node last served the call, and the number of sides from which media has
+    /// arrived since.
     silent: Option<(Instant, u8)>,
 }
 
-/// The action needed for the latest checkpoint.
+/// What must be sent to the standby for it to have a call's latest checkpoint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Wants {
-    /// The standby already has it.
+    /// The standby already has the latest checkpoint, so a keepalive is enough.
     Alive,
-    /// Resend it. Holds its number and the time it was written.
+    /// The latest checkpoint must be resent. Holds its number and the time it was written.
     State(u32, Instant),
     /// There is no checkpoint.
     Nothing,
@@ -54,7 +55,8 @@ pub(super) struct Written {
     pub(super) is_known: bool,
 }
 
-/// Whether effects at this point must wait until the checkpoint is acknowledged.
+/// Whether the effects that follow a checkpoint at this point of the call must wait until the standby has acknowledged
+/// it.
 pub(super) const fn is_awaited(point: Point) -> bool {
     matches!(point, Point::C0 | Point::C2)
 }
@@ -149,8 +151,8 @@ impl Replica {
         }
     }
 
-    /// Releases the replicas of a call that has ended or no longer needs replication. Calls `put` for each node to
-    /// notify.
+    /// Stops replicating a call that has ended or no longer needs it. Runs `put` for each node that must delete its
+    /// checkpoint.
     pub(super) fn release(&mut self, put: impl FnMut(NodeId)) {
         (self.hold, self.written) = (None, None);
         let known = [self.backup.take(), self.second.take().map(|(node, _)| node)];
@@ -162,17 +164,18 @@ impl Replica {
         if self.hold.is_some() { Urgency::Awaited } else { Urgency::Gathered }
     }
 
-    /// The deadline until which effects are held back.
+    /// Until when the call's effects are held back to wait for the standby's acknowledgement.
     pub(crate) fn held_until(&self) -> Option<Instant> {
         self.hold.map(|(_, until)| until)
     }
 
-    /// Releases held effects on timeout. Returns whether they were released without an acknowledgement.
+    /// Stops holding back the call's effects once the wait for the standby has timed out. Returns whether they proceed
+    /// without an acknowledgement.
     pub(crate) fn lose_patience(&mut self, now: Instant) -> bool {
         self.hold.take_if(|(_, until)| *until <= now).is_some()
     }
 
-    /// This node's incarnation when the call was replicated, if it ever was.
+    /// This node's incarnation (membership period) at the time when the call was replicated, if it ever was.
     pub(crate) const fn life(&self) -> Option<u64> {
         self.life
     }
@@ -184,7 +187,7 @@ impl Replica {
         self.second = self.second.map(|(node, _)| (node, 0));
     }
 
-    /// The action that the periodic scan must take, given that `backup` is the intended standby.
+    /// What the periodic replication scan must send for this call, given that `backup` is the intended standby.
     pub(super) fn wants(&self, backup: NodeId) -> Wants {
         match self.written {
             None => Wants::Nothing,

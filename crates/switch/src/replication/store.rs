@@ -12,7 +12,7 @@ use rustc_hash::FxHashMap;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Maximum number of stored calls: the capacity of two nodes.
+/// The most calls whose checkpoints this node stores for other nodes: the capacity of two nodes.
 const CALLS: usize = 400_000;
 /// Maximum total size of the checkpoints, in bytes.
 const BYTES: usize = 2 << 30;
@@ -32,14 +32,17 @@ pub(crate) struct Entry {
     pub(crate) first: Option<NodeId>,
 }
 
-/// The longest that a trunk limit waits for the calls of failed nodes to be redistributed.
+/// The longest time that a trunk's leader waits for the calls of failed nodes to be taken over before it reallocates
+/// their channels.
 const SHARING: Duration = Duration::from_secs(3);
 
-/// All replicas, grouped by the node incarnation that owns the calls.
+/// All checkpoints that this node holds for other nodes' calls, grouped by owning node and its incarnation (membership
+/// period).
 #[derive(Default)]
 pub(crate) struct Store {
     inside: Mutex<Inside>,
-    /// Ended incarnations that still have calls stored here, and when each was first seen to have ended.
+    /// The ended incarnations (membership periods) of other nodes that still have calls stored here, and when each was
+    /// first seen to have ended.
     over: Mutex<BTreeMap<Life, Instant>>,
 }
 
@@ -80,7 +83,8 @@ impl Inside {
 }
 
 impl Store {
-    /// Applies a batch of updates from a node. Returns the calls that are not stored.
+    /// Applies a batch of checkpoint updates from a node. Returns the calls for which no checkpoint is stored
+    /// afterwards.
     pub(crate) fn take(&self, now: Instant, life: Life, pieces: Vec<Piece>) -> Vec<CallId> {
         let mut inside = self.inside.lock();
         let mut not = Vec::new();
@@ -112,7 +116,7 @@ impl Store {
         not
     }
 
-    /// Removes a call, regardless of its owner.
+    /// Removes a call's checkpoint, regardless of which node sent it.
     pub(crate) fn drop_call(&self, call: CallId) {
         let mut inside = self.inside.lock();
         let lives: Vec<Life> = inside.lives.keys().copied().collect();
@@ -121,18 +125,19 @@ impl Store {
         }
     }
 
-    /// Removes all replicas. A fenced node is no longer a standby and has received no releases since. Its replicas may
-    /// belong to calls that ended long ago, and live calls are replicated elsewhere by now.
+    /// Removes all replicas. A fenced node is no longer a standby and has received no deletion requests since. Its
+    /// replicas may belong to calls that ended long ago, and live calls are replicated elsewhere by now.
     pub(crate) fn clear(&self) {
         *self.inside.lock() = Inside::default();
     }
 
-    /// The incarnations that have calls stored here.
+    /// The node incarnations (membership periods) whose calls have checkpoints stored here.
     pub(crate) fn lives(&self) -> Vec<Life> {
         self.inside.lock().lives.keys().copied().collect()
     }
 
-    /// The calls of an incarnation. Secondary replicas come with the node that holds the primary one.
+    /// The stored calls of one incarnation (membership period) of a node. Secondary replicas come with the node that
+    /// holds the primary one.
     pub(crate) fn of(&self, life: Life) -> Vec<(CallId, Option<NodeId>)> {
         let inside = self.inside.lock();
         let calls = inside.lives.get(&life).into_iter().flatten();
@@ -178,8 +183,8 @@ impl Store {
         calls.iter().filter_map(|call| Some((*call, kept.get(call)?.clone()))).collect()
     }
 
-    /// Whether the call is stored under any incarnation other than `but`, so that a call's node can ask whether others
-    /// could take it over.
+    /// Whether the call's checkpoint is stored for any node incarnation other than `but`. The call's own node uses this
+    /// to ask whether others could take the call over.
     pub(crate) fn knows(&self, call: CallId, but: Life) -> bool {
         self.inside.lock().lives.iter().any(|(life, calls)| *life != but && calls.contains_key(&call))
     }
@@ -234,7 +239,7 @@ impl Entry {
         self.bytes.len()
     }
 
-    /// Converts the entry for forwarding to another node.
+    /// Converts the stored checkpoint to the update message that forwards it to another node.
     pub(crate) fn piece(&self, call: CallId, now: Instant) -> Piece {
         let what = What::State {
             number: self.number,

@@ -28,29 +28,32 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-/// Maximum number of queued calls.
+/// The most calls that may have an update queued for one standby.
 const WAITING: usize = 200_000;
-/// Batch size in bytes, well below the limit of an inter-node message.
+/// The size limit of a batch of checkpoints, in bytes, well below the limit of an inter-node message.
 const BATCH: usize = 256 << 10;
 /// Assumed size of a checkpoint that is not serialised yet.
 const TYPICAL: usize = 2_048;
 /// Maximum number of items preallocated for a batch.
 const TOGETHER: usize = 64;
-/// Maximum number of batches in flight.
+/// The most unacknowledged batches of checkpoints in flight to one standby.
 const FLIGHTS: usize = 4;
-/// Number of calls that an acknowledged batch resumes inline.
+/// When a standby acknowledges a batch, this many of the waiting calls are resumed on the current thread instead of
+/// through their actors.
 const DRIVEN: usize = 8;
 /// Timeout after which a batch is assumed not to be stored by the standby.
 pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Maximum delay of an update that is not awaited. Batching pays because a batch costs each side about as much as a
-/// checkpoint. A batch sent for another reason also includes updates that have waited half this time.
+/// The longest that a checkpoint update is held for batching if no SIP message waits for it. Batching pays because a
+/// batch costs each side about as much as a checkpoint. A batch sent for another reason also includes updates that have
+/// waited half this time.
 const GATHER: Duration = Duration::from_millis(50);
-/// Minimum interval between a batch and the next awaited one. An awaited checkpoint is otherwise sent immediately.
-/// Callers do not notice the delay, and at 1,000 CPS it saves several batches.
+/// The minimum interval between one batch and the next, if the next has a checkpoint that a SIP message waits for. Such
+/// a checkpoint is otherwise sent immediately. Callers do not notice the delay, and at 1,000 CPS it saves several
+/// batches.
 const BRIEF: Duration = Duration::from_micros(2_500);
 
-/// How long a lost batch keeps occupying its in-flight slot.
+/// How long an unanswered batch still counts against the limit of batches in flight.
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// The queue of checkpoints for one standby.
@@ -62,18 +65,19 @@ pub(super) struct Stream {
     lost: AtomicBool,
     /// The longest replication delay in each batch.
     lag: metrics::Histogram,
-    /// The replication delay of each awaited checkpoint.
+    /// The replication delay of each checkpoint that a SIP message waits for.
     waits: metrics::Histogram,
 }
 
 #[derive(Default)]
 struct Waiting {
     items: FxHashMap<CallId, Item>,
-    /// Calls with an awaited checkpoint, oldest first.
+    /// The calls with a queued checkpoint that a SIP message waits for, oldest first.
     brief: VecDeque<CallId>,
     /// When the calls in `brief` are due.
     brief_due: Option<Instant>,
-    /// All other calls, with their due times. Entries that have since been sent or become urgent are skipped.
+    /// The calls whose queued updates are not urgent, with their due times. Entries that have since been sent or become
+    /// urgent are skipped.
     soon: VecDeque<(CallId, Instant)>,
     /// When the last batch was sent.
     left: Option<Instant>,
@@ -83,20 +87,21 @@ struct Waiting {
 pub(super) struct Item {
     /// The call to notify on acknowledgement, if any.
     pub(super) whose: Option<CallRef>,
-    /// The update.
+    /// The update to send to the standby.
     pub(super) what: Sent,
-    /// When it was queued.
+    /// When the update was queued.
     pub(super) since: Instant,
-    /// How long it may wait.
+    /// How soon the update must be sent.
     pub(super) urgency: Urgency,
 }
 
 /// How soon an update must be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Urgency {
-    /// As soon as [`BRIEF`] has passed since the last batch, because a SIP message waits for the acknowledgement.
+    /// The update is sent as soon as [`BRIEF`] has passed since the last batch, because a SIP message waits for the
+    /// acknowledgement.
     Awaited,
-    /// Within [`GATHER`].
+    /// The update is batched with others and sent within [`GATHER`].
     Gathered,
 }
 
@@ -191,8 +196,8 @@ impl Stream {
         self.waiting.lock().due()
     }
 
-    /// Takes the next batch: the awaited updates, and other updates that have waited long enough. If none is awaited,
-    /// takes the others regardless of age.
+    /// Takes the next batch: the urgent updates, which SIP messages wait for, and other updates that have been queued
+    /// long enough. If none is urgent, takes the others regardless of age.
     fn batch(&self, now: Instant) -> Vec<(CallId, Item)> {
         let mut waiting = self.waiting.lock();
         let (mut batch, mut bytes) = (Vec::with_capacity(waiting.items.len().min(TOGETHER)), 0);
@@ -262,8 +267,8 @@ pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
 }
 
 /// Starts sending a batch, and polls it once so that it is queued ahead of later batches on return. Spawned tasks may
-/// run out of order. A checkpoint could then arrive after its call's release, and the ended call could later be taken
-/// over.
+/// run out of order. A checkpoint could then arrive after the request to delete it, and the ended call could later be
+/// taken over.
 async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Send + 'static) {
     let mut flight = Box::pin(flight);
     let begun = poll_fn(|context| Poll::Ready(flight.as_mut().poll(context))).await;
@@ -335,8 +340,8 @@ fn go_on(here: &Arc<Calls>, call: CallId, whose: &CallRef, driven: &mut usize) {
     }
 }
 
-/// Handles an unanswered batch. The next scan resends checkpoints. Releases are requeued until acknowledged, or the
-/// standby could later take over a call that has ended.
+/// Handles a batch that the standby did not acknowledge. The next periodic scan resends its checkpoints. Deletion
+/// requests are requeued until acknowledged, or the standby could later take over a call that has ended.
 async fn lose(here: &Calls, stream: &Stream, batch: Vec<(CallId, Item)>) {
     metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
     stream.lost.store(true, Ordering::Relaxed);

@@ -6,17 +6,17 @@ use bytes::Bytes;
 use placement::{Cluster as Replicated, Liveness, NodeId};
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// One incarnation of one node.
+/// Identifies one incarnation of a node: one period of its membership, until it restarts or is fenced.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub(crate) struct Life {
     /// The node.
     pub(crate) node: NodeId,
-    /// Its incarnation.
+    /// The node's incarnation number, which changes whenever it rejoins the cluster.
     pub(crate) incarnation: u64,
 }
 
 impl Life {
-    /// This node's current incarnation.
+    /// Identifies this node in its current incarnation (membership period).
     pub(crate) fn of(cluster: &Cluster) -> Self {
         Self { node: cluster.me(), incarnation: cluster.incarnation() }
     }
@@ -35,53 +35,55 @@ impl Life {
 pub(crate) enum Message {
     /// From the node that serves the calls to their standby. The reply is [`Kept`].
     Keep {
-        /// The incarnation that owns the calls.
+        /// The node that owns the calls, with its incarnation (membership period).
         life: Life,
         /// The updates to store.
         pieces: Vec<Piece>,
     },
     /// Asks the shard owner to take over orphaned calls. The reply is [`Kept`].
     Inherit {
-        /// The incarnation that owned the calls.
+        /// The node that owned the calls, with its incarnation (membership period).
         life: Life,
-        /// Their last checkpoints.
+        /// The last checkpoints of the calls to take over.
         pieces: Vec<Piece>,
     },
     /// From a draining node: asks the shard owner to take over these calls. The reply is [`Kept`].
     Hand {
-        /// The incarnation that owns the calls.
+        /// The draining node, with its incarnation (membership period).
         life: Life,
-        /// Their checkpoints.
+        /// The checkpoints of the calls to take over.
         pieces: Vec<Piece>,
     },
     /// From the calls' former node to all others: the parties have ended the calls there. The reply is [`Kept`],
     /// listing the calls that cannot be ended yet.
     Over {
-        /// The calls.
+        /// The calls that the parties have ended.
         calls: Vec<CallId>,
     },
     /// Asks which of these calls the node has taken over or may still take over. The reply is [`Known`]. An empty list
     /// queries [`Known::owes`].
     Ask {
-        /// The sender's current incarnation, whose replicas are ignored.
+        /// The sender, with its current incarnation (membership period). Checkpoints that it has sent in this
+        /// incarnation are ignored in the reply.
         life: Life,
-        /// The calls.
+        /// The calls that the sender asks about.
         calls: Vec<CallId>,
     },
     /// Like [`Message::Inherit`] or [`Message::Hand`], but sent to a node that can reach more of the calls' trunks than
     /// their shards' owner. Since protocol 8.
     Substitute {
-        /// The incarnation that owns or owned the calls.
+        /// The node that owns or owned the calls, with its incarnation (membership period).
         life: Life,
-        /// Their checkpoints.
+        /// The checkpoints of the calls to take over.
         pieces: Vec<Piece>,
     },
     /// From a fenced node that still has calls: asks for the receiver's state of each. The reply is [`Located`]. Sent
     /// only to nodes that support protocol [`LOCATES`].
     Locate {
-        /// See [`Message::Ask`].
+        /// The sender, with its current incarnation (membership period), as in [`Message::Ask`].
         life: Life,
-        /// The calls, each with its takeover count when the sender had it.
+        /// The calls that the sender asks about, each with the number of times it had been taken over when the sender
+        /// had it.
         calls: Vec<(CallId, u32)>,
     },
 }
@@ -119,7 +121,7 @@ pub(crate) struct Piece {
     pub(crate) what: What,
 }
 
-/// The content of a [`Piece`].
+/// The kinds of update that a [`Piece`] carries for a call's replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum What {
     /// A checkpoint.
@@ -141,17 +143,17 @@ pub(crate) enum What {
     Second {
         /// The standby that holds the primary replica.
         first: NodeId,
-        /// See [`What::State`].
+        /// The checkpoint's sequence number, as in [`What::State`].
         number: u32,
-        /// See [`What::State`].
+        /// The checkpoint's age in milliseconds, as in [`What::State`].
         age_ms: u32,
-        /// See [`What::State`].
+        /// The serialised checkpoint, as in [`What::State`].
         bytes: Bytes,
     },
     /// The caller's ACK has arrived. The only change from checkpoint `number - 1` is that the 2xx is no longer pending.
     /// Sent only to nodes that support protocol [`ACKNOWLEDGED`].
     Acknowledged {
-        /// See [`What::State`].
+        /// The sequence number of the checkpoint that results from applying the ACK, as in [`What::State`].
         number: u32,
     },
 }

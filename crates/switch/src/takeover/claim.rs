@@ -1,5 +1,5 @@
-//! Takes over the calls of ended node incarnations. This node restores the calls in its own shards and forwards the
-//! other checkpoints to their shards' owners.
+//! Takes over the calls of nodes that were fenced, have restarted or were removed. This node restores the calls in its
+//! own shards and forwards the other checkpoints to their shards' owners.
 //!
 //! Only a shard's owner takes its calls, and Raft moves the shard only after the failed node's lease has expired, so no
 //! call has two owners ([`super::heirs`] has the one exception). Channels are counted at once, before the trunk's
@@ -32,11 +32,11 @@ use trace::Why;
 
 /// Checkpoint bytes per inter-node message.
 const PARCEL: usize = 256 << 10;
-/// Calls per query.
+/// The most calls listed in one query to another node.
 const ASKED: usize = 1_024;
-/// Jitter that spreads out the first requests when several nodes take over from one.
+/// The jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's calls.
 const JITTER_MS: u64 = 40;
-/// Polling interval of the pacer.
+/// The polling interval of the pacer, which limits the rate of takeover re-INVITEs.
 const PACE: Duration = Duration::from_millis(10);
 
 /// The age after which a checkpoint without keepalives is not taken over. If its node was reachable meanwhile, the call
@@ -59,7 +59,7 @@ enum Took {
     Never,
 }
 
-/// A taken-over call queued in the pacer.
+/// A taken-over call that is queued until the pacer lets it send its re-INVITEs.
 struct Orphan {
     id: CallId,
     call: Box<Call>,
@@ -78,12 +78,12 @@ struct Doubtful {
 /// Takeovers in progress on this node.
 pub(super) struct Claims {
     waiting: Mutex<Pacer<Orphan>>,
-    /// IDs of the queued calls.
+    /// The IDs of the taken-over calls that are queued to send their re-INVITEs.
     names: Mutex<FxHashSet<CallId>>,
     is_pacing: AtomicBool,
-    /// Incarnations whose calls are being handed to other nodes.
+    /// The failed nodes, by incarnation, whose calls this node is currently handing to other nodes.
     handing: Mutex<FxHashSet<Life>>,
-    /// Incarnations about whose calls other nodes are being queried.
+    /// The failed nodes, by incarnation, about whose calls this node is currently querying other nodes.
     asking: Mutex<FxHashSet<Life>>,
     second_copies: Mutex<SecondCopies>,
     choices: Choices,
@@ -104,12 +104,12 @@ impl Default for Claims {
 }
 
 impl Claims {
-    /// Whether a call has been taken over and is still queued.
+    /// Whether a call has been taken over and is still queued to send its re-INVITEs.
     pub(super) fn has(&self, call: CallId) -> bool {
         self.names.lock().contains(&call)
     }
 
-    /// Distributes the stored calls of ended incarnations.
+    /// Distributes the checkpoints stored for failed or restarted nodes to the nodes that take their calls over.
     pub(super) fn follow(&self, here: &Arc<Calls>) {
         let replicated = here.cluster.replicated();
         self.second_copies.lock().retain(|life| life.is_over(&replicated));
@@ -122,7 +122,7 @@ impl Claims {
         }
     }
 
-    /// Passes each call of an ended incarnation to its shard owner, once it is due.
+    /// Passes each stored call of a failed or restarted node to its shard's owner, once the call is due for takeover.
     fn share_out(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life) {
         let now = supervise::now().mono;
         let (mut due, mut doubtful) = (Vec::new(), Vec::new());
@@ -297,7 +297,7 @@ impl Claims {
         not
     }
 
-    /// Resumes queued calls as they become due, until the queue is empty.
+    /// Resumes the queued taken-over calls at the rate that the pacer allows, until the queue is empty.
     fn pace(&self, here: &Arc<Calls>) {
         if self.is_pacing.swap(true, Ordering::AcqRel) {
             return;
@@ -337,12 +337,12 @@ impl Claims {
         });
     }
 
-    /// Number of a trunk's channels held by queued calls.
+    /// The number of a trunk's channels held by taken-over calls that are still queued.
     pub(super) fn holds(&self, trunk: &str) -> usize {
         self.waiting.lock().iter().map(|orphan| orphan.slot.holds(trunk)).sum()
     }
 
-    /// Reports the response of a leg's peer to the pacer.
+    /// Reports a peer's response to a takeover re-INVITE to the pacer, which adapts the rate of further takeovers.
     pub(super) fn said(&self, now: Instant, peer: SocketAddr, outcome: Moved) {
         let said = match outcome {
             Moved::Answered | Moved::Gone => pacing::Said::Well,
@@ -351,7 +351,7 @@ impl Claims {
         self.waiting.lock().said(now, peer, said);
     }
 
-    /// Number of queued calls.
+    /// The number of taken-over calls that are queued to send their re-INVITEs.
     pub(super) fn len(&self) -> usize {
         self.waiting.lock().len()
     }

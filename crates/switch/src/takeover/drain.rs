@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Calls moved per batch.
+/// The number of calls that a draining node moves per batch.
 const AT_ONCE: usize = 20;
 /// Pause between batches, which limits the rate to 200 calls per second.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -31,7 +31,7 @@ pub(super) struct Drain {
 }
 
 impl Drain {
-    /// Starts a pass if this node is draining.
+    /// Starts moving calls to other nodes if this node is draining.
     pub(super) fn follow(&self, here: &Arc<Calls>) {
         if !is_draining(here) || here.directory.is_empty() || self.is_moving.swap(true, Ordering::AcqRel) {
             return;
@@ -49,7 +49,7 @@ fn is_draining(here: &Calls) -> bool {
     replicated.member(me).is_some_and(|member| member.liveness == Liveness::Draining)
 }
 
-/// One pass over all calls.
+/// Makes one pass over this node's calls and moves those that can move to other nodes.
 async fn move_all(here: &Arc<Calls>) {
     for part in 0..here.directory.parts() {
         let calls = here.directory.part(part);

@@ -23,7 +23,8 @@ pub(super) struct Heir {
 /// Chooses takeover nodes from a snapshot of the reachability reports.
 pub(super) struct Chooser<'a> {
     here: &'a Calls,
-    /// The possible nodes. Empty if they all reach the same trunks, which saves decoding the calls.
+    /// The nodes that could take a call over. Empty if they all reach the same trunks, which saves decoding the
+    /// checkpoints.
     candidates: Vec<NodeId>,
 }
 
@@ -57,7 +58,8 @@ impl Choices {
         self.0.lock().retain(|life, _| lives.contains(life));
     }
 
-    /// The node that takes over a call of incarnation `life`; `None` until its shard has an owner that is up.
+    /// The node that takes over a call of the failed node `life`; `None` until the call's shard has an owner that is
+    /// up.
     pub(super) fn heir(&self, chooser: &Chooser<'_>, life: Life, id: CallId) -> Option<Heir> {
         let (cluster, replicated) = (&chooser.here.cluster, chooser.here.cluster.replicated());
         let is_live =

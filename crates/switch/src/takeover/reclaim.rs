@@ -23,14 +23,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The most calls per query.
+/// The most calls listed in one query to another node.
 const PAGE: usize = 1_024;
 /// The initial pause between query rounds. It doubles up to a maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LAST_PAUSE: Duration = Duration::from_secs(1);
-/// The most calls for which BYEs are kept: as many as a node carries.
+/// The most calls for which a fenced node keeps BYEs after giving them up: as many as a node carries.
 const MAX_FAREWELLS: usize = 200_000;
-/// How long BYEs are kept. No call rings for longer.
+/// How long the BYEs of a call that was given up are kept. No call rings for longer.
 const KEPT: Duration = Duration::from_secs(300);
 /// The intervals for retransmitting a BYE over UDP. Its response goes to the call's new owner, so none is awaited.
 const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
@@ -53,7 +53,7 @@ struct GivenUp {
 /// A call's status according to the responses of all members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
-    /// A node connects these legs, or did until the call ended there.
+    /// Another node has connected the legs whose Call-IDs have these hashes. The call may since have ended there.
     Connected([u64; 2]),
     /// A node has the call, and has not connected both parties yet.
     Unsettled,
@@ -90,8 +90,8 @@ impl Fate {
     }
 }
 
-/// The legs of the calls that this node took over and connected. An entry lasts between [`KEPT`] and twice that after
-/// the call's last input.
+/// The Call-ID hashes of the legs of the calls that this node took over and connected. An entry lasts between [`KEPT`]
+/// and twice that after the call's last input.
 #[derive(Default)]
 struct ConnectedLegs {
     recent: BTreeMap<CallId, [u64; 2]>,
@@ -115,7 +115,7 @@ impl ConnectedLegs {
 /// The state for resolving calls that this node still has after being fenced.
 #[derive(Default)]
 pub(crate) struct Reclaim {
-    /// This node's incarnation at the last check.
+    /// This node's incarnation (membership period) at the last check.
     life: AtomicU64,
     is_due: AtomicBool,
     is_running: AtomicBool,
@@ -126,7 +126,7 @@ pub(crate) struct Reclaim {
 }
 
 impl Reclaim {
-    /// Signals that a call from an earlier incarnation was found.
+    /// Signals that a call from before this node was fenced has been found, so its owner must be determined.
     pub(crate) fn wake(&self) {
         self.is_due.store(true, Ordering::Release);
     }
@@ -148,7 +148,8 @@ impl Reclaim {
         self.connected.lock().recent.insert(call, call_ids.map(leg));
     }
 
-    /// Starts querying the members, if any call is undecided and this node has a lease.
+    /// Starts asking the other members about this node's calls, if the owner of any is undecided and this node has a
+    /// lease.
     pub(super) fn follow(&self, here: &Arc<Calls>, now: Instant) {
         let (replicated, is_leased) = (here.cluster.replicated(), here.cluster.holds_lease(now));
         self.connected.lock().expire(now);
@@ -176,13 +177,14 @@ impl Reclaim {
         });
     }
 
-    /// Whether a member was fenced before this node and has been ever since, so that it cannot have taken any of its
-    /// calls.
+    /// Whether a member was fenced before this node and has been ever since, so that it cannot have taken over any of
+    /// this node's calls.
     fn was_down_throughout(&self, member: &Member) -> bool {
         fenced_life(member).is_some_and(|life| self.down.lock().contains(&life))
     }
 
-    /// Runs one query round for all undecided calls, and returns whether another is needed.
+    /// Queries the other members once about all calls whose owner is undecided, and returns whether another round is
+    /// needed.
     async fn round(&self, here: &Arc<Calls>) -> bool {
         let (life, now) = (Life::of(&here.cluster), supervise::now().mono);
         if !here.cluster.holds_lease(now) {
@@ -219,7 +221,8 @@ impl Reclaim {
         !in_doubt.is_empty() || !given_up.is_empty()
     }
 
-    /// Takes the messages for those parties of a call that no other node connects, once that is known.
+    /// Takes the stored BYEs and other ending messages for those parties of a call that no other node has connected,
+    /// once the call's status shows which they are.
     fn take_due(&self, call: CallId, fate: Fate) -> Vec<Farewell> {
         if matches!(fate, Fate::Unsettled | Fate::Undecided) {
             return Vec::new();
@@ -305,7 +308,8 @@ pub(super) async fn locate(here: &Arc<Calls>, calls: &[(CallId, u32)]) -> Vec<Fa
     fates(here, Life::of(&here.cluster), calls, &|_| false).await
 }
 
-/// The status of these calls, each given with its takeover count when this node had it.
+/// Queries the other members for the status of these calls. Each call is given with the number of times it had been
+/// taken over when this node had it.
 async fn fates(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excused: Excuse<'_>) -> Vec<Fate> {
     let first = ask_all(here, life, calls, is_excused).await;
     if !first.iter().any(|fate| fate.needs_second_round()) {
@@ -329,7 +333,7 @@ async fn ask_all(here: &Arc<Calls>, life: Life, calls: &[(CallId, u32)], is_excu
     answers.iter().map(|answers| Fate::of(answers)).collect()
 }
 
-/// Queries one node. Returns one response per call, in order.
+/// Asks one node for its state of these calls. Returns one response per call, in order.
 async fn ask(here: &Calls, node: NodeId, life: Life, calls: &[(CallId, u32)]) -> Option<Vec<Holding>> {
     let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
     if peer.protocol >= LOCATES {

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-/// Calls per query.
+/// The most calls listed in one query to another node.
 const PAGE: usize = 1_024;
-/// Query timeout.
+/// The timeout for asking another node whether it has taken over calls with pending CDRs.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Interval between warnings about pending CDRs.
 const COMPLAIN: Duration = Duration::from_secs(60);
-/// Retry interval.
+/// The interval for asking the other nodes again about calls with pending CDRs.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// Resolves pending CDRs by querying the other nodes.

@@ -17,16 +17,16 @@ const FIRST: Duration = Duration::from_secs(2);
 /// What to do with a secondary replica now.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
-    /// Keep it: the primary replica may still arrive.
+    /// Keep the secondary replica for now, because the primary one may still reach the shard's owner.
     Wait,
-    /// Hand it to the shard owner.
+    /// Hand the secondary replica to the shard's owner.
     Give,
     /// Query these nodes, which have owned the shard since the call's node failed. If one of them took the call over,
     /// this replica is redundant; otherwise it is the last one.
     Ask(Vec<NodeId>),
 }
 
-/// The observed ownership of a shard since an incarnation ended.
+/// The owners of one shard that this node has observed since another node failed.
 #[derive(Clone, Copy, Debug)]
 struct Seen {
     owner: Option<NodeId>,
@@ -47,12 +47,13 @@ impl Seen {
     }
 }
 
-/// Observed shard ownership for each ended incarnation.
+/// The shard owners observed since each node failure, by failed incarnation and shard.
 #[derive(Default)]
 pub(super) struct SecondCopies(BTreeMap<(Life, u16), Seen>);
 
 impl SecondCopies {
-    /// Decides on the secondary replica of a call of `life` whose primary replica is on node `first`.
+    /// Decides what to do with the secondary replica of a call of the failed node `life`, whose primary replica is on
+    /// node `first`.
     pub(super) fn verdict(
         &mut self,
         now: Instant,
@@ -80,7 +81,7 @@ impl SecondCopies {
         if asked.is_empty() { Verdict::Give } else { Verdict::Ask(asked) }
     }
 
-    /// Retains only the incarnations for which `keep` is true.
+    /// Keeps the observations only for the failed nodes for which `keep` is true.
     pub(super) fn retain(&mut self, keep: impl Fn(&Life) -> bool) {
         self.0.retain(|(life, _), _| keep(life));
     }

@@ -1,4 +1,5 @@
-//! Tracks ended node incarnations, so that a trunk's leader can reclaim their quota.
+//! Tracks the nodes that were fenced, have restarted or were removed (ended incarnations), so that a trunk's leader can
+//! reclaim their quota.
 
 use crate::cluster::Cluster;
 use clock::Instant;
@@ -7,18 +8,19 @@ use placement::{Liveness, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A new trunk leader is notified of incarnations that ended within this time. Older ones are already settled.
+/// A new leader of a trunk's limits is notified of the nodes that failed or restarted within this time. The quota of
+/// earlier ones has already been reclaimed.
 const RECENT: Duration = ::trunk::quota::SETTLE;
 
-/// The membership observed so far.
+/// The cluster membership as last observed, for detecting nodes that have failed or restarted.
 #[derive(Default)]
 pub(super) struct Fencings(Mutex<Seen>);
 
 #[derive(Default)]
 struct Seen {
-    /// Fingerprint of the last check, to detect changes.
+    /// A summary of the cluster state at the last check, to detect changes.
     stamp: (u64, u64, u64, Vec<NodeId>),
-    /// Each member's incarnation, unless it has ended.
+    /// Each member's current incarnation (membership period). A member whose incarnation has ended is omitted.
     lives: BTreeMap<NodeId, u64>,
     ended: Vec<(NodeId, u64, Instant)>,
 }
@@ -55,7 +57,8 @@ impl Fencings {
         changed
     }
 
-    /// Recently ended incarnations, each with the time its end was observed.
+    /// The nodes that recently failed or restarted, each with the incarnation that ended and the time when that was
+    /// observed.
     pub(super) fn recent(&self, now: Instant) -> Vec<(NodeId, u64, Instant)> {
         let seen = self.0.lock();
         seen.ended.iter().copied().filter(|(_, _, at)| now.since(*at) < RECENT).collect()

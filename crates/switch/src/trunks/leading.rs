@@ -7,22 +7,23 @@ use clock::Instant;
 use model::Trunk;
 use placement::{Liveness, NodeId, shard_of};
 
-/// The quota leader, while this node leads. It outlives the trunk's actor, because a second leader in the same term
-/// would allocate quota twice.
+/// The state machine that allocates a trunk's channels and CPS to the nodes, while this node leads the trunk. It
+/// outlives the trunk's actor, because a second leader in the same term would allocate quota twice.
 ///
 /// A node that briefly loses its lease keeps the leader, inactive. A new one in the same term would not know of grants
 /// that the members have not received yet.
 #[derive(Default)]
 pub(super) struct Leading {
     leader: Option<(Term, Leader)>,
-    /// Whether the leader may act.
+    /// Whether this node may currently act as the leader of the trunk's limits.
     acts: bool,
-    /// Ended incarnations already reported to this leader.
+    /// The failed or restarted nodes, with their incarnations, that have already been reported to the leader of the
+    /// trunk's limits.
     told: Vec<(NodeId, u64)>,
 }
 
 impl Leading {
-    /// Checks whether this node leads, and passes the current membership to the leader.
+    /// Checks whether this node leads the trunk's limits and, if so, updates the leader with the current membership.
     pub(super) fn follow(&mut self, now: Instant, trunk: &Trunk, cluster: &Cluster, fencings: &Fencings) {
         let shard = shard_of(&trunk.name);
         let limits = Limits::of(trunk);
@@ -54,7 +55,7 @@ impl Leading {
         }
     }
 
-    /// Channels that this node, as leader, knows to be allocated to members.
+    /// The trunk's channels that are allocated to nodes, if this node leads the trunk's limits.
     pub(super) fn lent(&self) -> Option<u32> {
         self.leader
             .as_ref()
@@ -62,14 +63,16 @@ impl Leading {
             .map(|(_, leader)| leader.granted())
     }
 
-    /// Handles a member's request. A non-leader ignores it; the member retries once it knows the right leader.
+    /// Handles a node's request for trunk quota. If this node is not the trunk's leader it ignores the request, and the
+    /// sender retries once it knows the right leader.
     pub(super) fn asked(&mut self, now: Instant, request: Request) {
         if let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) {
             leader.handle_input(now, quota::leader::Input::Request(request));
         }
     }
 
-    /// Runs due work. Returns the leader's replies with their recipients, and the next deadline.
+    /// Runs the due work of the leader of the trunk's limits. Returns the leader's replies with their recipients, and
+    /// the next deadline.
     pub(super) fn settle(&mut self, now: Instant) -> (Vec<(NodeId, Reply)>, Option<Instant>) {
         let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) else { return (Vec::new(), None) };
         leader.handle_timeout(now);

@@ -15,15 +15,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const SPOKEN: u32 = 5;
 /// The interval for sending statistics to other nodes, in milliseconds.
 const EVERY_MS: u64 = 10_000;
-/// The most counts per message.
+/// The most trunk quality counts per inter-node message.
 const PAGE: usize = 1_000;
 
-/// When statistics were last sent to the other nodes.
+/// When trunk quality statistics were last sent to the other nodes.
 #[derive(Default)]
 pub(super) struct Told(AtomicU64);
 
 impl Told {
-    /// Whether it is time to send them again.
+    /// Whether it is time to send the trunk quality statistics to the other nodes again.
     fn is_due(&self, now: Wall) -> bool {
         let last = self.0.load(Ordering::Relaxed);
         now.0.abs_diff(last) >= EVERY_MS
@@ -37,7 +37,7 @@ const fn is_of_callee(q850: u16) -> bool {
 }
 
 impl Trunks {
-    /// Counts a finished attempt if any plan routes by quality.
+    /// Counts a finished attempt in the trunk quality statistics, if any routing plan routes by quality.
     pub(crate) fn measure(&self, record: &Record) {
         let Record::Close(row) = record else { return };
         let view = self.tables.load();
@@ -58,7 +58,8 @@ impl Trunks {
         self.quality.note(self.cluster.me(), &row.egress_trunk, destination(prefix, &called), &finished, now);
     }
 
-    /// Sends this node's statistics to the others when due. Called periodically, so that the last call is included too.
+    /// Sends this node's trunk quality statistics to the other nodes when due. It runs periodically, so the latest
+    /// attempts are reported even if no more follow.
     pub(super) fn share_quality(&self) {
         let now = supervise::now().wall;
         if self.told.is_due(now) {

@@ -19,9 +19,9 @@ use tokio::task::JoinSet;
 
 /// The first inter-node protocol version with [`Kind::Reach`].
 const PROTOCOL: u32 = 8;
-/// The most peers probed in one check.
+/// The most SIP peers probed in one check of this node's connectivity.
 pub(crate) const MAX_TARGETS: usize = 24;
-/// The most trunks in one report, which keeps it well below the size limit of an inter-node message.
+/// The most trunks in one reachability report, which keeps it well below the size limit of an inter-node message.
 const MAX_UNREACHABLE: usize = 4096;
 
 /// A SIP peer to send OPTIONS to.
@@ -70,7 +70,7 @@ impl Trunks {
         }
     }
 
-    /// Sends this node's report to all others.
+    /// Sends this node's reachability report to all other nodes.
     pub(crate) fn send_report(&self, report: &Report) {
         let (body, replicated) = (body::encode(&Message::Report(report.clone())), self.cluster.replicated());
         for node in replicated.members().keys().filter(|node| **node != self.cluster.me() && self.speaks_reach(**node))
@@ -117,7 +117,7 @@ async fn any_answers(prober: &Prober, targets: Vec<Target>) -> bool {
     tokio::time::timeout(CHECK_TIMEOUT, any(pings)).await.unwrap_or(false)
 }
 
-/// Returns with the first `true`, and cancels the other tasks.
+/// Returns `true` as soon as one task does, and cancels the other tasks.
 async fn any(mut tasks: JoinSet<bool>) -> bool {
     while let Some(result) = tasks.join_next().await {
         if result.unwrap_or(false) {

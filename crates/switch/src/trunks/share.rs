@@ -18,7 +18,7 @@ use std::time::Duration;
 /// How often calls that wait for the lease check whether it is back.
 const LEASE_LOOK: Duration = Duration::from_millis(20);
 
-/// A caller waiting for a channel.
+/// A call waiting for a channel of a trunk.
 pub(crate) trait Waiter: Send {
     /// Delivers the channel. Returns `false` if the waiter is gone and so cannot release it.
     fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool;
@@ -30,11 +30,11 @@ type Waiting = Box<dyn Waiter>;
 
 /// The result of a channel request.
 pub(crate) enum Acquired {
-    /// Granted immediately.
+    /// The channel was granted immediately.
     Now,
-    /// Rejected.
+    /// The channel was refused.
     Refused(Refused),
-    /// Requested from the trunk's leader; the waiter will be notified.
+    /// The channel was requested from the node that leads the trunk's limits, and the waiter will be notified.
     Later,
 }
 
@@ -44,19 +44,20 @@ pub(super) struct Share {
     incarnation: u64,
     policy: WithoutLeader,
     waiting: FxHashMap<Ticket, Waiting>,
-    /// Waiting calls to reject because this node's incarnation has changed.
+    /// Waiting calls to reject because this node has rejoined the cluster and lost its quota.
     refused: Vec<Waiting>,
     /// This node's lease state at the last check.
     lease: Lease,
-    /// Number of nodes that share the limits.
+    /// The number of nodes that share the trunk's limits.
     parts: u32,
-    /// Calls waiting for a lease, each with its deadline for admission once the node is known to be isolated.
+    /// The calls waiting for this node to regain its lease or to be found isolated. Each has a deadline, until which it
+    /// may then keep waiting for the CPS limit to admit it.
     parked: Vec<(Instant, Waiting)>,
     /// The next wake-up of the trunk's actor.
     armed: Option<Instant>,
 }
 
-/// Work to do after the share's lock is released.
+/// Work to do after the lock on this node's trunk quota is released.
 #[derive(Default)]
 pub(super) struct Todo {
     send: Vec<(u64, quota::Request)>,
@@ -84,17 +85,17 @@ impl Share {
         share
     }
 
-    /// Channels in use here.
+    /// The trunk's channels in use on this node.
     pub(super) const fn used(&self) -> u32 {
         self.member.used()
     }
 
-    /// The incarnation of this node that holds the channels.
+    /// The incarnation (membership period) of this node to which the channels are allocated.
     pub(super) const fn incarnation(&self) -> u64 {
         self.incarnation
     }
 
-    /// Channels that this node holds.
+    /// The trunk's channels allocated to this node, in use or free.
     pub(super) const fn held(&self) -> u32 {
         self.member.granted()
     }
@@ -104,18 +105,19 @@ impl Share {
         self.member.alone()
     }
 
-    /// The limits over the whole cluster.
+    /// The trunk's cluster-wide channel and CPS limits.
     pub(super) const fn limits(&self) -> Limits {
         self.member.limits()
     }
 
-    /// Applies a changed trunk row.
+    /// Applies the limits of a changed trunk to this node's quota.
     pub(super) fn resize(&mut self, trunk: &Trunk, now: Instant) {
         self.policy = trunk.without_leader;
         self.member.resize(now, Limits::of(trunk), trunk.without_leader);
     }
 
-    /// Handles a possible change of leader or of this node's incarnation. Active calls keep their channels.
+    /// Handles a possible change of the trunk's leader, or this node having rejoined the cluster. Active calls keep
+    /// their channels.
     pub(super) fn follow(&mut self, trunk: &str, cluster: &Cluster, now: Instant) {
         if self.incarnation != cluster.incarnation() {
             self.begin_anew(cluster, now);
@@ -128,7 +130,7 @@ impl Share {
         self.member.handle_input(now, quota::member::Input::Leader { node: owner.id, term });
     }
 
-    /// Starts over after this node's previous incarnation ended and its quota was reclaimed. Active calls keep their
+    /// Resets this node's quota of the trunk, which was reclaimed when the node was fenced. Active calls keep their
     /// channels, and waiting calls are rejected.
     fn begin_anew(&mut self, cluster: &Cluster, now: Instant) {
         let (used, limits, policy) = (self.member.used(), self.member.limits(), self.policy);
@@ -161,8 +163,8 @@ impl Share {
         }
     }
 
-    /// Returns `None` while the lease is briefly lost. The quota may have been reallocated, or may soon be confirmed
-    /// again, as after a Raft leader change.
+    /// Tries to acquire a channel from this node's quota. Returns `None` while the node's lease is briefly lost,
+    /// because the quota may have been reallocated, or may soon be confirmed again, as after a Raft leader change.
     fn try_acquire(&mut self, now: Instant) -> Option<Acquire> {
         match self.lease {
             Lease::Held => Some(self.member.try_acquire(now)),
@@ -201,7 +203,7 @@ impl Share {
         self.armed
     }
 
-    /// Collects the quota member's effects.
+    /// Collects the pending effects of the state machine that manages this node's quota of the trunk.
     fn todo(&mut self, now: Instant) -> Todo {
         let mut todo = Todo::default();
         todo.denied.extend(self.refused.drain(..).map(|waiter| (waiter, Refusal::Leader)));
@@ -324,7 +326,7 @@ impl Trunks {
         }
     }
 
-    /// Members, shards or liveness may have changed.
+    /// Updates the trunks' quotas and leaders after members, shards or liveness may have changed.
     pub(crate) fn follow(&self) {
         if !self.fencings.follow(&self.cluster) {
             return;
@@ -339,14 +341,14 @@ impl Trunks {
 }
 
 impl Gate {
-    /// Runs `work` on the share, and returns what to do after the lock is released.
+    /// Runs `work` on this node's quota of the trunk, and returns what to do after the lock is released.
     fn share<R>(&self, now: Instant, work: impl FnOnce(&mut Share) -> R) -> (R, Todo) {
         let mut share = self.share.lock();
         let result = work(&mut share);
         (result, share.todo(now))
     }
 
-    /// Handles a reply or query from the leader.
+    /// Handles a reply or query from the node that leads the trunk's limits.
     fn answered(&self, trunks: &Trunks, version: u64, reply: Reply) {
         let (now, cluster) = (supervise::now().mono, &trunks.cluster);
         // This node's usage is unknown until failed nodes' calls are redistributed and it knows of every failure that
@@ -359,7 +361,7 @@ impl Gate {
         self.perform(trunks, todo);
     }
 
-    /// Handles timeouts and returns the next deadline.
+    /// Handles the timeouts of this node's quota of the trunk, and returns the next deadline.
     pub(super) fn tick(&self, trunks: &Trunks) -> Option<Instant> {
         let (now, cluster) = (supervise::now().mono, &trunks.cluster);
         let lease = cluster.lease(now);
@@ -377,17 +379,17 @@ impl Gate {
         self.share.lock().arm(now)
     }
 
-    /// Re-evaluates whether this node leads.
+    /// Re-evaluates whether this node leads the trunk's limits.
     pub(super) fn lead(&self, trunk: &Trunk, trunks: &Trunks) {
         self.leading.lock().follow(supervise::now().mono, trunk, &trunks.cluster, &trunks.fencings);
     }
 
-    /// Passes a member's request to the leader.
+    /// Passes a node's request for quota to the leader of the trunk's limits.
     pub(super) fn asked(&self, request: quota::Request) {
         self.leading.lock().asked(supervise::now().mono, request);
     }
 
-    /// Executes the leader's effects if this node leads. Returns the next deadline.
+    /// If this node leads the trunk's limits, executes the leader's effects. Returns the next deadline.
     pub(super) fn tick_leader(&self, trunks: &Trunks) -> Option<Instant> {
         let (replies, next) = self.leading.lock().settle(supervise::now().mono);
         for (to, reply) in replies {
@@ -402,7 +404,7 @@ impl Gate {
         next
     }
 
-    /// Executes the member's effects, without holding its lock.
+    /// Executes the effects of this node's quota state machine, without holding its lock.
     pub(super) fn perform(&self, trunks: &Trunks, todo: Todo) {
         for waiter in todo.granted {
             self.grant(trunks, waiter);

@@ -16,7 +16,7 @@ const FOLLOW: Duration = Duration::from_millis(50);
 struct Supervisor;
 
 enum Follow {
-    /// Check for a new revision.
+    /// Check whether the configuration tables have a new revision.
     Look,
 }
 

@@ -12,11 +12,11 @@ use std::sync::Arc;
 pub enum Trouble {
     /// There is no address to send to.
     Unresolved(Unresolved),
-    /// It answers with this code.
+    /// The gateway or registrar responds with this status code.
     Answers(u16),
-    /// It does not respond.
+    /// The gateway or registrar does not respond.
     Silent,
-    /// Nothing can be sent there.
+    /// Messages cannot be sent to the gateway or registrar.
     Unreachable,
     /// TLS fails.
     Tls(sip::TlsFault),
@@ -34,7 +34,7 @@ impl Trouble {
         }
     }
 
-    /// Describes the failure as one of our registration.
+    /// Describes this failure as the reason why our registration with the carrier fails.
     #[must_use]
     pub fn of_registration(self) -> String {
         match self {

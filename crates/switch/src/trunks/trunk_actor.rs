@@ -17,17 +17,17 @@ use tokio::task::JoinHandle;
 
 /// A message to a trunk's actor.
 pub(crate) enum Ask {
-    /// Something may be due.
+    /// A timer of the trunk may have expired.
     Look,
-    /// Its row has changed.
+    /// The trunk's configuration has changed.
     Changed(Arc<Trunk>),
-    /// A ping has ended.
+    /// An OPTIONS ping of this gateway has finished.
     Pinged(Arc<str>, probe::Shown),
     /// A REGISTER has completed. The [`Trouble`] applies only if it failed.
     Registered(registration::Answer, Trouble, Box<Credentials>),
     /// Members, shards or liveness have changed.
     Follow,
-    /// A member's request to the leader of the trunk's limits.
+    /// A node's request for quota, addressed to the leader of the trunk's limits.
     Quota(quota::Request),
 }
 
@@ -40,7 +40,7 @@ pub(super) struct State {
     trunks: Arc<Trunks>,
     trunk: Arc<Trunk>,
     gate: Arc<Gate>,
-    /// Whether this node leads the trunk in the cluster.
+    /// Whether this node leads the trunk, that is, allocates its quota and registers with the carrier.
     leads: bool,
     registration: Option<Registration>,
     credentials: Box<Credentials>,
@@ -109,8 +109,8 @@ impl Actor for TrunkActor {
 }
 
 impl State {
-    /// Starts, changes or ends our registration according to the row. Only one node registers, since the carrier would
-    /// fork calls to all registered nodes.
+    /// Starts, changes or ends our registration with the carrier according to the trunk's configuration. Only one node
+    /// registers, since the carrier would fork calls to all registered nodes.
     fn configure(&mut self) {
         let row = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()).filter(|_| self.leads);
         self.registration = row.map(|row| Registration::new(row.expires, supervise::now().mono, chance::seed()));

@@ -13,17 +13,17 @@ use std::time::Duration;
 pub struct Traffic {
     /// Answered calls that are up.
     pub active: i64,
-    /// Calls or attempts.
+    /// The number of ingress calls or egress attempts.
     pub attempts: u64,
-    /// The number that were answered.
+    /// The number of calls or attempts that were answered.
     pub answered: u64,
-    /// The number that rang.
+    /// The number of calls or attempts that rang.
     pub rang: u64,
     /// Total post-dial delay.
     pub until_ring: Duration,
     /// Legs with a MOS measurement.
     pub heard: u64,
-    /// Sum of their MOS, in thousandths.
+    /// The sum of the measured legs' MOS values, in thousandths.
     pub mos_milli: u64,
 }
 
@@ -88,7 +88,7 @@ impl Figures {
         }
     }
 
-    /// Calls from and to phones, which have no trunk of their own.
+    /// The metric handles for calls from and to phones, which have no trunk of their own.
     pub(crate) fn of_phones() -> &'static Self {
         static PHONES: OnceLock<Figures> = OnceLock::new();
         PHONES.get_or_init(|| Self::new(""))

@@ -7,37 +7,37 @@ use model::Name;
 use routing::quality::Count;
 use serde::{Deserialize, Serialize};
 
-/// One message.
+/// An inter-node message about a trunk.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Message {
-    /// To the trunk's leader.
+    /// A request to the node that leads the trunk's limits.
     Request {
-        /// Which trunk.
+        /// The trunk's name.
         trunk: Name,
-        /// The member's request.
+        /// The sending node's request for quota.
         request: Request,
     },
-    /// From the trunk's leader.
+    /// A reply from the node that leads the trunk's limits.
     Reply {
-        /// Which trunk.
+        /// The trunk's name.
         trunk: Name,
-        /// The leader's version of the members and shards.
+        /// The version of the cluster state (members and shards) that the trunk's leader has.
         version: u64,
         /// The leader's reply.
         reply: Reply,
     },
     /// The service route, from the node that registered with the carrier. Requires protocol 4.
     Way {
-        /// Which trunk.
+        /// The trunk's name.
         trunk: Name,
         /// The carrier's service route, if any.
         way: Option<Box<str>>,
     },
     /// One node's trunk quality statistics. Requires protocol 5.
     Quality {
-        /// Which node.
+        /// The node that measured the statistics.
         node: u64,
-        /// Its counts for the last few minutes.
+        /// The node's trunk quality counts for the last few minutes.
         counts: Vec<Count>,
     },
 }
