@@ -155,8 +155,8 @@ impl Call {
         self.run(&env, Some(event));
     }
 
-    /// Reserves more credit when due, and returns whether credit is exhausted. If it is, media is stopped and the CDR
-    /// records the end time, so charging ends even if this node has no lease and cannot send BYE.
+    /// Reserves more credit when due, and returns whether credit is exhausted. In that case media is stopped and the
+    /// CDR records the end time, so charging ends even if this node has no lease and cannot send BYE.
     fn pay(&mut self, env: &Env<'_>) -> bool {
         let (core, state) = (&mut self.core, &mut self.state);
         let Some(call) = state.answered_mut().filter(|_| !core.has_run_dry) else { return false };
@@ -230,7 +230,7 @@ impl Call {
         }
     }
 
-    /// Feeds the queued events to the state, then `last`, then any events that they produce.
+    /// Feeds the queued events to the call's current state, then `last`, then any events that they produce.
     fn run(&mut self, env: &Env<'_>, last: Option<Event>) {
         // Fast path: usually `last` is the only event and needs no queue.
         let mut next = last;

@@ -79,7 +79,7 @@ impl Locals {
 /// The node's state, passed with every input.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
-    /// The tables.
+    /// The configuration tables.
     pub view: &'a routing::View,
     /// The settings of this node.
     pub settings: &'a Settings,

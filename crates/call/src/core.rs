@@ -1,4 +1,4 @@
-//! State shared by all call states: ID, transactions, paths, media and the effect queue.
+//! State shared by all call states: ID, transactions, pairs of legs (paths), media and the effect queue.
 
 pub(crate) mod attempt;
 pub(crate) mod caller;
@@ -74,9 +74,9 @@ pub(crate) struct Core {
     pub(crate) caller: Option<Box<Caller>>,
     /// The caller's INVITE, until its final response.
     pub(crate) invite: Option<Arc<Message>>,
-    /// The SDP offer of that INVITE, parsed on first use and cached because every attempt needs it.
+    /// The SDP offer of the caller's INVITE, parsed on first use and cached because every attempt needs it.
     offer: Option<Arc<Session>>,
-    /// The remaining routes, until the answer.
+    /// The routes left to try; kept until the call is answered.
     pub(crate) route: Option<Box<Route>>,
     /// The number of attempts so far. Numbering is continuous and includes transfers.
     pub(crate) attempts: u32,
@@ -89,7 +89,7 @@ pub(crate) struct Core {
     pub(crate) unfit: Option<Unfit>,
     /// The number of takeovers by another node.
     pub(crate) takeovers: u32,
-    /// The checkpoint's age at restore, in tenths of a second.
+    /// The age of the checkpoint from which the call was restored, in tenths of a second.
     staleness: u32,
     /// The transferor's leg, until its dialog ends.
     pub(crate) transferor: Option<Box<Transferor>>,
@@ -109,10 +109,10 @@ pub(crate) struct Core {
     pub(crate) has_run_dry: bool,
     /// A party ended the call by BYE or CANCEL, or reported that it no longer knows the call.
     pub(crate) is_ended_by_party: bool,
-    /// The previous owner may already have sent the caller a 2xx, so the caller needs a re-INVITE from this node.
+    /// The call's previous node may already have sent the caller a 2xx, so the caller needs a re-INVITE from this node.
     pub(crate) must_move_caller: bool,
-    /// The new owner has the same SIP address as the previous one, so an ACK does not show whose 2xx the caller
-    /// received.
+    /// After a takeover: this node has the same SIP address as the call's previous node, so an ACK does not show which
+    /// node's 2xx the caller received.
     pub(crate) has_same_address: bool,
 }
 
@@ -160,7 +160,7 @@ impl Core {
         self.last_number
     }
 
-    /// Continues numbering after `last`, following a restore.
+    /// After a restore, continues the numbering of branches and transactions from `last`.
     pub(crate) fn continue_numbers(&mut self, last: u32) {
         self.last_number = last;
     }
@@ -189,8 +189,8 @@ impl Core {
         self.staleness
     }
 
-    /// Like [`Self::spare`], but summed over all takeovers, for a dialog that is in no checkpoint. Each owner skipped
-    /// ahead of its predecessor, so the skips add up.
+    /// Like [`Self::spare`], but summed over all takeovers, for a dialog that is in no checkpoint. Each node that took
+    /// the call over skipped ahead of its predecessor, so the skips add up.
     pub(crate) const fn spare_of_all(&self) -> u32 {
         self.last_number.saturating_sub(NUMBER_GAP)
     }
@@ -212,7 +212,7 @@ impl Core {
         tag.into()
     }
 
-    /// A Via value with the branch of this number.
+    /// Builds our Via header value, with a branch that ends in `number`.
     pub(crate) fn via(&self, env: &Env<'_>, flow: &Flow, number: u32) -> String {
         let token = flow.transport.via_token();
         let rport = if flow.transport.is_reliable() { "" } else { ";rport" };
@@ -274,8 +274,8 @@ impl Core {
         self.offer = None;
     }
 
-    /// Releases spare capacity. The queues are released at once, because transactions outlive the answer by half a
-    /// minute and most calls are in that phase. Transaction storage is released when they end.
+    /// Frees the call's unused buffer capacity. That of its queues is freed at once, because transactions outlive the
+    /// answer by half a minute and most calls are in that phase. Transaction storage is released when they end.
     pub(crate) fn shrink(&mut self) {
         self.events = VecDeque::new();
         self.tx.shrink();
@@ -305,8 +305,8 @@ impl Core {
         self.media = Media::new([0, 0]);
     }
 
-    /// Frees everything except the transactions, which answer retransmissions. At 1,000 CPS there are 10,000 such
-    /// calls, and new calls reuse the freed memory while it is still cached.
+    /// Frees all state of an ended call except its transactions, which answer retransmissions. At 1,000 CPS there are
+    /// 10,000 such calls, and new calls reuse the freed memory while it is still cached.
     pub(crate) fn rest(&mut self) {
         if !std::mem::replace(&mut self.rests, true) {
             self.caller = None;

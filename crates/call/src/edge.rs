@@ -11,9 +11,10 @@ use sip::{Flow, Transport};
 /// How a call depends on the sockets of another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Dependence {
-    /// In-dialog requests go through that node. The call survives its restart.
+    /// In-dialog requests go through the other node's socket. The call survives a restart of that node.
     Established,
-    /// The call is moving, or is being set up over a connection of that node. Stopping the node now would harm it.
+    /// The call is moving between nodes, or is being set up over a connection of the other node. Stopping that node now
+    /// would harm the call.
     InProgress,
 }
 

@@ -47,7 +47,7 @@ pub enum Effect {
         attempt: u32,
         /// Trunk, registered trunk or user.
         target: Target,
-        /// Seed for the weighted shuffle.
+        /// The seed for the weighted shuffle of the trunk's gateways.
         seed: u64,
         /// Whether other attempts remain, and whether this is an emergency call.
         urge: AttemptFlags,
@@ -73,7 +73,7 @@ pub enum Effect {
     },
     /// Release an attempt's egress channel.
     ReleaseEgress {
-        /// The target on which it was acquired.
+        /// The trunk or SIP user on which the channel was acquired.
         target: Target,
     },
     /// Report the outcome of a request to a gateway, for health tracking.
@@ -82,13 +82,13 @@ pub enum Effect {
         trunk: Arc<str>,
         /// The gateway's name in the tables.
         gateway: Arc<str>,
-        /// The outcome.
+        /// How the gateway responded, or why it did not.
         outcome: Outcome,
     },
     /// Allocate relay ports for each stream towards leg A and leg B, unless suitable ones are already held. Answered by
     /// [`crate::Input::Anchored`].
     Anchor {
-        /// One entry per m= line.
+        /// The ports to allocate, with one entry per `m=` line.
         ports: Wanted,
     },
     /// Configure the relay for one side of one stream.
@@ -110,13 +110,13 @@ pub enum Effect {
 /// A registered party that does not respond to an in-dialog request.
 #[derive(Clone, Debug)]
 pub struct Absent {
-    /// The mark of the request's [`Effect::Send`].
+    /// The ID (`mark`) that the request had in its [`Effect::Send`].
     pub mark: u32,
     /// The SIP user or registered trunk.
     pub party: Target,
     /// The party's Contact in the call, which it also registers.
     pub contact: Box<str>,
-    /// The flows that the request was sent over, starting with that of the leg.
+    /// The flows that the request was sent over, starting with the one that the leg was using.
     pub tried: Vec<Flow>,
     /// How long the request has been unanswered.
     pub waited: Duration,
@@ -132,7 +132,7 @@ pub type Reservations = SmallVec<[Reservation; 1]>;
 pub struct Reservation {
     /// The paying account.
     pub account: Arc<str>,
-    /// The minimum that the call needs to continue.
+    /// The minimum credit that the call needs to continue.
     pub least: Money,
     /// The amount to reserve if it is available.
     pub most: Money,
@@ -153,9 +153,9 @@ pub type Wanted = SmallVec<[[Port; 2]; 1]>;
 /// The port request for one side of one stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Port {
-    /// The party's address. It selects a local address that the party can reach.
+    /// The party's address, which is used to select a local address that the party can reach.
     pub peer: IpAddr,
-    /// The address already advertised to the party. It is kept if it is still suitable.
+    /// Our media address already advertised to the party. It is kept if it is still suitable.
     pub held: Option<SocketAddr>,
 }
 
@@ -202,7 +202,7 @@ impl MediaSide {
 pub struct Steer {
     /// Index of the m= line.
     pub stream: usize,
-    /// Which side.
+    /// The side of the call that this configuration applies to.
     pub side: MediaSide,
     /// The offer/answer stage of the side's SDP.
     pub stage: Stage,
@@ -229,7 +229,8 @@ pub struct Steer {
     pub handshake: Option<Arc<Terms>>,
     /// Set right after the takeover of an answered call.
     pub resumes: bool,
-    /// After a takeover: the previous node's SRTP state for packets protected for this side, and unprotected from it.
+    /// After a takeover: the previous node's SRTP state for the packets sent to this side and for those received from
+    /// it.
     pub progress: Option<Arc<[Progress; 2]>>,
     /// The negotiated payload types; empty allows any.
     pub payloads: SmallVec<[Payload; 8]>,
@@ -248,7 +249,7 @@ pub enum Protection {
     Keys {
         /// The keys that protect packets sent to the side.
         ours: Keys,
-        /// The keys that protect packets received from it.
+        /// The keys that protect packets received from the side.
         theirs: Keys,
     },
 }
@@ -271,7 +272,7 @@ pub enum Stage {
 pub struct Unknown {
     /// The host name; `None` if the SDP has no address at all.
     pub host: Option<Arc<str>>,
-    /// Its RTP port.
+    /// The RTP port from the SDP.
     pub port: u16,
 }
 
@@ -318,7 +319,7 @@ pub enum Outcome {
 pub enum Point {
     /// An INVITE is about to be sent on leg B.
     C0,
-    /// A provisional response with a tag or SDP was forwarded, or the call failed over to the next attempt.
+    /// A provisional response with a To tag or SDP was forwarded, or the call failed over to the next attempt.
     C1,
     /// The answer is about to go to the caller.
     C2,
@@ -416,7 +417,7 @@ pub enum Event {
         trunk: Arc<str>,
         /// Ingress or egress.
         direction: Direction,
-        /// `true` if it moved to this node.
+        /// `true` if the leg moved to this node, and `false` if it moved away.
         here: bool,
     },
     /// A request was dropped because its call has too many open transactions.

@@ -3,10 +3,10 @@
 /// Why a checkpoint or a stored CDR cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// A positional field is truncated or corrupt.
+    /// A field in the fixed-order (postcard) part of the data is truncated or corrupt.
     #[error("truncated or corrupt data: {0}")]
     Malformed(#[from] postcard::Error),
-    /// The extension block is corrupt.
+    /// The protobuf block of newer fields at the end of the data is corrupt.
     #[error("corrupt extension block: {0}")]
     Extension(#[from] prost::DecodeError),
     /// The checkpoint has another format version.

@@ -10,9 +10,9 @@ use std::fmt;
 /// Identifies a call across the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct CallId {
-    /// The shard that owns it, 0–1023.
+    /// The shard that the call belongs to, 0–1023.
     pub shard: u16,
-    /// The shard's epoch when the call began.
+    /// The shard's epoch when the call began. The epoch increases whenever the shard changes owner.
     pub epoch: u32,
     /// A random number that identifies the call within its shard.
     pub call: u64,
@@ -69,7 +69,7 @@ fn number(text: &[u8]) -> Option<(u64, &[u8])> {
     (digits > 0).then(|| (number, &text[digits..]))
 }
 
-/// A buffer for the longest ID: 4, 8 and 16 digits.
+/// A buffer for a call ID as text, large enough for parts of 4, 8 and 16 hexadecimal digits.
 #[derive(Default)]
 struct Text {
     bytes: [u8; 30],

@@ -38,7 +38,7 @@ pub enum Input {
         attempt: u32,
         /// The paying account.
         account: Arc<str>,
-        /// The total credit reserved from it for the attempt.
+        /// The total credit reserved from the account for the attempt.
         total: Money,
     },
     /// Answers [`crate::Effect::Anchor`]: our media address for each stream towards leg A and leg B, or `None` if no
@@ -60,7 +60,7 @@ pub enum Input {
     },
     /// Answers [`crate::Effect::FreeMedia`] with the final statistics.
     MediaFreed(Box<MediaStats>),
-    /// A DTLS handshake has produced the keys for a stream.
+    /// A DTLS handshake has produced the SRTP keys for a stream.
     MediaSecured {
         /// The side of the handshake.
         side: MediaSide,
@@ -88,23 +88,23 @@ pub enum Input {
     },
     /// The SRTP state of a side's outgoing and incoming streams. A node that takes over continues from it.
     MediaProgress {
-        /// Which side.
+        /// The side of the call whose SRTP state is reported.
         side: MediaSide,
         /// Index of the m= line.
         stream: usize,
-        /// The state for sending and for receiving.
+        /// The SRTP state for sending and for receiving.
         progress: Box<[Progress; 2]>,
     },
     /// A message could not be handed to the network (ICMP, connection refused or broken).
     Unreachable {
-        /// The mark of its [`crate::Effect::Send`].
+        /// The ID (`mark`) that the message had in its [`crate::Effect::Send`].
         mark: u32,
         /// The cause, if TLS failed.
         tls: Option<sip::TlsFault>,
     },
     /// Answers [`crate::Effect::AwaitReconnect`].
     Returned {
-        /// The mark of the waiting request.
+        /// The ID (`mark`) of the request that is waiting for the party to reconnect.
         mark: u32,
         /// The party's new flow.
         flow: Flow,
@@ -150,7 +150,7 @@ pub struct Hop {
     pub host: Arc<str>,
     /// The complete Request-URI, for a registered contact. It overrides `host`.
     pub uri: Option<Arc<str>>,
-    /// Path of a registration, to be written as Route.
+    /// The Path header of a registration, to be sent as the Route header.
     pub route: Option<Arc<str>>,
     /// The transport.
     pub transport: Transport,
@@ -181,7 +181,7 @@ impl Hop {
 pub struct SideStats {
     /// Packets received from this side.
     pub packets: u64,
-    /// Bytes of their payload.
+    /// The payload bytes received from this side.
     pub bytes: u64,
     /// Packets lost on the way to us.
     pub lost: u64,

@@ -45,8 +45,8 @@ struct Offer {
     from: MediaSide,
     /// The offer as received, parsed once for all forks that answer it.
     session: Arc<Session>,
-    /// A reliable provisional response carried an answer. UPDATE is now allowed, and other forks may still answer (RFC
-    /// 3262 §5).
+    /// A reliable provisional response carried an SDP answer to this offer. UPDATE is now allowed, and other forks may
+    /// still answer (RFC 3262 §5).
     settled: bool,
     /// The SDP previously sent to the other side, which applies again if it rejects the offer. Not checkpointed: a
     /// takeover sends new SDP anyway.
@@ -69,7 +69,7 @@ impl Offer {
 /// The media of a call.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Media {
-    /// Empty if the media bypasses the relay.
+    /// The relay's addresses for each stream; empty if the media bypasses the relay.
     ports: Ports,
     /// The last SDP sent to each side.
     local: [LocalDescription; 2],
@@ -112,7 +112,7 @@ impl Handover {
         self.ports = ports;
     }
 
-    /// Replaces this handover with the next attempt's, keeping the ports already allocated.
+    /// Replaces the new leg's media state with that of the next attempt, keeping the ports already allocated.
     pub(crate) fn renew(&mut self, mut next: Self) {
         if next.ports.is_empty() {
             next.ports = std::mem::take(&mut self.ports);
@@ -125,7 +125,7 @@ impl Handover {
         room::wanted(&self.ports, self.offered.media_count(), peers)
     }
 
-    /// The offer to the new leg.
+    /// Builds the SDP offer for the leg that is to replace a party.
     pub(crate) fn offer(&mut self, codecs: &Codecs) -> Result<Bytes, Error> {
         let plan = Rewrite { codecs: codecs.as_deref(), ..Rewrite::default() };
         let keyed = self.key_offer()?;
@@ -190,7 +190,8 @@ impl Media {
         }
     }
 
-    /// Prepares to hand `side` over to a new leg. `None` if the remaining party has never sent SDP.
+    /// Creates the media state for a new leg that is to replace the party on `side`. `None` if the remaining party has
+    /// never sent SDP.
     pub(crate) fn hand_over(&self, side: MediaSide, seed: u64) -> Option<Handover> {
         let offered = resumed(self.said(side.other())?);
         let (ports, security) = (self.ports.clone(), self.security.clone());
@@ -342,12 +343,13 @@ impl Media {
         self.offer.take()
     }
 
-    /// Whether this offer of `from` may still be answered.
+    /// Whether this SDP offer from side `from` may still be answered.
     pub(crate) fn awaits_answer(&self, from: MediaSide, session: &Session) -> bool {
         self.offer.as_ref().is_some_and(|offer| offer.from == from && offer.session.body() == session.body())
     }
 
-    /// Reopens an offer from `from` for a fork that has seen only this offer, after another fork answered later ones.
+    /// Reopens an earlier SDP offer from side `from`, so that a fork that has seen only this offer can answer it after
+    /// another fork has answered later offers.
     pub(crate) fn reopen(&mut self, from: MediaSide, session: Arc<Session>) {
         self.offer = Some(Offer::new(from, session, None));
     }

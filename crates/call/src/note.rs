@@ -11,7 +11,7 @@ pub enum Note {
     Recognised {
         /// The sender.
         from: Party,
-        /// How it was identified.
+        /// How the sender was identified.
         by: By,
     },
     /// The sender is unknown or not allowed to call.
@@ -34,11 +34,11 @@ pub enum Note {
         number: u32,
         /// The destination.
         to: Party,
-        /// The routing plan that selected it; `None` if a DID leads there directly.
+        /// The routing plan that selected the destination; `None` if a DID leads there directly.
         plan: Option<Arc<str>>,
-        /// The prefix of that plan that matched.
+        /// The routing plan's prefix that matched the called number.
         prefix: Box<str>,
-        /// The DID whose destination or `on_failure` leads there; otherwise empty.
+        /// The DID whose destination or `on_failure` led to this attempt; otherwise empty.
         forwarded_by: Box<str>,
     },
     /// The attempt is deferred because its trunk is known to be unavailable. The next attempt reuses its number.
@@ -69,13 +69,14 @@ pub enum Party {
 /// How the sender of a call was identified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum By {
-    /// Its source address.
+    /// The sender was identified by its source address.
     Address,
-    /// Its source address, which several trunks share, and the tech prefix that it dialled.
+    /// The sender was identified by its source address, which several trunks share, and the tech prefix that it
+    /// dialled.
     TechPrefix,
-    /// Its digest.
+    /// The sender was identified by digest authentication.
     Digest,
-    /// A name in its TLS certificate.
+    /// The sender was identified by a name in its TLS certificate.
     Certificate,
 }
 

@@ -23,9 +23,9 @@ pub const UNREADABLE: &str = "media cannot be decrypted";
 /// An operation on a call's CDRs.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Record {
-    /// Opens a row when the call is answered or transferred. If it is never closed, it is finalised as it is, with
-    /// `ended_by = switch`. With `is_final` it replaces the previously opened row; otherwise it is an additional leg of
-    /// the call.
+    /// Opens a row when the call is answered or transferred. If the row is never closed, it is finalised unchanged,
+    /// with `ended_by = switch`. With `is_final` it replaces the previously opened row; otherwise it is an additional
+    /// leg of the call.
     Open(Box<Row>),
     /// The call or one of its legs has ended, and only the media statistics are missing. If the open row is never
     /// closed, this row is used.
@@ -58,9 +58,9 @@ pub struct Row {
     pub ringing: Option<Wall>,
     /// When the call was answered (2xx).
     pub answered: Option<Wall>,
-    /// When the BYE, CANCEL or final failure response ended it.
+    /// When the BYE, CANCEL or final failure response ended the attempt or call.
     pub ended: Wall,
-    /// From answer to end, by the monotonic clock, in milliseconds.
+    /// The time from answer to end, by the monotonic clock, in milliseconds.
     pub duration_ms: u64,
     /// The ingress trunk; empty for a SIP user.
     #[serde(deserialize_with = "text")]
@@ -100,7 +100,7 @@ pub struct Row {
     pub q850: u16,
     /// Which side ended the call.
     pub ended_by: EndedBy,
-    /// A short reason.
+    /// A short text that explains why the attempt or call ended.
     #[serde(deserialize_with = "text")]
     pub reason: Arc<str>,
     /// Encoding name of the audio, such as `PCMA`.
@@ -120,17 +120,17 @@ pub struct Row {
     /// Call-ID of leg B.
     #[serde(deserialize_with = "text")]
     pub egress_call_id: Arc<str>,
-    /// The charges; `None` if the call was not answered or no party has a rate. The row format is
-    /// positional, so code that stores a row appends this after it.
+    /// The charges; `None` if the call was not answered or no party has a rate. The stored row has a fixed field order
+    /// that does not include this field, so code that stores a row appends it separately.
     #[serde(skip)]
     pub deal: Option<Arc<Deal>>,
-    /// Fields added since the positional layout was frozen. Stored last, after `deal`.
+    /// The fields added after the fixed field order of stored rows was frozen. Stored last, after `deal`.
     #[serde(skip)]
     pub extension: Extension,
 }
 
 impl Row {
-    /// The amount columns and the billed seconds.
+    /// The values of the CDR's amount columns, and the billed seconds.
     #[must_use]
     pub fn bill(&self) -> Bill {
         Bill::of(self.deal.as_deref(), self.duration_ms)

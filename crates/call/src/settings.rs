@@ -52,7 +52,7 @@ pub struct Settings {
     pub timers: Timers,
     /// Longest time from the INVITE of an attempt to its answer.
     pub max_ring: Duration,
-    /// Longest call, where its trunks allow longer ones or set no limit.
+    /// The maximum call duration. It applies if the call's trunks set a longer limit or none.
     pub max_call: Duration,
     /// Longest wait for a trunk's channel, an address or ports before the attempt counts as failed.
     pub max_wait: Duration,
@@ -60,15 +60,16 @@ pub struct Settings {
     pub max_figures: Duration,
     /// Smallest session interval that we accept, in seconds (RFC 4028 §5).
     pub min_se: u32,
-    /// Session interval asked for where a trunk sets none, in seconds; 0 asks for none.
+    /// The session timer interval to request if a trunk sets none, in seconds; 0 requests no session timer.
     pub session_expires: u32,
-    /// `User-Agent` and `Server`; empty writes neither.
+    /// The value of our `User-Agent` and `Server` headers. If empty, neither is sent.
     pub user_agent: Box<str>,
     /// Issues digest challenges. The default has a publicly known secret, so a node must set its own.
     pub challenger: Challenger,
-    /// Reviews every digest for guessing and replay.
+    /// Checks every digest authentication for password guessing and replayed credentials.
     pub auth: Arc<Monitor>,
-    /// The source of our SRTP keys. Without it keys pass end to end, and calls that need ours are rejected.
+    /// The source of our SRTP keys. Without it, keys pass end to end, and calls that need this node to terminate SRTP
+    /// are rejected.
     pub key_secret: Option<KeySecret>,
     /// Whether SDES keys may be sent over unencrypted signalling. If not, SDES is rejected on such transports.
     pub clear_keys: bool,
@@ -78,7 +79,7 @@ pub struct Settings {
     pub unknown_source: UnknownSource,
     /// Max-Forwards for requests that we originate, and for those received without one.
     pub max_forwards: u8,
-    /// Most attempts of one call, followed redirections included.
+    /// The most attempts that one call may make, including those that follow redirections.
     pub max_attempts: u32,
     /// Most redirections followed by one call.
     pub max_redirects: u32,

@@ -79,7 +79,7 @@ impl State {
         trying.into_iter().flat_map(|state| state.rest())
     }
 
-    /// The answered call, once the caller has sent its ACK.
+    /// The state of the answered call; `None` until the caller has sent its ACK.
     pub(crate) fn connected(&self) -> Option<&Connected> {
         match self {
             Self::Connected(call) => Some(call),
@@ -96,7 +96,7 @@ impl State {
         }
     }
 
-    /// The answered call, even before the caller's ACK.
+    /// The state of the answered call, which is available even before the caller's ACK.
     pub(crate) fn answered(&self) -> Option<&Connected> {
         if let Self::Answering(state) = self { Some(&state.call) } else { self.connected() }
     }

@@ -20,7 +20,7 @@ pub struct Summary {
     pub ingress_call_id: Arc<str>,
     /// `setup`, `ringing`, `answered`, `connected` or `clearing`.
     pub state: &'static str,
-    /// The caller as received.
+    /// The calling number as received.
     pub caller: Arc<str>,
     /// The called number as received.
     pub called: Arc<str>,
@@ -42,7 +42,7 @@ pub struct Summary {
     pub called_out: Arc<str>,
     /// When the INVITE was received.
     pub started: Option<Wall>,
-    /// When it was answered.
+    /// When the call was answered.
     pub answered: Option<Wall>,
     /// Seconds since the answer.
     pub seconds: u64,

@@ -1,4 +1,5 @@
-//! The tail of a checkpoint or stored CDR: fields that later releases appended to a positional (postcard) format.
+//! The tail of a checkpoint or stored CDR: fields that later releases appended to a format with a fixed field order
+//! (postcard).
 //!
 //! Data that ends before a field was written by an older release. Data that ends inside a field is corrupt, which is an
 //! error. The last field of every tail is the extension block, a length-prefixed protobuf message. All new fields go
@@ -21,7 +22,7 @@ impl<'a> Tail<'a> {
         Ok((fixed, Self(rest)))
     }
 
-    /// The next positional field; `None` if the data ends before it.
+    /// Reads the next fixed-order field of the tail; `None` if the data ends before it.
     ///
     /// # Errors
     /// [`Error::Malformed`] if the field is truncated or corrupt.
@@ -43,7 +44,7 @@ impl<'a> Tail<'a> {
     }
 }
 
-/// Serializes a message as an extension block.
+/// Serializes a protobuf message as the length-prefixed extension block at the end of a checkpoint or stored CDR.
 pub struct Block<'a, M>(pub &'a M);
 
 impl<M: Message> Serialize for Block<'_, M> {
@@ -52,7 +53,7 @@ impl<M: Message> Serialize for Block<'_, M> {
     }
 }
 
-/// [`Block`] for `#[serde(serialize_with)]`.
+/// Serializes a protobuf message as a [`Block`], for use with `#[serde(serialize_with)]`.
 pub(crate) fn write_block<S: Serializer>(message: &impl Message, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_bytes(&message.encode_to_vec())
 }

@@ -28,7 +28,8 @@ const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) attempts: VecDeque<Attempt>,
-    /// How many trailing attempts were deferred. They run after all others have failed, and are not deferred again.
+    /// How many attempts at the end of the list were deferred because their trunks were unavailable. They run after all
+    /// others have failed, and are not deferred again.
     pub(crate) put_off: usize,
     /// The number of attempts started.
     pub(crate) made: u32,
@@ -42,7 +43,7 @@ pub(crate) struct Route {
     pub(crate) refusal: Option<(Failure, Box<Message>)>,
     /// When the caller started waiting.
     pub(crate) since: Instant,
-    /// The party that asked for these attempts by REFER; absent if they are the caller's.
+    /// The party that requested these attempts with a REFER; `None` if they serve the caller's original INVITE.
     pub(crate) transferor: Option<Source>,
 }
 
@@ -110,11 +111,11 @@ pub(crate) struct Try {
     /// Parameters of the called number in the Request-URI, each with its `;`.
     pub(crate) ported: Arc<str>,
     pub(crate) call_id: Arc<str>,
-    /// Our tag in its dialogs.
+    /// Our tag in the attempt's dialogs.
     pub(crate) tag: Arc<str>,
     /// The INVITE's client transaction.
     pub(crate) client: u32,
-    /// The CSeq of its INVITE.
+    /// The CSeq number of the attempt's INVITE.
     pub(crate) seq: u32,
     /// Our session timer policy for this attempt.
     pub(crate) session: Policy,
@@ -219,7 +220,7 @@ impl Try {
         (self.srtp == Srtp::Required).then_some(why)
     }
 
-    /// The SRTP policy for the next INVITE.
+    /// The SRTP policy for the attempt's next INVITE.
     pub(crate) const fn wish(&self) -> Srtp {
         if self.insists { Srtp::Required } else { self.srtp }
     }

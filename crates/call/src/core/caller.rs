@@ -40,7 +40,7 @@ pub(crate) struct Caller {
     pub(crate) identity: Identity,
     pub(crate) lrn: Arc<str>,
     pub(crate) call_id: Arc<str>,
-    /// Our tag towards the caller, unless a further fork needs one of its own.
+    /// Our tag towards the caller. An early dialog for an additional fork gets a different tag.
     pub(crate) tag: Arc<str>,
     /// Option tags that the caller supports and that we pass through.
     pub(crate) options: SmallVec<[&'static str; 2]>,
@@ -50,10 +50,10 @@ pub(crate) struct Caller {
     pub(crate) session: Option<Policy>,
     pub(crate) codecs: Codecs,
     pub(crate) emergency: bool,
-    /// The caller requested privacy, which also applies to parties joined later.
+    /// The caller requested privacy, which also applies towards parties that a transfer connects later.
     pub(crate) hidden: bool,
-    /// Our To tags of early dialogs that we have ended without notifying the caller: those of a previous owner and of
-    /// failed attempts.
+    /// Our To tags of early dialogs that we have ended without notifying the caller: those of the call's previous node
+    /// and of failed attempts.
     pub(crate) told: Box<[Box<str>]>,
 }
 

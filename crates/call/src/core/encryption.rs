@@ -22,7 +22,7 @@ pub(crate) enum Unfit {
 }
 
 impl Unfit {
-    /// The reason for the CDR.
+    /// The text for the CDR's `reason` column.
     pub(crate) const fn reason(self) -> &'static str {
         match self {
             Self::Said(Error::NoKeys) => "no keys for encrypted media",

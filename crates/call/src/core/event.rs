@@ -83,7 +83,7 @@ pub(crate) enum Event {
 }
 
 impl Client {
-    /// Identifies this transaction in an event.
+    /// Identifies this client transaction in an event for the state machine.
     pub(crate) const fn about(&self) -> About {
         About { client: self.id, purpose: self.purpose, attempt: self.attempt }
     }

@@ -24,8 +24,8 @@ fn restricted_account(trunk: &Trunk) -> Option<&Arc<str>> {
         .filter(|_| trunk.ingress.as_ref().is_some_and(|ingress| ingress.caller_policy == CallerPolicy::Owned))
 }
 
-/// The record that this caller was offered to the attempt's account. It later allows that account to forward the call
-/// with the caller's number.
+/// Builds the record that this caller was offered to the attempt's account. It later allows that account to forward the
+/// call with the caller's number.
 pub(crate) fn delivery(caller: &Caller, target: &Target) -> Option<Delivery> {
     let (Target::Trunk(trunk) | Target::Registered(trunk)) = target else { return None };
     let account = Arc::clone(restricted_account(trunk)?);

@@ -119,8 +119,9 @@ impl Leg {
         }
     }
 
-    /// Adapts the leg after a takeover: CSeq numbers skip past the old owner's, and requests are sent from this node. A
-    /// connection held by a third node outlives the owner and stays in use. `returns`: the party reconnects by itself.
+    /// Adapts the leg after a takeover: CSeq numbers skip past those of the call's previous node, and requests are sent
+    /// from this node. A connection held by a third node outlives that node and stays in use. `returns` means that the
+    /// party reconnects by itself.
     pub(crate) fn take_over(&mut self, locals: &Locals, spare: u32, returns: bool) {
         self.dialog.take_over(spare);
         if self.flow.edge == 0 {
@@ -149,8 +150,8 @@ impl Leg {
         is_reachable.then(|| Flow::new(transport, local, remote))
     }
 
-    /// Whether the transport lets another node open a flow to the party. Over TLS the name in its certificate must be
-    /// known.
+    /// Whether the transport lets another node open a flow to the party. Over TLS the name in the party's certificate
+    /// must be known.
     pub(crate) fn accepts_connections(&self, is_certified: bool) -> bool {
         !self.takes_no_connection() || (is_certified && self.flow.transport == Transport::Tls)
     }
@@ -241,11 +242,11 @@ fn is_natted(hop: IpAddr, heard: IpAddr, via: Option<IpAddr>, roams: bool) -> bo
 #[derive(Clone, Debug)]
 pub(crate) struct Path {
     pub(crate) legs: [Leg; 2],
-    /// The callee's early SDP.
+    /// The SDP from the callee's provisional response.
     pub(crate) early: Option<Bytes>,
-    /// The attempt that created the path.
+    /// The attempt that created this pair of dialogs.
     pub(crate) attempt: u32,
-    /// The INVITE transaction that created the path; 0 once it is no longer relevant.
+    /// The INVITE transaction that created this pair of dialogs; 0 once it is no longer relevant.
     pub(crate) invite: u32,
     /// The caller has received a response in this dialog.
     pub(crate) is_told: bool,

@@ -20,14 +20,15 @@ pub(crate) struct Transferor {
 /// The re-INVITE that sends a party its new peer's SDP, or that peer's changes.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TransferReinvite {
-    /// The side to send it to.
+    /// The side to which the re-INVITE is sent.
     pub(crate) side: MediaSide,
-    /// When to send it; `None` while it is outstanding.
+    /// When to send the re-INVITE; `None` while it awaits its response.
     pub(crate) at: Option<Instant>,
     pub(crate) tries: u8,
     /// The other party was already re-invited, and this re-INVITE carries its answer.
     pub(crate) answers: bool,
-    /// The parties have no media without it. If a non-vital re-INVITE fails, the call continues unchanged.
+    /// The parties have no media without this re-INVITE. If this is `false` and the re-INVITE fails, the call continues
+    /// unchanged.
     pub(crate) vital: bool,
 }
 
@@ -42,7 +43,7 @@ impl TransferReinvite {
         Self { vital: false, ..Self::new(side, at) }
     }
 
-    /// The single follow-up re-INVITE in the opposite direction.
+    /// The one re-INVITE that may follow this one, which carries its SDP answer to the other party.
     pub(crate) const fn back(self, at: Instant) -> Self {
         Self { answers: true, ..Self::news(self.side.other(), at) }
     }

@@ -43,7 +43,8 @@ impl Core {
         self.party(side).is_some_and(|party| party.is_certified())
     }
 
-    /// Sets up recovery for a new request on a path, unless the leg's flow is the only one to its party.
+    /// Prepares a new in-dialog request to be resent over alternative flows if it gets no response, unless the leg's
+    /// flow is the only one to its party.
     pub(crate) fn prepare_recovery(&self, env: &Env<'_>, path: usize, client: &mut Client) {
         let (side, now, timers) = (client.side, env.now.mono, &env.settings.timers);
         let Some(leg) = self.paths.get(path).map(|path| path.leg(side)) else { return };
@@ -144,7 +145,8 @@ impl Core {
         true
     }
 
-    /// The transport could not send a request. Returns whether it may still reach its party over another flow.
+    /// Handles a request that the transport could not send. Returns whether the request may still reach its party over
+    /// another flow.
     pub(crate) fn recover_unsent(&mut self, now: Instant, mark: u32) -> bool {
         let Some(client) = self.tx.client(mark) else { return false };
         let failed = client.to;

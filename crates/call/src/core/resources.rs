@@ -15,10 +15,10 @@ pub(crate) struct Resources {
     anchored: bool,
     /// Pending requests for the ingress channel, an egress channel and relay ports.
     admitting: Option<Target>,
-    /// The flag marks a request whose result is no longer wanted.
+    /// The pending egress channel requests: attempt number, target, and whether the result is no longer wanted.
     seizing: SmallVec<[(u32, Target, bool); 1]>,
     anchoring: bool,
-    /// FreeMedia was requested and its statistics have not arrived.
+    /// The call has emitted `Effect::FreeMedia`, and the final media statistics have not arrived yet.
     freeing: bool,
 }
 
@@ -139,7 +139,7 @@ impl Resources {
         self.admitted.is_none() && self.seized.is_empty() && !self.anchored
     }
 
-    /// Rebuilds the resources that a restored call held on its previous node.
+    /// Rebuilds the list of channels and other resources that a restored call held on its previous node.
     pub(crate) fn restored(
         admitted: Option<Arc<Trunk>>,
         seized: impl Iterator<Item = (u32, Target)>,

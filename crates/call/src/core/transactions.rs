@@ -20,7 +20,7 @@ use std::time::Duration;
 /// A server transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
-    /// Unique in the call.
+    /// The transaction's ID, unique within the call.
     pub(crate) id: u32,
     key: u64,
     pub(crate) method: Method,
@@ -28,7 +28,7 @@ pub(crate) struct Server {
     pub(crate) side: MediaSide,
     /// Where responses go.
     pub(crate) to: Flow,
-    /// Kept until the final response is written.
+    /// The request, kept until its final response is built.
     pub(crate) request: Option<Arc<Message>>,
     machine: ServerMachine,
     /// Summary of the last response sent.
@@ -128,7 +128,7 @@ impl Server {
 pub(crate) enum Purpose {
     /// The INVITE of the current attempt.
     Setup,
-    /// An abandoned INVITE. A 2xx to it gets ACK and BYE.
+    /// An INVITE that the call has given up on. A 2xx to it gets ACK and BYE.
     Abandoned,
     /// A request whose outcome is ignored: CANCEL or BYE.
     Farewell,
@@ -189,18 +189,18 @@ impl Acked {
 /// Flow recovery of one request (`core/recovery.rs`), until its first response.
 #[derive(Clone, Debug)]
 pub(crate) struct Recovery {
-    /// The party, if it can be found by its registration.
+    /// The request's recipient, if it can be found by its registration.
     pub(crate) party: Option<Source>,
     /// Flows that were not tried yet, best first.
     pub(crate) fallbacks: SmallVec<[Flow; 1]>,
-    /// Flows that were tried, starting with that of the leg.
+    /// Flows that were tried, starting with the one that the leg was using.
     pub(crate) tried: SmallVec<[Flow; 1]>,
     pub(crate) began: Instant,
     /// When the transaction times out.
     pub(crate) until: Instant,
     /// When the request is next resent over its alternative flows.
     pub(crate) due: Instant,
-    /// When the current watch of the registrar expires.
+    /// When the current search for a new registration by the recipient expires.
     pub(crate) searches_until: Instant,
 }
 
@@ -215,7 +215,7 @@ impl Recovery {
 /// A client transaction.
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
-    /// Unique in the call. Also identifies the transaction's send effects.
+    /// The transaction's ID, unique within the call. It also identifies the transaction's send effects.
     pub(crate) id: u32,
     /// The branch suffix: the transaction's own number or, for a CANCEL, that of its INVITE.
     pub(crate) branch: u32,
@@ -224,7 +224,7 @@ pub(crate) struct Client {
     /// The leg that the request was sent on.
     pub(crate) side: MediaSide,
     pub(crate) to: Flow,
-    /// The attempt that it belongs to.
+    /// The attempt that the request belongs to.
     pub(crate) attempt: u32,
     /// Summary of the request.
     pub(crate) outline: Outline,
@@ -412,7 +412,8 @@ pub(crate) struct Answer {
     pub(crate) outline: Outline,
     pub(crate) to: Flow,
     pub(crate) machine: AnswerRetransmit,
-    /// The INVITE on the other leg whose ACK must wait for this ACK, which carries the answer to a late offer.
+    /// The INVITE on the other leg whose ACK must wait for the ACK of this 2xx, because the latter carries the SDP
+    /// answer to a late offer.
     pub(crate) late: Option<u32>,
 }
 
@@ -531,13 +532,13 @@ impl Transactions {
         self.answers.retain(|answer| !answer.machine.is_over());
     }
 
-    /// Keeps only the transactions that answer retransmissions. Non-INVITE client transactions do not.
+    /// Keeps only the transactions that answer retransmissions. Non-INVITE client transactions are dropped.
     pub(crate) fn rest(&mut self) {
         self.clients.retain(|client| matches!(client.machine, ClientMachine::Invite(_)));
         self.shrink();
     }
 
-    /// Releases spare capacity.
+    /// Frees the unused capacity of the transaction lists.
     pub(crate) fn shrink(&mut self) {
         self.servers.shrink_to_fit();
         self.clients.shrink_to_fit();

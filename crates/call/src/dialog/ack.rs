@@ -8,7 +8,7 @@ use bytes::Bytes;
 use sip::transaction::AnswerRetransmit;
 use sip::{Builder, Method, Name, Outline, Sent};
 
-/// Acknowledges the 2xx of an INVITE of ours on a path, with the answer to a late offer if there is one.
+/// Acknowledges the 2xx of an INVITE of ours, with the SDP answer to a late offer if there is one.
 pub(crate) fn acknowledge(core: &mut Core, env: &Env<'_>, client: u32, path: usize, content_type: &str, body: &[u8]) {
     let number = core.number();
     let Some(entry) = core.tx.client(client) else { return };

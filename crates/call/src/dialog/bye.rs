@@ -18,7 +18,7 @@ pub(crate) enum Why {
     Unsaid,
     /// Our own reason (RFC 3326).
     Ours(Box<str>),
-    /// The contents of the other party's BYE: its Reason headers and any encapsulated telephone network message.
+    /// The contents of the other party's BYE: its Reason headers and any encapsulated PSTN signalling, such as ISUP.
     Passed(Arc<Message>),
 }
 

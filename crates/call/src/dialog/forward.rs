@@ -22,7 +22,7 @@ use sip::header::RAck;
 use sip::{Builder, Message, Method, Name};
 use std::sync::Arc;
 
-/// Forwards a request to the other leg of its path.
+/// Forwards an in-dialog request to the opposite leg.
 pub(crate) fn request(
     core: &mut Core,
     env: &Env<'_>,
@@ -238,7 +238,8 @@ fn refuse_answer(core: &mut Core, env: &Env<'_>, server: u32, error: sip::sdp::E
     core.refuse_description(env, server, error);
 }
 
-/// A re-INVITE was accepted: ACK at once, unless the ACK has to carry the answer to a late offer.
+/// Handles the 2xx to a forwarded re-INVITE. Sends the ACK at once, unless it has to carry the SDP answer to a late
+/// offer.
 fn accepted(
     core: &mut Core,
     env: &Env<'_>,
@@ -329,7 +330,7 @@ pub(crate) fn renew(core: &mut Core, env: &Env<'_>, server: u32, path: usize, re
     core.out.push_back(Effect::Checkpoint(Point::C4));
 }
 
-/// The path that a request belongs to. For an INVITE with Replaces it is the only path.
+/// The index of the pair of legs (path) that a request belongs to. For an INVITE with Replaces, the call has only one.
 fn path_at(core: &Core, request: &Message) -> Option<usize> {
     let Some(tag) = request.to_tag() else { return Some(0) };
     core.paths.iter().position(|path| path.legs.iter().any(|leg| leg.dialog.local_tag() == tag))

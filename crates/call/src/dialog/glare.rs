@@ -59,9 +59,9 @@ fn comes_too_soon(core: &Core, side: MediaSide, message: &Message) -> bool {
 }
 
 impl Core {
-    /// Defers a premature request until the ACK, which it may have overtaken, arrives. Other events pass. No response
-    /// is sent meanwhile, so over UDP the request is retransmitted if this node fails. A second such request is left to
-    /// [`glare`].
+    /// Defers a request that arrives before the ACK of our 2xx, which it may have overtaken, until that ACK arrives.
+    /// Other events are returned unchanged. No response is sent meanwhile, so over UDP the request is retransmitted if
+    /// this node fails. A second such request is left to [`glare`].
     pub(crate) fn hold_back(&mut self, event: Event) -> Option<Event> {
         if self.held.is_some() || !self.is_too_soon(&event) {
             return Some(event);
@@ -70,7 +70,7 @@ impl Core {
         None
     }
 
-    /// Returns the deferred request once it may proceed.
+    /// Returns the request that was deferred until the ACK of our 2xx, once it may proceed.
     pub(crate) fn let_on(&mut self) -> Option<Event> {
         if self.held.as_ref().is_none_or(|event| self.is_too_soon(event)) {
             return None;

@@ -1,4 +1,4 @@
-//! A party leaves a call that continues with its replacement.
+//! Detaches a party from a call that continues with another party in its place.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -50,7 +50,7 @@ impl Core {
         }
     }
 
-    /// The transferor hung up before the transfer completed.
+    /// Handles a transferor that hung up before the transfer completed.
     pub(crate) fn left(&mut self, env: &Env<'_>, side: MediaSide) {
         self.drop_pending(env);
         self.depart(env, side);

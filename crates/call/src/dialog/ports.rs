@@ -29,7 +29,8 @@ impl Core {
         None
     }
 
-    /// Handles the result of a port request. The deferred event proceeds whether or not ports were granted.
+    /// Handles the result of a port request. The event whose SDP offer needed the ports proceeds whether or not ports
+    /// were granted.
     pub(crate) fn room_made(&mut self, ports: Option<Ports>) -> Option<Event> {
         let Some(event) = self.delayed.take() else { return Some(Event::Anchored(ports)) };
         if let Some(ports) = ports {

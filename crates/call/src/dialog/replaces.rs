@@ -1,6 +1,7 @@
 //! INVITE with Replaces (RFC 3891): the sender replaces a party of an answered call. The other party sees a re-INVITE,
-//! so it is forwarded as one ([`crate::dialog::forward`]); this module handles the differences. It is sent by another
-//! call of ours for an attended transfer ([`crate::transfer::attended`]), or by a phone to which a user moves the call.
+//! so the request is forwarded as one ([`crate::dialog::forward`]); this module handles the differences. Such an INVITE
+//! is sent by another call of ours for an attended transfer ([`crate::transfer::attended`]), or by a phone to which a
+//! user moves the call.
 
 use crate::context::Env;
 use crate::core::Core;

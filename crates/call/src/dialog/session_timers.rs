@@ -93,7 +93,7 @@ pub(crate) fn refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, message
     refreshed_at(core, env, (0, side), message);
 }
 
-/// Handles a 2xx to an INVITE or UPDATE on one leg of a path.
+/// Handles a 2xx to an INVITE or UPDATE by updating that leg's session timer.
 pub(crate) fn refreshed_at(core: &mut Core, env: &Env<'_>, (path, side): (usize, MediaSide), message: &Message) {
     let Some(path) = core.paths.get_mut(path) else { return };
     let leg = path.leg_mut(side);

@@ -22,7 +22,7 @@ pub(crate) struct Said<'a> {
     pub(crate) asserted: &'a str,
     /// The calling party's category, such as `;cpc=payphone` or `;isup-oli=62`. Toll-free billing depends on it.
     pub(crate) category: String,
-    /// The number was asserted as `tel:` too.
+    /// The caller's number was also asserted as a `tel:` URI.
     pub(crate) has_tel: bool,
     /// Parameters of the called number, such as `;npdi;rn=+12025550000`.
     pub(crate) parameters: String,
@@ -181,7 +181,7 @@ pub(crate) fn escaped(user: &str) -> Cow<'_, str> {
 /// How user addresses are rewritten for a recipient: with our host, and with numbers in the recipient's notation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retold<'a> {
-    /// Replaces the other network's host names.
+    /// Our host, which replaces the other network's host names.
     pub(crate) host: &'a str,
     /// The sender's number notation.
     pub(crate) from: Notation,

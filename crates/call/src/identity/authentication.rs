@@ -21,11 +21,11 @@ use trunk::translate;
 /// The result of authenticating an INVITE.
 #[derive(Clone, Debug)]
 pub(crate) enum Verdicted {
-    /// Authenticated: the source, and how it was identified.
+    /// The sender is authenticated. Holds its trunk or SIP user, and how it was identified.
     Known(Source, By),
     /// A digest challenge is required, with this WWW-Authenticate value.
     Challenge(String),
-    /// Rejected with this status, for example for a malformed digest or a missing tech prefix.
+    /// The INVITE is rejected with this status, for example for a malformed digest or a missing tech prefix.
     Refused(u16),
     /// A wrong password or an unknown user name.
     Wrong,
@@ -111,8 +111,8 @@ pub fn is_partner(view: &View, proven: &[Box<str>]) -> bool {
     !by_certificate(view, proven).is_empty()
 }
 
-/// A name in a certificate may begin with a wildcard for one label. RFC 5922 §7.2 forbids that, and large carriers do
-/// it.
+/// The trunks whose configured certificate name matches one of the `proven` names. A name in a certificate may begin
+/// with a wildcard for one label. RFC 5922 §7.2 forbids that, but large carriers do it.
 fn by_certificate<'v>(view: &'v View, proven: &[Box<str>]) -> Vec<&'v Arc<Trunk>> {
     let exact: Vec<_> = proven.iter().filter_map(|name| view.trunk_by_certificate(name)).collect();
     if !exact.is_empty() || !proven.iter().any(|name| name.starts_with("*.")) {
@@ -132,8 +132,8 @@ fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
     proven.iter().any(|proven| covers(proven))
 }
 
-/// The first challenge. Its algorithm comes from the user name in From, if known, or else from the trunks with this
-/// address. A sender that turns out to need a stronger algorithm is challenged again.
+/// Builds the first digest challenge for an INVITE. Its algorithm comes from the user name in From, if known, or else
+/// from the trunks with this address. A sender that turns out to need a stronger algorithm is challenged again.
 fn asked(env: &Env<'_>, exchange: &Exchange<'_>, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> Verdicted {
     let from = &*domain.qualify(from_user(exchange.request));
     let by_address = || trunks.iter().filter_map(|trunk| trunk.ingress.as_ref()).map(|ingress| ingress.digest).max();
@@ -149,7 +149,8 @@ fn knows_roamers(env: &Env<'_>) -> bool {
     !env.view.tables().users().is_empty() || env.view.trunks().any(roams)
 }
 
-/// Whether the name in From authenticates by digest, as for a phone at the same address as a trunk's gateway.
+/// Whether the user name in From belongs to a party that authenticates by digest, such as a phone at the same address
+/// as a trunk's gateway.
 fn claims_known_name(env: &Env<'_>, invite: &Message, domain: AuthDomain<'_>) -> bool {
     let from = &*domain.qualify(from_user(invite));
     env.view.user(from).is_some() || env.view.trunk_by_username(from).is_some()

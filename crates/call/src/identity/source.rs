@@ -54,7 +54,7 @@ impl Source {
         self.trunk().map_or_else(|| Arc::from(""), |trunk| trunk.name.clone())
     }
 
-    /// The label in metrics.
+    /// The party's `trunk` label in metrics.
     pub(crate) fn metric(&self) -> Arc<str> {
         self.trunk().map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
     }

@@ -17,15 +17,15 @@ impl Media {
         }
     }
 
-    /// The party on `side` has left and its replacement is being called. Lets the remaining party receive the
-    /// replacement's early media.
+    /// Lets the remaining party receive early media from a new party that is being called to replace the one that left
+    /// on `side`.
     pub(crate) fn make_way(&mut self, side: MediaSide) {
         let stays = side.other();
         let said = self.remote[stays.index()].clone().and_then(|said| Session::from_bytes(said).ok());
         self.early = said.map(|said| self.offering(stays, &said, true)).unwrap_or_default();
     }
 
-    /// Blocks the replacement's early media, which may be encrypted.
+    /// Blocks early media from a party that is being called as a replacement, because that media may be encrypted.
     pub(crate) fn await_keys(&mut self) {
         self.early.iter_mut().for_each(|steer| steer.receives = false);
     }

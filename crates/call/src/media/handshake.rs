@@ -10,7 +10,7 @@ use sip::sdp::{Keying, Media as Stream, Protocol, Session};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
 
-/// WebRTC-specific attributes, which would only burden other peers' networks.
+/// WebRTC-specific SDP attributes, which are of no use to other peers and would only enlarge their messages.
 pub(super) const OF_BROWSERS: &[&str] =
     &["extmap", "mid", "msid", "rtcp-fb", "rtcp-mux", "rtcp-mux-only", "rtcp-rsize", "ssrc", "ssrc-group"];
 
@@ -62,14 +62,14 @@ struct Own {
 }
 
 impl Own {
-    /// Reads them from the SDP that we sent.
+    /// Reads our certificate fingerprint and ICE credentials from the SDP that we sent.
     fn of(told: &Stream<'_>) -> Option<Self> {
         let value = |name| told.attribute(name).map(str::to_owned);
         let ice = value("ice-ufrag").zip(value("ice-pwd")).map(|(ufrag, password)| Credentials { ufrag, password });
         Some(Self { fingerprint: value("fingerprint")?, ice })
     }
 
-    /// Generates them for a new party or a restart.
+    /// Creates our certificate fingerprint and new ICE credentials, for a new party or an ICE restart.
     fn new(maker: &mut KeyMaker) -> Option<Self> {
         let fingerprint = maker.fingerprint()?.to_owned();
         let mut random = [0; 24];
@@ -77,7 +77,7 @@ impl Own {
         Some(Self { fingerprint, ice: Some(Credentials::from_random(random)) })
     }
 
-    /// Builds the attributes for a stream at this address, starting with its `mid` and `rtcp-mux`.
+    /// Builds the DTLS and ICE attributes for a stream at this address, starting with its `mid` and `rtcp-mux`.
     fn keying(self, proto: &str, setup: &str, [mid, mux]: [Option<String>; 2], at: SocketAddr) -> Keying {
         let mut attributes: SmallVec<[String; 4]> = mid.into_iter().chain(mux).collect();
         attributes.push(format!("fingerprint:{}", self.fingerprint));
@@ -93,8 +93,8 @@ impl Own {
     }
 }
 
-/// The attributes for offering a stream. `told` is the SDP last sent to the party; `has_keys` is set if a handshake has
-/// completed. `None` if this node has no certificate.
+/// The DTLS and ICE attributes for offering a stream. `told` is the SDP last sent to the party; `has_keys` is set if a
+/// handshake has completed. `None` if this node has no certificate.
 pub(super) fn offer(
     maker: &mut KeyMaker,
     told: Option<&Stream<'_>>,
@@ -116,8 +116,8 @@ pub(super) fn offer(
     Some(own.keying(proto, "actpass", [Some(mid), Some("rtcp-mux".to_owned())], at))
 }
 
-/// The attributes for answering an offer. `told` and `said` are the SDP last sent to and received from the party;
-/// `has_keys` is set if a handshake has completed.
+/// The DTLS and ICE attributes for answering an offer. `told` and `said` are the SDP last sent to and received from the
+/// party; `has_keys` is set if a handshake has completed.
 pub(super) fn answer(
     maker: &mut KeyMaker,
     [told, said]: [Option<&Stream<'_>>; 2],

@@ -49,7 +49,7 @@ impl KeyMaker {
         self.fingerprint.as_deref()
     }
 
-    /// The next key.
+    /// Generates the next SRTP master key and salt for this suite.
     pub(super) fn draw(&mut self, suite: Suite) -> Keys {
         let mut material = [0; LONGEST];
         let length = suite.key_len() + suite.salt_len();

@@ -26,8 +26,8 @@ use std::sync::Arc;
 const OFFERED: [Suite; 4] =
     [Suite::AesCm128HmacSha1_80, Suite::AeadAes256Gcm, Suite::AeadAes128Gcm, Suite::AesCm128HmacSha1_32];
 
-/// The most times per call that this node's fingerprint is offered to parties that want new keys. A party may reject
-/// the offer or not answer.
+/// The most times per call that this node's fingerprint is offered to parties that want new DTLS keys. A party may
+/// reject the offer or not answer.
 const MOST_TOLD_ANEW: u8 = 6;
 
 /// A call's encryption state, if SRTP may terminate on this node.
@@ -44,10 +44,10 @@ pub(crate) struct Security {
     ways: [Way; 2],
     /// The keys from completed DTLS handshakes.
     shaken: Vec<Shaken>,
-    /// How often this node's fingerprint was offered to a party that wanted new keys.
+    /// How many times this node's certificate fingerprint was offered to a party that wanted a new DTLS handshake.
     #[serde(skip)]
     told_anew: u8,
-    /// The open offer as its sender wrote it, which gives the answer to a DTLS leg its `m=` lines.
+    /// The unanswered SDP offer as its sender wrote it. The answer to a DTLS leg takes its `m=` lines from this.
     #[serde(skip)]
     pub(super) received: Option<Arc<Session>>,
 }
@@ -72,7 +72,7 @@ pub(crate) struct Way {
 struct Shaken {
     side: MediaSide,
     stream: usize,
-    /// The party's fingerprints at the time. A change requires a new handshake.
+    /// The party's certificate fingerprints at the time of the handshake. A change requires a new handshake.
     with: Vec<Fingerprint>,
     keys: [Keys; 2],
 }
@@ -97,7 +97,7 @@ pub(super) struct Keyed {
     refused: u16,
     /// Strip end-to-end keys, because the signalling is unencrypted.
     hides: bool,
-    /// Present if the leg uses DTLS-SRTP.
+    /// The DTLS parameters for the SDP; `None` unless the leg uses DTLS-SRTP.
     pub(super) dtls: Option<DtlsPeer>,
 }
 
@@ -125,7 +125,7 @@ impl Keyed {
         stream < 16 && self.refused >> stream & 1 == 1
     }
 
-    /// Whether a stream's encryption terminates here.
+    /// Whether this node terminates a stream's SRTP, rather than passing it end to end.
     pub(super) fn is_own(&self, stream: usize) -> bool {
         self.streams.get(stream).is_some_and(Option::is_some)
     }
@@ -364,7 +364,7 @@ impl Media {
         }
     }
 
-    /// Sets a side's connection properties.
+    /// Sets the properties of a side's connection that determine its SRTP key exchange.
     pub(crate) fn reach(&mut self, side: MediaSide, way: Way) {
         if let Some(security) = &mut self.security {
             security.ways[side.index()] = way;
@@ -391,7 +391,7 @@ impl Media {
     }
 
     /// Discards the keys of a handshake with another node, because the party has dropped them. Returns whether to offer
-    /// it our fingerprint. A party that rejects or ignores that offer will ask again.
+    /// it our fingerprint. A party that rejects or ignores that offer will start another handshake.
     pub(crate) fn forget_keys(&mut self, side: MediaSide) -> bool {
         let Some(security) = &mut self.security else { return false };
         security.shaken.retain(|shaken| shaken.side != side);
@@ -442,7 +442,7 @@ impl Media {
         }
     }
 
-    /// The handling of keys that pass end to end.
+    /// The SRTP attributes for SDP whose keys pass end to end.
     pub(super) fn passing(&self) -> Keyed {
         Keyed::passing(self.security.as_deref().filter(|_| self.bypasses()))
     }

@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 impl Media {
-    /// Adapts the media state after a takeover. SDP versions skip past the old owner's, and its open offer is
-    /// discarded, unless it is a callee's offer that `waits` for its answer. Returns the ports to allocate, in the
-    /// address families used so far.
+    /// Adapts the media state after a takeover. SDP versions skip past those of the call's previous node, and an
+    /// unanswered offer is discarded, unless it is a callee's offer that `waits` for its answer. Returns the ports to
+    /// allocate, in the address families used so far.
     pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> Wanted {
         self.local.iter_mut().for_each(|local| local.take_over(spare));
         self.offer.take_if(|_| !waits);

@@ -5,9 +5,9 @@ use sip::Name;
 /// How a header is forwarded. Topology hiding and privacy depend on this.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Treatment {
-    /// Forwarded unchanged.
+    /// The header is forwarded unchanged.
     Passes,
-    /// Specific to one hop, dialog or network, so we regenerate or drop it.
+    /// The header is specific to one hop, dialog or network, so we regenerate or drop it.
     Ours,
     /// Asserted identity or privacy, rewritten according to policy (RFC 3325).
     Identity,
@@ -17,15 +17,16 @@ pub(crate) enum Treatment {
     Forwarders,
     /// Another address of the sender. Forwarded with its host replaced, and only without privacy (RFC 3323 §4.1).
     People,
-    /// A URI of a resource hosted by the sender.
+    /// The header has the URI of a resource hosted by the sender.
     Places,
-    /// A ring tone indication.
+    /// The header selects a ring tone.
     Ringing,
-    /// Forwarded unchanged unless the sender requests privacy.
+    /// The header is forwarded unchanged unless the sender requests privacy.
     Personal,
 }
 
-/// Headers that the SIP parser has no name for. The P- headers are private to one operator's network (RFC 7315 §5).
+/// How to forward the headers for which the SIP parser has no `Name` variant. The P- headers are private to one
+/// operator's network (RFC 7315 §5).
 const OTHERS: [(&str, Treatment); 21] = [
     ("Alert-Info", Treatment::Ringing),
     ("Call-Info", Treatment::Places),

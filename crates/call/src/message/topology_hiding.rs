@@ -24,7 +24,7 @@ const TELLING_DIGITS: usize = 8;
 /// The rules for forwarding one message's headers.
 pub(crate) struct TopologyHiding<'a> {
     env: Env<'a>,
-    /// Replaces the sender's hosts.
+    /// Our host, which replaces the sender's hosts in forwarded headers.
     host: Cow<'a, str>,
     /// The number notations of the sender and the receiver.
     notations: [Notation; 2],
@@ -34,13 +34,13 @@ pub(crate) struct TopologyHiding<'a> {
     hidden: bool,
     /// The receiver honours Privacy, so it may get withheld numbers.
     trusted: bool,
-    /// Digit strings that must not appear in any header.
+    /// The trailing digits of withheld numbers, which must not appear in any forwarded header.
     secrets: SmallVec<[String; 2]>,
     /// The presented caller ID is the one covered by the caller's Identity signature.
     is_signed: bool,
     /// Emergency services may fetch additional data about the caller (RFC 7852), even with privacy.
     is_emergency: bool,
-    /// Replaces the message's Refer-To.
+    /// The value to send in place of the message's Refer-To header.
     refer_to: Option<String>,
 }
 

@@ -2,7 +2,7 @@
 
 use super::StoredCharge;
 
-/// CDR fields added since the positional layout was frozen.
+/// The CDR fields added after the fixed field order of stored rows was frozen.
 ///
 /// A tag is never reused. Each field's default must describe a CDR from a release that does not write the field.
 #[derive(Clone, PartialEq, prost::Message)]

@@ -14,13 +14,13 @@ pub struct StoredCharge {
     number: String,
     #[prost(string, tag = "4")]
     deck: String,
-    /// In postcard, like the tariffs of a [`Deal`].
+    /// The charge's tariff, encoded with postcard like the tariffs of a [`Deal`].
     #[prost(bytes = "vec", tag = "5")]
     tariff: Vec<u8>,
 }
 
 impl StoredCharge {
-    /// The charges that the positional encoding of a deal leaves out.
+    /// Converts for storage the charges of a `Deal` that its fixed-order (postcard) encoding leaves out.
     #[must_use]
     pub fn of(deal: &Deal) -> Vec<Self> {
         let stored = |charge: &Charge| Self {
@@ -34,7 +34,7 @@ impl StoredCharge {
         deal.other_charges.iter().map(stored).collect()
     }
 
-    /// The reverse of [`Self::of`].
+    /// Decodes stored charges; the reverse of [`Self::of`].
     ///
     /// # Errors
     /// [`Error::Malformed`] if a tariff is corrupt, or a role is unknown: its charge might be owed to the account.

@@ -15,9 +15,9 @@ pub(crate) struct Connected {
     pub(crate) callee: Callee,
     /// The side of the call that `callee` describes.
     pub(crate) side: MediaSide,
-    /// The row of the other leg, if we called that leg too.
+    /// The CDR row of the other leg, if we called that leg too, as after a transfer.
     pub(crate) other: Option<Box<Callee>>,
-    /// When the duration limit is reached.
+    /// When the call reaches its maximum duration.
     pub(crate) until: Instant,
     /// When the call was first answered.
     pub(crate) answered: Instant,
@@ -32,12 +32,12 @@ impl Connected {
         Self { callee, side: MediaSide::B, other: None, until, answered, left: None, over_since: None }
     }
 
-    /// The row of a side's leg, if we called it.
+    /// The CDR row of a side's leg, if we sent that leg's INVITE.
     pub(crate) fn callee_of(&self, side: MediaSide) -> Option<&Callee> {
         if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
     }
 
-    /// The rows of the legs that we called.
+    /// The CDR rows of the legs whose INVITE we sent.
     pub(crate) fn into_callees(self) -> [Option<Box<Callee>>; 2] {
         let last = Some(Box::new(self.callee));
         match self.side {
@@ -61,7 +61,7 @@ impl Connected {
 }
 
 impl Core {
-    /// Counts the end of an answered leg.
+    /// Emits the metrics event for the end of an answered leg.
     pub(crate) fn count_end(&mut self, env: &Env<'_>, leg: &Leg, side: MediaSide, call: &Connected) {
         let Some((trunk, direction, callee)) = self.counted(leg, side, call) else { return };
         let since = env.now.mono.since(call.answered);

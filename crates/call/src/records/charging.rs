@@ -30,7 +30,8 @@ impl Ending {
     }
 }
 
-/// The transferor, as the originator of an attempt that the caller did not make. Its account pays.
+/// The party that requested a transfer. It originates the attempts to the transfer target, and its account pays for
+/// them.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Payer {
     trunk: Arc<str>,
@@ -65,7 +66,7 @@ pub(crate) struct Callee {
     pub(crate) answered_mono: Option<Instant>,
     pub(crate) trunk: Arc<str>,
     pub(crate) account: Arc<str>,
-    /// The label in metrics; empty if nothing was sent.
+    /// The callee's `trunk` label in metrics; empty if nothing was sent to it.
     pub(crate) metric: Arc<str>,
     pub(crate) caller_out: Arc<str>,
     pub(crate) called_out: Arc<str>,
@@ -86,12 +87,12 @@ pub(crate) struct Callee {
 }
 
 impl Callee {
-    /// Builds the fields from an attempt.
+    /// Builds the callee's CDR fields from an attempt.
     pub(crate) fn of(attempt: &Try) -> Self {
         Self::paid_by(attempt, None)
     }
 
-    /// Builds the fields from an attempt, optionally paid by a party other than the caller.
+    /// Builds the callee's CDR fields from an attempt, optionally paid by a party other than the caller.
     pub(crate) fn paid_by(attempt: &Try, payer: Option<Payer>) -> Self {
         // The PDD includes all earlier attempts.
         let pdd = attempt.ringing.map(|ringing| ringing.mono.since(attempt.since));
@@ -140,8 +141,8 @@ impl Callee {
         env.view.deal(&attempt.plan.sale(&payer, at)).map(Arc::new)
     }
 
-    /// Like [`Self::deal_of`], for a call taken over from an older release, as far as the tables still have the rates.
-    /// `called` is the called number.
+    /// Like [`Self::deal_of`], but for a call taken over from an older release, whose checkpoint has no rates. They are
+    /// looked up again, as far as the tables still have them. `called` is the called number.
     pub(crate) fn deal_again(&self, env: &Env<'_>, caller: &Caller, called: &str) -> Option<Arc<Deal>> {
         if self.payer.is_some() || self.answered.is_none() || caller.emergency {
             return None;
@@ -212,7 +213,7 @@ pub(crate) fn row(
     }
 }
 
-/// Adds the media statistics, using the worse of the two sides.
+/// Adds the media statistics to a CDR row, using the worse of the two sides.
 pub(crate) fn add_figures(row: &mut Row, stats: &MediaStats) {
     let sides = [&stats.a, &stats.b];
     let loss = |side: &crate::input::SideStats| {
@@ -231,7 +232,7 @@ fn attempted(attempt: &Try) -> Effect {
 }
 
 impl Core {
-    /// Closes the row of an attempt that is followed by another.
+    /// Closes the CDR row of an attempt that is followed by another.
     pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
         self.close_row(env, &Callee::of(attempt), ending);
     }
@@ -256,7 +257,7 @@ impl Core {
         self.close_row(&released, &callee, &Ending::new(200, 16, EndedBy::Switch, "answered too late"));
     }
 
-    /// Closes a non-final row.
+    /// Closes a CDR row that is not the call's final one.
     pub(crate) fn close_row(&mut self, env: &Env<'_>, callee: &Callee, ending: &Ending) {
         let Some(caller) = &self.caller else { return };
         let row = row(self, env, caller, callee, ending, false);
@@ -274,15 +275,15 @@ impl Core {
         }
     }
 
-    /// Counts an attempt, once.
+    /// Counts an attempt in the metrics, unless it is already counted.
     pub(crate) fn count_attempt(&mut self, attempt: &mut Try) {
         if !std::mem::replace(&mut attempt.is_counted, true) {
             self.out.push_back(attempted(attempt));
         }
     }
 
-    /// Counts a failed attempt. One that could not even be sent counts too; otherwise an unreachable carrier would look
-    /// healthy.
+    /// Counts a failed attempt in the metrics. One that could not even be sent counts too; otherwise an unreachable
+    /// carrier would look healthy.
     pub(crate) fn count_failed_attempt(&mut self, attempt: &Try, code: u16) {
         if !attempt.is_counted {
             self.out.push_back(attempted(attempt));
@@ -290,7 +291,7 @@ impl Core {
         self.count_failure(attempt.metric(), Direction::Egress, code);
     }
 
-    /// Counts a failed call or attempt.
+    /// Counts a failed call or attempt in the metrics.
     pub(crate) fn count_failure(&mut self, trunk: Arc<str>, direction: Direction, code: u16) {
         self.out.push_back(Effect::Event(Count::Failed { trunk, direction, code }));
     }

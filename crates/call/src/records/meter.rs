@@ -21,14 +21,14 @@ const LEAD: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
 /// The timeout after which an unanswered credit request is repeated.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// A duration in seconds that no call reaches.
+/// A duration in seconds that no call reaches. Credit that lasts this long counts as unlimited.
 const LONGEST: u64 = 7 * 86_400;
 
 /// What one account pays for a call leg.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Price {
     account: Name,
-    /// Each of its tariffs, with the exchange rate from the tariff's currency to the account's.
+    /// Each tariff that the account pays, with the exchange rate from the tariff's currency to the account's.
     tariffs: SmallVec<[(Tariff, Decimal); 1]>,
 }
 
@@ -54,7 +54,7 @@ impl Price {
         self.tariffs.iter().map(cost).sum()
     }
 
-    /// How many seconds this amount pays for, which ends on a billing increment; `None` for unlimited.
+    /// How many seconds of talk time this amount pays for, in whole billing increments; `None` for unlimited.
     fn lasts(&self, money: Money) -> Option<u64> {
         if self.cost(LONGEST) <= money {
             return None;
@@ -70,14 +70,16 @@ impl Price {
         Some(paid)
     }
 
-    /// The total reservation after `seconds` of talk time: at least one more second, and at most [`STRETCH`] more.
+    /// The total credit to request after `seconds` of talk time: enough for at least one more second, and at most
+    /// [`STRETCH`] more.
     pub(crate) fn wants(&self, seconds: u64) -> Reservation {
         let least = self.cost(seconds + 1);
         Reservation { account: self.account.clone(), least, most: self.cost(seconds + STRETCH).max(least) }
     }
 }
 
-/// The meters of a leg, one per account under credit control. Most legs have none, so this is a single pointer.
+/// A leg's credit reservations, as one `Meter` per account under credit control. Most legs have none, so this is a
+/// single pointer.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Meters(Option<Box<SmallVec<[Meter; 1]>>>);
 
@@ -107,7 +109,7 @@ impl DerefMut for Meters {
 pub(crate) struct Meter {
     price: Price,
     reserved: Money,
-    /// When to request more; `None` if the reservation covers any duration.
+    /// When to request more credit; `None` if the reservation covers any duration.
     ask_at: Option<Instant>,
     /// When the reservation runs out, if known.
     until: Option<Instant>,
@@ -127,7 +129,7 @@ impl Meter {
         self.reserved
     }
 
-    /// Sets the total reservation.
+    /// Sets the total credit reserved for the leg, and recomputes when it runs out.
     pub(crate) fn reserve(&mut self, now: Instant, answered: Instant, total: Money) {
         self.reserved = total;
         self.until = self.price.lasts(total).map(|seconds| answered + Duration::from_secs(seconds));
@@ -147,7 +149,7 @@ impl Meter {
         self.until.filter(|until| *until <= now)
     }
 
-    /// Whether it is time to ask for more.
+    /// Whether it is time to request more credit.
     pub(crate) fn is_due(&self, now: Instant) -> bool {
         self.ask_at.is_some_and(|at| at <= now)
     }

@@ -76,7 +76,8 @@ impl Connected {
         false
     }
 
-    /// Restores the meters from a checkpoint. `reserved` gives the amount for a row's position and an account.
+    /// Restores the legs' credit reservations from a checkpoint. `reserved` returns the amount, given the index of the
+    /// leg's CDR row and an account.
     pub(crate) fn resume_paying(&mut self, env: &Env<'_>, reserved: impl Fn(usize, &str) -> Money) {
         for (at, callee) in self.callees_mut().enumerate() {
             let Some(answered) = callee.answered_mono else { continue };
@@ -93,7 +94,8 @@ impl Connected {
     }
 }
 
-/// The reservations that an attempt needs before it starts. `payer` is the transferor; without one, the caller pays.
+/// The credit reservations that an attempt needs before it starts. `payer` is the transferor; without one, the caller
+/// pays.
 pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &Attempt) -> Reservations {
     let Some(caller) = payer.or(core.caller.as_deref()).filter(|caller| !caller.emergency) else {
         return Reservations::new();

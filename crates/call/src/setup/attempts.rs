@@ -44,7 +44,8 @@ impl Core {
         }
     }
 
-    /// Defers an attempt whose carrier is known to be unavailable. Nothing was sent, and the others go first.
+    /// Defers an attempt whose carrier is known to be unavailable. No INVITE was sent for it, and the other attempts
+    /// are tried first.
     pub(crate) fn put_off(&mut self, attempt: &Try) {
         self.note(Note::PutOff { attempt: attempt.number });
         // Give the number to the next attempt, because a deferred attempt has no CDR row. That is not possible if a

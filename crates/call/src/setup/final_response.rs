@@ -11,7 +11,7 @@ use bytes::Bytes;
 use sip::{Builder, Flow, Message, Name};
 use std::sync::Arc;
 
-/// `Reason: Q.850;cause=…` (RFC 3326).
+/// Adds a `Reason: Q.850;cause=…` header (RFC 3326).
 pub(crate) fn add_cause(builder: &mut Builder, q850: u16) {
     if q850 > 0 {
         builder.add(Name::Reason, format_args!("Q.850;cause={q850}"));
@@ -60,7 +60,8 @@ pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, co
     core.respond(env, server, code, bytes);
 }
 
-/// Sends the 200 for the call's first path and waits for its ACK; `late` is the INVITE on leg B that waits for it too.
+/// Sends the 200 to the caller and waits for its ACK. With a late offer, `late` is the INVITE on leg B whose own ACK
+/// must wait for the caller's.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Option<Bytes>, late: Option<u32>) {
     let Some(caller) = &core.caller else { return };
     let (server, flow, wishes) = (caller.server, caller.flow, caller.session);
@@ -85,7 +86,8 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, message: &Message, sdp: Opt
     core.forget_invite();
 }
 
-/// Resends the previous owner's 2xx from this node, changing only the Contact and SDP.
+/// After a takeover, resends the 2xx that the call's previous node sent to the caller, changing only the Contact and
+/// SDP.
 pub(crate) fn answer_again(core: &mut Core, env: &Env<'_>, former: &Message, flow: Flow, sdp: Option<Bytes>) {
     let (code, cseq) = (former.code().unwrap_or(200), former.cseq().map_or(1, |cseq| cseq.number));
     let server = core.serve(env, MediaSide::A, &flow, &Arc::new(former.clone()));

@@ -16,7 +16,8 @@ use std::sync::Arc;
 /// Most early dialogs of one call.
 const MAX_PATHS: usize = 8;
 
-/// Finds or creates the path for a response's dialog. `None` if the response has no dialog, or there are too many.
+/// Finds or creates the pair of legs (path) for a response's dialog, and returns its index. `None` if the response has
+/// no dialog, or the call has too many early dialogs.
 pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Option<usize> {
     let tag = message.to_tag().unwrap_or("");
     let is_2xx = message.code().is_some_and(|code| code >= 200);

@@ -32,7 +32,7 @@ const ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
 pub(crate) struct OutgoingInvite {
     /// One branch per hop being called. The last one is kept after it ends.
     branches: SmallVec<[Branch; 1]>,
-    /// The branch that responded last.
+    /// The index of the branch that responded last.
     current: usize,
     /// The hops to call if no current branch takes the call, best first.
     rest: VecDeque<Hop>,
@@ -50,7 +50,7 @@ struct Branch {
     attempt: Try,
     /// The deadline for the first provisional response or, after 100, for a further one.
     silent_until: Option<Instant>,
-    /// The deadline for a response beyond 100.
+    /// The deadline for a response other than 100 Trying.
     progress_until: Instant,
     /// The hop has sent a response.
     heard: bool,
@@ -66,19 +66,19 @@ struct Refusal {
     message: Option<Box<Message>>,
 }
 
-/// The next step. If the attempt is over, its channel is already released, or will be with the abandoned INVITE that
-/// holds it.
+/// What the call must do after a response or timeout of an attempt. If the attempt is over, its channel is either
+/// already released or will be when the abandoned INVITE that holds it ends.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     /// Keep waiting for a response.
     Wait,
-    /// A provisional response beyond 100.
+    /// The callee sent a provisional response other than 100 Trying.
     Rings,
     /// The callee answered with a 2xx.
     Answered,
     /// Resend the INVITE of the updated [`OutgoingInvite::attempt`] with [`OutgoingInvite::again`].
     Again,
-    /// A 3xx is followed: its new attempts come next.
+    /// A 3xx is being followed, and the attempts to its Contacts are tried next.
     Redirected,
     /// All hops rejected the call. [`OutgoingInvite::take_refusal`] returns the response to forward.
     Refused(Failure),
@@ -205,14 +205,14 @@ impl OutgoingInvite {
         self.branches.swap_remove(self.current).attempt
     }
 
-    /// Records ringing on all branches. The attempt counts as ringing from the first one.
+    /// Records on all branches that the attempt is ringing, which it is as soon as one branch rings.
     pub(crate) fn rings(&mut self, now: Now) {
         for branch in &mut self.branches {
             branch.attempt.ringing.get_or_insert(now);
         }
     }
 
-    /// The hops not called yet.
+    /// The attempt's next hops that have not been sent an INVITE yet.
     pub(crate) const fn rest(&self) -> &VecDeque<Hop> {
         &self.rest
     }
@@ -318,8 +318,8 @@ impl OutgoingInvite {
         }
     }
 
-    /// Handles a provisional response beyond 100. Each one restarts the ringing timer, as for a queue that responds
-    /// once a minute (RFC 3261 §16.7 step 2). A DID's own ringing time is a total and is not restarted.
+    /// Handles a provisional response other than 100. Each one restarts the ringing timer, for example for a call queue
+    /// that responds once a minute (RFC 3261 §16.7 step 2). A DID's own ringing time is a total and is not restarted.
     fn heard(&mut self, env: &Env<'_>, rang: bool) {
         if rang {
             self.branches.iter_mut().for_each(|branch| branch.attempt.rang = true);
@@ -352,7 +352,7 @@ impl OutgoingInvite {
         }
     }
 
-    /// Makes the branch of this INVITE current, and returns whether there is one.
+    /// Selects the branch of this INVITE as the current one, and returns whether there is such a branch.
     fn turn(&mut self, client: u32) -> bool {
         let found = self.branches.iter().position(|branch| branch.attempt.client == client);
         self.current = found.unwrap_or(self.current);

@@ -26,18 +26,19 @@ const UNACKNOWLEDGED: Duration = Duration::from_secs(8);
 /// How long to wait for the caller's ACK before sending a re-INVITE instead. The 2xx has been sent twice by then.
 const ACK_GRACE: Duration = Duration::from_secs(1);
 
-/// Probes the caller while the callee rings.
+/// Periodically probes whether the caller is still waiting, while the callee of a taken-over call rings.
 #[derive(Clone, Debug)]
 pub(crate) struct Vigil {
     /// When to probe next; `None` if the caller's responses are uninformative.
     at: Option<Instant>,
-    /// How many of the previous owner's early dialogs were probed after a 481 in the current one.
+    /// How many early dialogs that the call's previous node had with the caller were probed, after a 481 in the current
+    /// dialog.
     asked: usize,
 }
 
 impl Vigil {
-    /// Starts probing after an INVITE was sent. `None` without a takeover, because this node would then have received
-    /// any CANCEL.
+    /// Starts probing the caller after an INVITE was sent to the callee. `None` if the call was not taken over, because
+    /// this node would then have received any CANCEL.
     pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
         (core.takeovers > 0).then(|| Box::new(Self { at: Some(env.now.mono + FIRST), asked: 0 }))
     }
@@ -103,7 +104,7 @@ pub(crate) struct Doubt {
 }
 
 impl Doubt {
-    /// Starts waiting after the 2xx was sent. `None` without a takeover.
+    /// Starts waiting for the caller's ACK after the 2xx was sent. `None` if the call was not taken over.
     pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Box<Self>> {
         let at = Some(env.now.mono + if is_late_offer { UNACKNOWLEDGED } else { ACK_GRACE });
         (core.takeovers > 0).then(|| Box::new(Self { at, question: None, is_late_offer }))
@@ -128,7 +129,7 @@ impl Doubt {
     }
 }
 
-/// Sends an OPTIONS probe in the caller's dialog of a path.
+/// Sends an OPTIONS probe to the caller, in the dialog with index `path`.
 fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
     let request = Request {
         path,
@@ -141,7 +142,8 @@ fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
     core.request(env, MediaSide::A, request, |options| Core::sign(env, options, Name::UserAgent))
 }
 
-/// One of the early dialogs that a previous owner created with the caller, other than the current one.
+/// One of the early dialogs that a node that had the call before a takeover created with the caller, other than the
+/// current one.
 fn former_dialog(core: &Core, env: &Env<'_>, at: usize) -> Option<Leg> {
     let (caller, invite) = (core.caller.as_ref()?, core.invite.as_ref()?);
     let is_ours = |tag: &str| core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == tag);

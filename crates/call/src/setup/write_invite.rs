@@ -235,7 +235,7 @@ fn offer_for(core: &mut Core) -> Result<Option<Bytes>, sip::sdp::Error> {
     core.media.offer_read(MediaSide::A, offer, &codecs).map(Some)
 }
 
-/// The Request-URI; `parameters` belong to the number.
+/// Builds the Request-URI for a hop. `parameters` are appended to the called number.
 pub(crate) fn request_uri(hop: &Hop, called: &str, parameters: &str, notation: &Notation) -> String {
     match &hop.uri {
         Some(uri) if notation.request_uri == RequestUri::Number => with_number(uri, called),
@@ -252,7 +252,8 @@ fn with_number(contact: &str, called: &str) -> String {
     [scheme, ":", &*escaped(called), "@", host].concat()
 }
 
-/// Writes From. For a carrier that does not read the caller ID there, it holds our account name, as in our REGISTER.
+/// Writes the From header. For a carrier that does not read the caller ID there, the header holds our account name, as
+/// in our REGISTER.
 pub(crate) fn write_from(
     builder: &mut Builder,
     caller: &Caller,
@@ -365,7 +366,8 @@ pub(crate) fn srtp_between(other: Option<&Arc<Trunk>>, attempt: &Try, is_emergen
     if is_relayed(other, attempt) { wish_of(&Source::at(&attempt.plan.target), is_emergency) } else { Srtp::Off }
 }
 
-/// Whether media between the two is relayed. It is, unless both allow bypass and neither requires SRTP.
+/// Whether media between an attempt's target and the `other` party's trunk goes through the relay. It does, unless both
+/// allow bypass and neither requires SRTP.
 pub(crate) fn is_relayed(other: Option<&Arc<Trunk>>, attempt: &Try) -> bool {
     let bypasses = |trunk: Option<&Arc<Trunk>>| {
         trunk.is_some_and(|trunk| trunk.media == model::Media::Bypass && trunk.srtp != Srtp::Required)

@@ -14,7 +14,8 @@ pub(crate) struct Admitting {
     /// When the caller started waiting.
     since: Instant,
     pub(crate) until: Instant,
-    /// The channel has not been requested yet.
+    /// The original caller ID of a forwarded call is still being verified, so the ingress channel has not been
+    /// requested yet.
     pub(crate) is_checking_delivery: bool,
 }
 
@@ -37,7 +38,8 @@ impl Admitting {
         }
     }
 
-    /// Checks a forwarded caller ID first.
+    /// Asks the cluster to verify the original caller ID of a call that a PBX forwards, before the ingress channel is
+    /// requested.
     pub(super) fn check_delivery(core: &mut Core, env: &Env<'_>, claim: Delivery) -> State {
         core.out.push_back(Effect::CheckDelivery(claim));
         State::Admitting(Self { is_checking_delivery: true, ..Self::new(env, env.now.mono) })

@@ -14,7 +14,7 @@ use crate::state::{Clearing, Seizing, State, Trying};
 use clock::Instant;
 use trunk::Failure;
 
-/// Waiting for ports.
+/// The state of a call that is waiting for relay ports.
 #[derive(Clone, Debug)]
 pub(crate) struct Anchoring {
     pub(super) until: Instant,
@@ -22,7 +22,7 @@ pub(crate) struct Anchoring {
 }
 
 impl Anchoring {
-    /// Asks for ports if the attempt needs some that the call does not have.
+    /// Requests relay ports if the attempt needs any that the call does not have yet.
     pub(super) fn enter(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> State {
         write_invite::prepare(core, env, &mut attempt);
         let ports = wanted(core, &attempt);

@@ -32,7 +32,7 @@ pub(crate) struct Answering {
 }
 
 impl Answering {
-    /// Handles the 2xx of the callee's dialog at `path`.
+    /// Handles the callee's 2xx in the dialog with index `path`.
     pub(super) fn enter(core: &mut Core, env: &Env<'_>, attempt: Try, path: usize, message: &Message) -> State {
         let kept = core.paths.swap_remove(path);
         core.paths.clear();

@@ -24,10 +24,10 @@ const LINGER: Duration = Duration::from_secs(9);
 /// The overall timeout for clearing. It is longer than any chain of transactions.
 const PATIENCE: Duration = Duration::from_secs(150);
 
-/// Waiting for the last transactions and statistics.
+/// The state of an ended call that is waiting for its last transactions and media statistics.
 #[derive(Clone, Debug)]
 pub(crate) struct Clearing {
-    /// The final CDR row, held until the statistics arrive or until `figures_until`.
+    /// The final CDR row, held until the media statistics arrive or until `figures_until`.
     row: Option<Box<Row>>,
     figures_until: Instant,
     /// Until when retransmissions are answered, if there were any transactions.
@@ -242,12 +242,12 @@ impl Clearing {
         }
     }
 
-    /// Whether statistics, a response or an ACK are still outstanding.
+    /// Whether media statistics, a response or an ACK are still outstanding.
     pub(crate) fn waits(&self, core: &Core) -> bool {
         self.row.is_some() || self.bye_waits.is_some() || core.tx.is_needed() || core.resources.is_waiting()
     }
 
-    /// Moves to `Over` if nothing is outstanding.
+    /// Moves the call to the `Over` state if it is not waiting for anything more.
     fn settle(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
         let waits = self.waits(core);
         if !waits {
@@ -263,7 +263,7 @@ impl Clearing {
     }
 }
 
-/// The rows to close when an answered call ends: the other leg's, if we called that leg too, and the final one.
+/// The CDR rows to close when an answered call ends: the other leg's, if we called that leg too, and the final one.
 fn last_rows(
     core: &Core,
     env: &Env<'_>,

@@ -38,7 +38,8 @@ impl Connected {
         session_timers::poll_timeout(core).into_iter().chain(owed).chain([self.until]).min()
     }
 
-    /// Whether a party had hung up for a transfer that was lost when the call was restored from its checkpoint.
+    /// Whether a party hung up because of a transfer that was then rolled back when the call was restored from its
+    /// checkpoint.
     pub(crate) fn is_lost(&self, core: &Core) -> bool {
         self.left.is_none() && core.paths.first().is_some_and(|path| path.legs.iter().any(|leg| leg.gone))
     }
@@ -243,7 +244,7 @@ impl Connected {
         self.left = None;
     }
 
-    /// Handles a failed replacement: ends the call if the party has already hung up.
+    /// Handles a failed attempt to replace a party: ends the call if that party has already hung up.
     fn unless_left(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
         match self.left {
             Some((side, _)) => {
@@ -311,7 +312,7 @@ impl Connected {
         }
     }
 
-    /// Ends the call from the switch. Both legs get a BYE, because one that seems gone may still be there.
+    /// Ends the call from the switch. Both legs get a BYE, because a party that seems gone may still be there.
     pub(crate) fn end(self: Box<Self>, core: &mut Core, env: &Env<'_>, q850: u16, reason: &str) -> State {
         let ending = Ending::new(200, q850, EndedBy::Switch, reason);
         Clearing::release(core, env, &self, None, &ending, Why::cause(q850))

@@ -28,7 +28,7 @@ pub(crate) struct PagerMessage {
     message: Arc<Message>,
     sender: Box<Caller>,
     attempt: Try,
-    /// The number of phones that have not responded.
+    /// The number of the recipient's phones that have not responded to the MESSAGE.
     awaited: usize,
     /// The first failure status received.
     refused: Option<u16>,

@@ -17,7 +17,7 @@ use routing::Target;
 use std::sync::Arc;
 use trunk::Failure;
 
-/// Waiting for a channel.
+/// The state of a call that is waiting for an egress channel.
 #[derive(Clone, Debug)]
 pub(crate) struct Seizing {
     pub(super) until: Instant,
@@ -68,8 +68,8 @@ impl Seizing {
         Some(State::Seizing(Box::new(Self { until, attempt })))
     }
 
-    /// Resumes a previous owner's attempt. Any channel that it held there is already acquired here. Hops that used that
-    /// node's connections, and a SIP user's contacts, must be looked up again.
+    /// Resumes the attempt that was in progress on the call's previous node. Any channel that it held there is already
+    /// acquired here. Hops that used that node's connections, and a SIP user's contacts, must be looked up again.
     pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> State {
         attempt.urge = core.urge();
         let number = attempt.number;

@@ -33,7 +33,7 @@ pub(crate) struct Transferring {
 /// The setup stage of the new leg.
 #[derive(Clone, Debug)]
 enum Stage {
-    /// Waiting for a channel.
+    /// The new leg is waiting for an egress channel.
     Seizing { attempt: Box<Try>, until: Instant },
     /// Waiting for relay ports.
     Anchoring { attempt: Box<Try>, until: Instant },
@@ -128,7 +128,8 @@ impl Transferring {
         }
     }
 
-    /// Passes an event to the call. If that ends the call, the new leg ends too.
+    /// Passes an event to the established call during a transfer. If that ends the call, the leg to the transfer target
+    /// ends too.
     fn pass(self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         let Self { call, transfer, stage } = self;
         let before = core.out.len();
@@ -290,7 +291,7 @@ impl Transferring {
         self.over(core, env, failure, reason, goes_on)
     }
 
-    /// Closes the row of the attempt and begins the next one, if there is one and it may be tried.
+    /// Closes the attempt's CDR row and starts the next attempt, if one remains and `goes_on` allows it.
     fn over(mut self, core: &mut Core, env: &Env<'_>, failure: Failure, reason: &str, goes_on: bool) -> State {
         let attempt = self.stage.attempt().clone();
         core.resources.surrender(&mut core.out, attempt.number);

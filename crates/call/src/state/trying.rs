@@ -25,7 +25,7 @@ use trunk::Failure;
 #[derive(Clone, Debug)]
 pub(crate) struct Trying {
     outgoing: OutgoingInvite,
-    /// Probes the caller. Only set after a takeover.
+    /// Periodically probes whether the caller is still waiting. Only set after a takeover.
     vigil: Option<Box<Vigil>>,
 }
 
@@ -41,7 +41,7 @@ impl Trying {
         self.outgoing.attempt()
     }
 
-    /// The hops not called yet.
+    /// The attempt's next hops that have not been sent an INVITE yet.
     pub(crate) const fn rest(&self) -> &VecDeque<Hop> {
         self.outgoing.rest()
     }
@@ -188,7 +188,7 @@ impl Trying {
         }
     }
 
-    /// The call ends before the callee has answered.
+    /// Ends the call before the callee has answered.
     fn give_up(
         self: Box<Self>,
         core: &mut Core,

@@ -62,7 +62,8 @@ thread_local! {
     static ROOM: RefCell<Vec<u8>> = RefCell::default();
 }
 
-/// Writes into the reusable buffer. Optimised for a checkpoint's hundred or so numbers of one or two bytes.
+/// Writes a serialised checkpoint into a reusable buffer. Optimised for a checkpoint's hundred or so numbers of one or
+/// two bytes.
 struct Writer<'a>(&'a mut Vec<u8>);
 
 impl Flavor for Writer<'_> {
@@ -219,7 +220,8 @@ fn invites(core: &Core) -> Vec<Out> {
     out.collect()
 }
 
-/// Like [`answer_out`], during a takeover: the previous owner's 2xx, whether or not this node has resent it yet.
+/// Like [`answer_out`], during a takeover: the 2xx that the call's previous node sent to the caller, whether or not
+/// this node has resent it yet.
 fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
     let repeated = answer_out(core).and_then(|answer| {
         let (invite, late) = moving.owed()?;

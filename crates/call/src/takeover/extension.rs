@@ -2,7 +2,7 @@
 
 use crate::record::StoredCharge;
 
-/// Checkpoint fields added since the positional layout was frozen.
+/// The checkpoint fields added after the fixed field order of checkpoints was frozen.
 ///
 /// A tag is never reused. Each field's default must describe a call from a release that does not write the field.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -11,7 +11,8 @@ pub(crate) struct Extension {
     /// first, because a node with protocol 8 reads only the first.
     #[prost(message, repeated, tag = "25")]
     pub(crate) attempt_payers: Vec<AttemptPayer>,
-    /// The further charges of an answered call, for each open CDR that has any.
+    /// The charges in addition to those in the checkpoint's fixed-order part, for each open CDR of an answered call
+    /// that has any.
     #[prost(message, repeated, tag = "40")]
     pub(crate) leg_charges: Vec<LegCharges>,
     /// The SIP user that answered the call.
@@ -22,7 +23,7 @@ pub(crate) struct Extension {
 /// The [`rating::Deal::other_charges`] of one open CDR.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct LegCharges {
-    /// Position among the open CDRs.
+    /// The index of this CDR among the call's open CDRs.
     #[prost(uint32, tag = "1")]
     pub(crate) index: u32,
     #[prost(message, repeated, tag = "2")]
@@ -37,7 +38,7 @@ pub(crate) struct LegCharges {
 pub(crate) struct ReservedCredit {
     #[prost(string, tag = "1")]
     pub(crate) account: String,
-    /// As [`credit::Money`].
+    /// The reserved amount, in the units of [`credit::Money`].
     #[prost(int64, tag = "2")]
     pub(crate) amount: i64,
 }
@@ -45,14 +46,14 @@ pub(crate) struct ReservedCredit {
 /// One [`routing::BillTo`] of an attempt.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct AttemptPayer {
-    /// Position among the current attempt and the remaining ones.
+    /// The index of the attempt in the list of the current attempt followed by the remaining ones.
     #[prost(uint32, tag = "1")]
     pub(crate) index: u32,
     #[prost(string, tag = "2")]
     pub(crate) account: String,
     #[prost(string, tag = "3")]
     pub(crate) number: String,
-    /// The account placed the call; otherwise it forwarded it.
+    /// `true` if the paying account placed the call, and `false` if it forwarded it.
     #[prost(bool, tag = "4")]
     pub(crate) is_caller: bool,
 }

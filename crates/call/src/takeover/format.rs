@@ -44,7 +44,7 @@ pub(crate) struct Snapshot {
     pub(crate) progress: Progress,
     // The remaining fields were appended to version 3 one by one. A checkpoint of an older release ends before any of
     // them, which serde cannot tell from corruption, so `Snapshot::read` decodes them.
-    /// Identity signatures of the route.
+    /// The Identity headers (RFC 8224) obtained from signing services for the call's attempts.
     #[serde(skip_deserializing)]
     pub(crate) signatures: Vec<Signature>,
     /// The pending re-INVITE ([`Established::reinvite`]) is optional: the call can continue without it.
@@ -56,10 +56,10 @@ pub(crate) struct Snapshot {
     /// SRTP state of an answered call; absent if keys pass end to end.
     #[serde(skip_deserializing)]
     pub(crate) security: Option<Box<Security>>,
-    /// Credit reserved from the `payer` of the same CDRs; empty if none is.
+    /// The credit reserved from the `payer` of each open CDR, in the order of `deals`; empty if none is reserved.
     #[serde(skip_deserializing)]
     pub(crate) reserved: Vec<Money>,
-    /// Always last. New fields go in here.
+    /// The protobuf extension block. It must stay the last field, and new fields go inside it.
     #[serde(skip_deserializing, serialize_with = "write_block")]
     pub(crate) extension: Extension,
 }
@@ -109,16 +109,16 @@ pub(crate) struct CallerPart {
 
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Progress {
-    /// Not answered: enough to reject the caller, cancel the callee's INVITE and route the call again.
+    /// An unanswered call, with enough state to reject the caller, cancel the callee's INVITE and route the call again.
     Setup(Box<Setup>),
-    /// Answered.
+    /// An answered call.
     Established(Box<Established>),
 }
 
 /// An outstanding INVITE.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Out {
-    /// The number of its branch.
+    /// The number at the end of the INVITE's Via branch.
     pub(crate) branch: u32,
     /// The INVITE was abandoned.
     pub(crate) given_up: bool,
@@ -138,11 +138,12 @@ pub(crate) struct Established {
     /// The side of the call that `callee` describes. `other` is the other leg's CDR row.
     pub(crate) side: MediaSide,
     pub(crate) other: Option<Box<Callee>>,
-    /// The time since the answer of each of the two rows, and since the first answer.
+    /// The time since the leg of `callee` was answered, since that of `other` was, and since the call was first
+    /// answered.
     pub(crate) talked: [Duration; 3],
-    /// The time left until the duration limit.
+    /// The time left until the call reaches its maximum duration.
     pub(crate) left: Duration,
-    /// The channels held, by attempt.
+    /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
     pub(crate) targets: Vec<(u32, TargetPart)>,
     /// The transferor's leg, if it has not been ended yet.
     pub(crate) transferor: Option<(MediaSide, LegPart)>,
@@ -159,7 +160,7 @@ pub(crate) struct AnswerPart {
     pub(crate) bytes: Bytes,
     /// The CSeq number of the INVITE to the callee, whose 2xx may be unacknowledged too.
     pub(crate) invite: u32,
-    /// The ACK must carry the answer to the callee's offer.
+    /// The caller's ACK must carry the SDP answer to the callee's offer.
     pub(crate) late: bool,
 }
 
@@ -194,16 +195,16 @@ pub(crate) struct Setup {
     /// The caller's INVITE, with its Via stack.
     pub(crate) invite: Bytes,
     pub(crate) anchored: bool,
-    /// The channels held, by attempt.
+    /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
     pub(crate) targets: Vec<(u32, TargetPart)>,
     /// The current attempt; `None` while waiting for the ingress channel.
     pub(crate) attempt: Option<TryPart>,
     pub(crate) route: RoutePart,
     /// Our tags of the early dialogs with the caller.
     pub(crate) told: Vec<Box<str>>,
-    /// Those dialogs carried SDP or reliable responses, so they cannot be continued.
+    /// The early dialogs with the caller carried SDP or reliable responses, so another node cannot continue them.
     pub(crate) bound: bool,
-    /// The corresponding early dialogs with the callee.
+    /// The early dialogs with the callee that correspond to those with the caller.
     pub(crate) early: Vec<LegPart>,
     /// Identity headers from signing services. Stored separately, at the end of the checkpoint.
     #[serde(skip)]
@@ -234,7 +235,7 @@ impl Setup {
         payers
     }
 
-    /// The reverse of [`Self::payers`].
+    /// Restores the attempts' paying accounts from the extension block; the reverse of [`Self::payers`].
     pub(crate) fn set_payers(&mut self, payers: &[AttemptPayer]) {
         let attempts = self.attempt.iter_mut().map(|attempt| &mut attempt.plan).chain(&mut self.route.attempts);
         for (index, attempt) in (0..).zip(attempts) {
@@ -253,7 +254,7 @@ impl Setup {
     }
 }
 
-/// The remaining routes.
+/// The routes left to try, as stored in a checkpoint.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RoutePart {
     pub(crate) attempts: Vec<AttemptPart>,
@@ -261,13 +262,13 @@ pub(crate) struct RoutePart {
     pub(crate) redirects: u32,
 }
 
-/// The current attempt.
+/// The current attempt, as stored in a checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct TryPart {
     pub(crate) number: u32,
     pub(crate) plan: AttemptPart,
     pub(crate) hops: Vec<Hop>,
-    /// The wall-clock time, and the monotonic time elapsed since.
+    /// When the attempt started: the wall-clock time, and the monotonic time elapsed since.
     pub(crate) started: (Wall, Duration),
     pub(crate) ringing: Option<(Wall, Duration)>,
 }

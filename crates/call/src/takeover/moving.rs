@@ -39,10 +39,10 @@ const ENDED_WHILE_DOWN: &str = "ended_while_down";
 pub(crate) struct Moving {
     /// The deadline for the port allocation, which precedes any re-INVITE.
     ports_until: Option<Instant>,
-    /// When the previous owner was last known to relay the media.
+    /// When the call's previous node was last known to relay the media.
     heard: Now,
     legs: [TakeoverReinvite; 2],
-    /// The previous owner's 200, which the caller may not have received.
+    /// The 200 that the call's previous node sent, which the caller may not have received.
     answer: Option<Box<AnswerPart>>,
     /// Set if the 200 to the caller was unacknowledged: the CSeq of the INVITE to the callee, and whether its ACK must
     /// wait for the caller's SDP answer.
@@ -102,8 +102,9 @@ impl Moving {
         Some(Box::new(moving))
     }
 
-    /// Re-invites only the caller, for a call that this node redialled and answered. The previous owner may also have
-    /// answered it after its last checkpoint, in which case the caller ignores this node's 2xx as a retransmission.
+    /// Re-invites only the caller, for a call that this node redialled and answered. The call's previous node may also
+    /// have answered it after its last checkpoint, in which case the caller ignores this node's 2xx as a
+    /// retransmission.
     pub(crate) fn of_caller(core: &mut Core, env: &Env<'_>) -> Box<Self> {
         core.media.renumber(MediaSide::A, core.spare_of_all());
         core.events.push_back(Event::Alarm);
@@ -113,7 +114,7 @@ impl Moving {
         Box::new(Self { ports_until: None, heard, legs, answer: None, owed: None })
     }
 
-    /// The 200 that has not been resent yet.
+    /// The 200 that the call's previous node sent to the caller, if this node has not resent it yet.
     pub(crate) fn answer(&self) -> Option<&AnswerPart> {
         self.answer.as_deref()
     }
@@ -127,7 +128,7 @@ impl Moving {
         self.owed.is_some_and(|(_, late)| late)
     }
 
-    /// Whether both legs have moved.
+    /// Whether both legs have moved to this node.
     pub(crate) fn is_done(&self) -> bool {
         self.ports_until.is_none() && self.legs.iter().all(TakeoverReinvite::is_done)
     }
@@ -185,8 +186,8 @@ impl Moving {
         }
     }
 
-    /// Resends the 200 from this node. A caller that missed the original moves here with it; otherwise it is
-    /// re-invited.
+    /// Resends the 200 from this node. If the caller missed the original 200, this one moves it to this node; otherwise
+    /// it is re-invited.
     fn answer_again(&mut self, core: &mut Core, env: &Env<'_>) {
         let Some(former) = self.answer.take().and_then(|answer| Message::parse(answer.bytes).ok()) else { return };
         if let Some(leg) = core.paths.first().map(|path| path.leg(MediaSide::A)) {
@@ -244,8 +245,8 @@ impl Moving {
         call.on_event(core, env, Event::Request { server, side, path, message })
     }
 
-    /// Processes timers. Session timers are suspended: a leg that moves restarts its timer, and one that does not ends
-    /// the call.
+    /// Processes timers during a takeover. Session timers are suspended: a leg that moves restarts its timer, and one
+    /// that does not ends the call.
     fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>, call: Box<Connected>) -> State {
         if env.now.mono >= call.until {
             return call.end(core, env, 16, "duration limit");
@@ -331,7 +332,7 @@ impl Moving {
     }
 }
 
-/// Opens the call's CDR rows on this node too, because the previous owner's may never be closed.
+/// Opens the call's CDR rows on this node too, because those on its previous node may never be closed.
 fn open_rows(core: &mut Core, env: &Env<'_>, call: &Connected) {
     let Some(caller) = &core.caller else { return };
     let ending = Ending::new(200, 16, EndedBy::Switch, "");

@@ -16,13 +16,13 @@ use sip::session_timer::{Policy, SessionTimer};
 use sip::{Message, Method, Name, Outline};
 use std::time::Duration;
 
-/// The most re-INVITEs per leg, regardless of the responses.
+/// The most takeover re-INVITEs sent per leg, regardless of the responses.
 const MAX_TRIES: u8 = 8;
 
 /// The number of transport errors after which the party counts as unreachable.
 const MAX_UNREACHABLE: u8 = 3;
 
-/// The retry delay if the response has no Retry-After.
+/// The delay before a rejected takeover re-INVITE is retried, if the response has no Retry-After.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// The longest Retry-After that is honoured.
@@ -41,10 +41,11 @@ pub(crate) struct TakeoverReinvite {
     unreachable: u8,
     /// The session interval adopted from a 422.
     interval: Option<Policy>,
-    /// The negotiated codecs were rejected, so all codecs that the other side offered are included.
+    /// The party rejected a re-INVITE with only the negotiated codecs, so the next one has all codecs that the other
+    /// side offered.
     broad: bool,
-    /// The INVITE's CSeq and the body of an ACK that the party may have missed. It is sent before each try, because a
-    /// party still waiting for it accepts no other INVITE.
+    /// The INVITE's CSeq and the body of an ACK that the party may have missed. That ACK is sent before each takeover
+    /// re-INVITE, because a party still waiting for it accepts no other INVITE.
     owed: Option<(u32, Bytes)>,
     /// The party's answer to the other side's offer.
     pub(crate) answered: Option<Bytes>,
@@ -54,20 +55,20 @@ pub(crate) struct TakeoverReinvite {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// Waiting for the other leg.
+    /// The re-INVITE must wait until the other party has answered this party's SDP offer.
     Waiting,
     /// The re-INVITE is due at this time.
     Due(Instant),
     /// The re-INVITE is outstanding and times out at `until`.
     Out { client: u32, until: Instant, heard: bool },
-    /// The leg has moved.
+    /// The leg has moved to this node.
     Done,
 }
 
-/// The result of a response or timeout.
+/// The result of a response to a takeover re-INVITE, or of its timeout.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
-    /// Still pending, or to be retried later.
+    /// The re-INVITE is still pending, or will be retried later.
     Wait,
     /// The leg has moved, or needed no re-INVITE.
     Done,
@@ -75,7 +76,7 @@ pub(crate) enum Step {
     Gone,
     /// The party does not respond.
     Silent,
-    /// The party rejects the move.
+    /// The party rejects the re-INVITE that would move its leg to this node.
     Refused,
 }
 
@@ -100,7 +101,7 @@ impl TakeoverReinvite {
         Self { stage: Stage::Done, ..Self::new(side, Instant::ORIGIN) }
     }
 
-    /// Records an ACK that the previous owner may not have sent.
+    /// Records an ACK that the call's previous node may not have sent.
     pub(crate) fn owe(&mut self, invite: u32, body: Bytes) {
         self.owed = Some((invite, body));
     }
@@ -110,7 +111,7 @@ impl TakeoverReinvite {
         self.stage = Stage::Waiting;
     }
 
-    /// Resumes once that answer has arrived.
+    /// Makes the re-INVITE due now, because the other party has answered this party's SDP offer.
     pub(crate) const fn go_on(&mut self, now: Instant) {
         self.stage = Stage::Due(now);
     }
@@ -138,7 +139,7 @@ impl TakeoverReinvite {
     }
 
     /// Handles the caller's ACK of a 200. A caller that processed this node's 200 has moved. One that only repeats its
-    /// ACK of the previous owner's 200 has ignored ours and may have hung up, so it is re-invited.
+    /// ACK of the previous node's 200 has ignored ours and may have hung up, so it is re-invited.
     pub(crate) fn acknowledged(&mut self, core: &mut Core, now: Instant, has_read: bool) {
         match self.stage {
             Stage::Due(_) if has_read => {

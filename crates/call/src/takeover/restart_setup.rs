@@ -91,7 +91,8 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     }));
 }
 
-/// RFC 3261 §18.2.2: if a request's connection is gone, open a new one to its source address, at the port in its Via.
+/// The flow for responses to the caller's INVITE after a takeover. If its connection is gone, a new one is opened to
+/// its source address, at the port in its Via (RFC 3261 §18.2.2).
 fn way_back(env: &Env<'_>, flow: Flow, invite: &Message) -> Flow {
     let mut flow = moved(flow, env.locals);
     if flow.transport.is_reliable()
@@ -125,7 +126,8 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
     core.respond(env, server, 180, reply.finish());
 }
 
-/// Sends BYE in addition to the CANCEL, in case the callee has answered and its 2xx went to the previous owner.
+/// Sends BYE in an early dialog in addition to the CANCEL, in case the callee has answered and its 2xx went to the
+/// call's previous node.
 fn end_early(core: &mut Core, env: &Env<'_>, mut leg: Leg) {
     leg.take_over(env.locals, core.spare(), false);
     let number = core.number();

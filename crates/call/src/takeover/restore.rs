@@ -33,7 +33,7 @@ use std::time::Duration;
 pub(crate) struct Parts {
     pub(crate) core: Core,
     pub(crate) state: State,
-    /// The operations that were in progress.
+    /// The operations that were in progress at the checkpoint and must be rolled back.
     pub(crate) undone: Option<Box<Undone>>,
 }
 

@@ -12,16 +12,17 @@ use smallvec::SmallVec;
 #[derive(Clone, Debug)]
 pub(crate) struct Undone {
     pub(crate) invites: Vec<Out>,
-    /// A transfer.
+    /// The transfer that was in progress, if any.
     pub(crate) transfer: Option<TransferPart>,
-    /// The setup.
+    /// The state of call setup, if the call was not answered yet.
     pub(crate) setup: Option<Box<Setup>>,
     /// A 2xx to the caller that waits for its ACK.
     pub(crate) answer: Option<AnswerPart>,
 }
 
 impl Undone {
-    /// Rolls the operations back, on the node that wrote the checkpoint or on another.
+    /// Rolls back the operations that were in progress at the checkpoint, on the node that wrote the checkpoint or on
+    /// another.
     pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: Restored) {
         surrender_spare(core, &self.invites, self.setup.as_deref().and_then(Setup::attempt));
         for out in self.invites {

@@ -29,9 +29,9 @@ const PATIENCE: Duration = Duration::from_secs(40);
 
 /// The result of the INVITE with Replaces.
 pub(crate) enum Joined {
-    /// Still pending.
+    /// The other call has not responded to the INVITE with Replaces yet.
     Pending,
-    /// The parties are joined, and this leg was removed from this side.
+    /// The transfer succeeded. Holds the transferor's side and its leg, which has been removed from the call.
     Done(MediaSide, Box<Leg>),
     /// The transfer failed and the call is unchanged.
     Failed,
@@ -158,7 +158,7 @@ fn fail(core: &mut Core, env: &Env<'_>, attended: AttendedTransfer, code: u16) -
     Joined::Failed
 }
 
-/// Creates the leg to the other call. We refresh its session, to detect the loss of that call.
+/// Creates the leg to the other call of an attended transfer. We refresh its session, to detect the loss of that call.
 fn new_leg(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Option<Leg> {
     let client = core.tx.client(client)?;
     let dialog = Dialog::uac_of(client.request.as_ref()?, message)?;

@@ -73,7 +73,7 @@ impl Transfer {
         })
     }
 
-    /// The transferor, whose permissions and account apply to the new leg.
+    /// The transferor, whose permissions and account apply to the leg to the transfer target.
     pub(crate) const fn payer(&mut self) -> &mut Caller {
         &mut self.payer
     }
@@ -259,7 +259,7 @@ fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Mes
     })
 }
 
-/// The number of a party, as the other one knows it.
+/// The phone number of the party on `side`, as the other party knows it.
 pub(crate) fn number_of(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<String> {
     let leg = core.paths.first()?.leg(side);
     if leg.attempt == 0 { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, env, leg) }
@@ -275,7 +275,7 @@ fn called_number(core: &Core, env: &Env<'_>, leg: &Leg) -> Option<String> {
     Some(trunk::translate::sent(&number, prefix, &notation))
 }
 
-/// The leg that a 2xx opens.
+/// Creates the leg to the transfer target from its 2xx.
 fn new_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Option<Leg> {
     let client = core.tx.client(attempt.client)?;
     let (request, flow, roams) = (client.request.clone()?, client.to, client.roams);

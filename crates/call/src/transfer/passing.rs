@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 /// How to handle the REFER.
 enum Verdict {
-    /// Forward it, with this Refer-To if one is given.
+    /// Forward the REFER, with this Refer-To if one is given.
     Pass(Option<String>),
     /// The switch has to place the call itself.
     Follow,

@@ -23,7 +23,7 @@ pub(crate) struct Asked {
     pub(crate) number: String,
     /// The dialog that the new call is to replace (RFC 3891), as a header value.
     pub(crate) replaces: Option<String>,
-    /// Whether the sender wants progress notifications (RFC 4488).
+    /// Whether the REFER's sender wants progress notifications (RFC 4488).
     pub(crate) subscribes: bool,
     /// Referred-By, to be copied (RFC 3892 §2.3).
     pub(crate) referred_by: Option<Box<str>>,
@@ -63,7 +63,7 @@ pub(crate) fn read(message: &Message) -> Result<Asked, Refused> {
     Ok(Asked { number, replaces, subscribes, referred_by })
 }
 
-/// Accepts a REFER: 202.
+/// Accepts a REFER by responding with 202.
 pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, asked: &Asked) {
     let flow = core.paths[0].leg(by).flow;
     if let Some(mut reply) = core.reply(server, 202, "") {

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use sip::{Message, Method, Name};
 use std::time::Duration;
 
-/// The most tries.
+/// The most times that the re-INVITE after a transfer is sent.
 const MAX_TRIES: u8 = 6;
 
-/// How long to wait before checking again whether a pending exchange has ended.
+/// How long to wait before checking again whether a pending offer/answer exchange has ended.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Applies the answer to our own repeated offer, like any other answer (RFC 3264 §8). Updates the relay, and re-invites

@@ -1,5 +1,6 @@
-//! The transferor's leg while it is notified of the result. It sends BYE itself, as user agents do after a successful
-//! NOTIFY (RFC 5589 §6), or gets our BYE once that NOTIFY is answered or times out.
+//! Keeps the transferor's leg while the transferor is notified of the transfer's result. The transferor sends BYE
+//! itself, as user agents do after a successful NOTIFY (RFC 5589 §6), or gets our BYE once that NOTIFY is answered or
+//! times out.
 
 use crate::context::Env;
 use crate::core::Core;
@@ -17,7 +18,7 @@ pub(crate) fn takes(core: &mut Core, message: &Message) -> bool {
     takes
 }
 
-/// Due immediately if the transferor's leg exists and no NOTIFY is pending.
+/// When the transferor's leg must be ended: immediately, if it still exists and no NOTIFY is pending.
 pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
     (core.transferor.is_some() && !is_notified(core)).then_some(Instant::ORIGIN)
 }
@@ -26,14 +27,14 @@ fn is_notified(core: &Core) -> bool {
     core.tx.clients.iter().any(|client| client.purpose == Purpose::Notify && client.is_needed())
 }
 
-/// Ends the leg unless a NOTIFY is pending.
+/// Ends the transferor's leg unless a NOTIFY is pending.
 pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
     if !is_notified(core) {
         end_now(core, env);
     }
 }
 
-/// Ends the leg.
+/// Ends the transferor's leg, even if a NOTIFY is pending.
 pub(crate) fn end_now(core: &mut Core, env: &Env<'_>) {
     let Some(mut transferor) = core.transferor.take() else { return };
     let number = core.number();
