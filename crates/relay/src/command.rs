@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// The two sockets of one side of one stream.
 pub(crate) struct Endpoint {
-    /// RTP, then RTCP: indexed by [`crate::Component`].
+    /// The RTP socket, then the RTCP socket, indexed by [`crate::Component`].
     pub(crate) sockets: [MediaSocket; 2],
     /// The port pair, returned to the pool when the sockets are closed.
     pub(crate) pair: Pair,
@@ -29,7 +29,7 @@ pub(crate) type Changes = SmallVec<[[Option<Endpoint>; 2]; 1]>;
 /// A change to an existing session's endpoints.
 pub(crate) struct Change {
     pub(crate) endpoints: Changes,
-    /// As in [`Opening`].
+    /// The parties' expected hosts, as in [`Opening`].
     pub(crate) hosts: [IpAddr; 2],
 }
 
@@ -47,7 +47,7 @@ pub(crate) struct Opening {
 pub(crate) struct Found {
     pub(crate) side: Side,
     pub(crate) host: Arc<str>,
-    /// Its addresses, best first.
+    /// The host's addresses, best first.
     pub(crate) addresses: SmallVec<[IpAddr; 2]>,
 }
 
@@ -80,8 +80,8 @@ impl Queue {
         })
     }
 
-    /// Queues a command, or returns it if the queue is full. A release is always accepted, since there is at most one
-    /// per session.
+    /// Queues a command, or returns it if the queue is full. A command that releases a session is always accepted,
+    /// since there is at most one per session.
     pub(crate) fn push(&self, command: Command) -> Result<(), Command> {
         let mut waiting = self.waiting.lock();
         let may_refuse = !matches!(command, Command::Release(_));
@@ -114,7 +114,8 @@ impl Queue {
         self.wakeup.wake();
     }
 
-    /// Called by a starting thread to clear a stop request meant for its predecessor.
+    /// Clears a stop request that was meant for the previous worker thread. A new worker thread calls this when it
+    /// starts.
     pub(crate) fn resume(&self) {
         self.stopped.store(false, Ordering::Release);
     }

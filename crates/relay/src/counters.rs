@@ -19,7 +19,7 @@ pub struct Gauges {
     pub bytes: u64,
     /// RTP packets that were missing by sequence number.
     pub lost: u64,
-    /// Dropped packets, indexed as [`Reason::ALL`].
+    /// Dropped packets by reason, in the order of [`Reason::ALL`].
     pub drops: [u64; REASONS],
     /// Allocations that failed for lack of ports.
     pub exhausted: u64,
@@ -30,7 +30,7 @@ pub struct Gauges {
 }
 
 impl Gauges {
-    /// Packets dropped for that reason.
+    /// The number of packets dropped for `reason`.
     #[must_use]
     pub const fn dropped(&self, reason: Reason) -> u64 {
         self.drops[reason as usize]
@@ -59,7 +59,7 @@ impl Tally {
     }
 }
 
-/// The counters of one shard. Only its worker updates them, except for `sessions`.
+/// The counters of one relay worker. Only that worker updates them, except for `sessions`.
 #[derive(Default)]
 pub(crate) struct Counters {
     pub(crate) sessions: AtomicU64,
@@ -67,12 +67,12 @@ pub(crate) struct Counters {
     bytes: AtomicU64,
     lost: AtomicU64,
     drops: [AtomicU64; REASONS],
-    /// CPU microseconds of the current and all previous threads.
+    /// The CPU time of this worker's current thread and of the threads that it replaced, in microseconds.
     cpu_us: AtomicU64,
 }
 
 impl Counters {
-    /// Adds one iteration's counts and resets the tally.
+    /// Adds the counts of one worker loop iteration to the shared counters, and resets the tally.
     pub(crate) fn publish(&self, tally: &mut Tally) {
         self.packets.fetch_add(tally.packets, Ordering::Relaxed);
         self.bytes.fetch_add(tally.bytes, Ordering::Relaxed);
@@ -89,7 +89,7 @@ impl Counters {
         self.cpu_us.fetch_add(u64::try_from(more.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
-    /// Adds this shard to a sum over shards.
+    /// Adds this worker's counters to the totals over all workers.
     pub(crate) fn add_to(&self, sum: &mut Gauges) {
         sum.sessions += self.sessions.load(Ordering::Relaxed);
         sum.packets += self.packets.load(Ordering::Relaxed);

@@ -15,13 +15,14 @@ const SOONEST: Duration = Duration::from_millis(10);
 pub(crate) struct Dues(BinaryHeap<Reverse<(Instant, SessionId)>>);
 
 impl Dues {
-    /// Schedules a session. Deadlines after `next`, the next full sweep, are ignored.
+    /// Schedules a session's handshake timer. Deadlines after `next`, the time of the next sweep of all sessions, are
+    /// ignored.
     pub(crate) fn note(&mut self, (now, next): (Instant, Instant), session: SessionId, due: Option<Instant>) {
         let soon = due.map(|due| due.max(now + SOONEST)).filter(|due| *due < next);
         self.0.extend(soon.map(|due| Reverse((due, session))));
     }
 
-    /// The earliest deadline.
+    /// The earliest handshake deadline of any session.
     pub(crate) fn first(&self) -> Option<Instant> {
         self.0.peek().map(|Reverse((due, _))| *due)
     }

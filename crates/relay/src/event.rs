@@ -16,7 +16,7 @@ pub enum Event {
     FirstPacket {
         /// The sending side.
         side: Side,
-        /// The stream.
+        /// The index of the stream's `m=` line.
         stream: u8,
     },
     /// Media timeout: no side that should send has sent RTP or RTCP for [`crate::Options::silence`]. Repeats after each
@@ -34,33 +34,34 @@ pub enum Event {
     /// Replaces [`Event::Unheard`] when a side sends packets but none can be decrypted. It uses keys other than those
     /// it signalled, or no encryption.
     Unreadable {
-        /// The side.
+        /// The side whose packets cannot be decrypted.
         side: Side,
     },
     /// A DTLS handshake produced a side's keys, which are now in use: see [`crate::Protection::Keys`].
     Secured {
-        /// The side.
+        /// The side whose handshake completed.
         side: Side,
-        /// The stream.
+        /// The index of the stream's `m=` line.
         stream: u8,
         /// The keys for packets sent to the side.
         ours: Keys,
         /// The keys for packets received from the side.
         theirs: Keys,
     },
-    /// A side whose keys were negotiated by another node started a new handshake. It must be sent this node's
-    /// certificate, after which an update without keys allows the handshake. Repeats until then.
+    /// A side whose SRTP keys were negotiated with another node started a new DTLS handshake. The party must be sent
+    /// this node's certificate fingerprint, after which an update without keys allows the handshake. The event repeats
+    /// until then.
     Renews {
-        /// The side.
+        /// The side that started a new handshake.
         side: Side,
-        /// The stream.
+        /// The index of the stream's `m=` line.
         stream: u8,
     },
     /// A side's DTLS handshake or ICE connectivity failed, so no media flows to or from it.
     Insecure {
-        /// The side.
+        /// The side whose handshake or connectivity failed.
         side: Side,
-        /// The stream.
+        /// The index of the stream's `m=` line.
         stream: u8,
         /// The failure reason.
         reason: Failure,
@@ -70,9 +71,9 @@ pub enum Event {
     Progress {
         /// The encrypted side.
         side: Side,
-        /// The stream.
+        /// The index of the stream's `m=` line.
         stream: u8,
-        /// The indices for sent and for received packets.
+        /// The SRTP packet indices for sent and for received packets.
         progress: Box<[Progress; 2]>,
     },
     /// The session is gone and its ports are free. The last event.
@@ -89,7 +90,7 @@ pub type Events = Box<dyn Fn(Event) + Send + Sync>;
 pub struct Rtcp<'a> {
     /// The source address.
     pub from: SocketAddr,
-    /// The local address on which it arrived.
+    /// The local address on which the RTCP packet arrived.
     pub to: SocketAddr,
     /// The compound packet, at most 2,047 bytes.
     pub packet: &'a [u8],
@@ -129,17 +130,18 @@ impl Stats {
 pub struct SideStats {
     /// Valid media packets received, whether forwarded or not.
     pub packets: u64,
-    /// Their bytes, headers included.
+    /// The bytes of the received media packets, including their headers.
     pub bytes: u64,
     /// Packets missing by sequence number (RFC 3550 A.3).
     pub lost: u64,
-    /// `lost` in percent of those expected.
+    /// The lost packets as a percentage of the expected packets.
     pub loss_percent: f32,
     /// Interarrival jitter (RFC 3550 A.8) in milliseconds, the mean over the session.
     pub jitter_ms: f32,
     /// Estimated listening quality of what this side sent, 1.0–4.5 (ITU-T G.107, simplified); 0.0 without packets.
     pub mos: f32,
-    /// Round trip between the relay and this side by RTCP, in milliseconds; `None` when it sends no reports.
+    /// The round-trip time between the relay and this side as measured by RTCP, in milliseconds; `None` if the side
+    /// sends no reports.
     pub round_trip_ms: Option<f32>,
     /// The loss in percent that this side reported for our packets in its last RTCP report.
     pub reported_loss_percent: Option<f32>,
@@ -147,12 +149,12 @@ pub struct SideStats {
     pub ssrc_changes: u32,
     /// RTCP packets received.
     pub rtcp_packets: u32,
-    /// Packets from it that were dropped.
+    /// The packets from this side that were dropped, by reason.
     pub dropped: Drops,
-    /// When its last packet of media arrived.
+    /// When the last media packet from this side arrived.
     pub last_media: Option<Instant>,
     /// The last audio payload type, for the CDR's codec.
     pub payload: Option<u8>,
-    /// DTMF digits (RFC 4733 events) that it sent.
+    /// The number of DTMF digits (RFC 4733 events) that this side sent.
     pub digits: u32,
 }

@@ -26,7 +26,7 @@ const BIND_ATTEMPTS: usize = 16;
 pub struct Allocation {
     /// The session ID for later requests.
     pub id: SessionId,
-    /// Its addresses.
+    /// The session's local RTP addresses, for use in SDP.
     pub local: Ports,
 }
 
@@ -40,7 +40,8 @@ type Taken<T> = SmallVec<[[Option<T>; 2]; 1]>;
 pub(crate) struct ShardState {
     pub(crate) queue: Queue,
     pub(crate) counters: Counters,
-    /// The values already reported to the metrics recorder. They outlive the shard's actor.
+    /// The values already reported to the metrics recorder. They are kept here so that they survive a restart of the
+    /// worker's actor.
     pub(crate) published: Mutex<Gauges>,
 }
 
@@ -51,7 +52,7 @@ pub(crate) struct Shared {
     pub(crate) shards: Vec<ShardState>,
     sequence: AtomicU64,
     exhausted: AtomicU64,
-    /// The null relay, which replaces the shards in simulations.
+    /// The null relay, which forwards nothing and replaces the worker threads in simulations.
     still: Option<Still>,
 }
 
@@ -330,7 +331,7 @@ fn is_taken(error: &Error) -> bool {
 }
 
 impl Shared {
-    /// Closes the sockets and only then puts their ports back.
+    /// Closes the endpoints' sockets, and only then returns their ports to the pool.
     pub(crate) fn give_back(&self, endpoints: impl IntoIterator<Item = Endpoint>) {
         let pairs: SmallVec<[Pair; 4]> = endpoints.into_iter().map(|endpoint| endpoint.pair).collect();
         self.put_back(pairs);

@@ -42,7 +42,7 @@ struct Face {
     bound: IpAddr,
     /// The address advertised outside the local networks.
     shown: IpAddr,
-    /// Whether it serves local parties, and whether it serves all others.
+    /// Whether this address serves parties in the local networks, and whether it serves all other parties.
     serves: [bool; 2],
 }
 
@@ -77,17 +77,18 @@ impl Faces {
         Self { faces: faces.collect(), local, ports: options.ports.clone() }
     }
 
-    /// The addresses that serve no party.
+    /// The local media addresses that are never given to any party.
     pub(crate) fn unused(&self) -> Vec<IpAddr> {
         self.faces.iter().filter(|face| face.serves == [false; 2]).map(|face| face.bound).collect()
     }
 
-    /// The indices of the addresses in use.
+    /// The indices of the local media addresses that may be given to parties.
     pub(crate) fn used(&self) -> impl Iterator<Item = u8> + '_ {
         (0_u8..).zip(&self.faces).filter(|(_, face)| face.serves != [false; 2]).map(|(index, _)| index)
     }
 
-    /// The addresses suitable for a party, nearest first. Falls back to all addresses if none has its family.
+    /// The indices of the local media addresses suitable for a party, nearest first. Falls back to all addresses if
+    /// none has the party's address family.
     pub(crate) fn suiting(&self, peer: IpAddr) -> SmallVec<[u8; 4]> {
         let side = usize::from(!self.is_local(peer));
         let mut suiting: SmallVec<[u8; 4]> = (0_u8..)
@@ -102,7 +103,8 @@ impl Faces {
         suiting
     }
 
-    /// The whole leading bytes that an address shares with a party's, or 0 if they cannot be in one network.
+    /// How near the local address at `index` is to a party's address: the number of whole leading bytes that they
+    /// share, up to a limit, or 0 if they cannot be in one network.
     pub(crate) fn nearness(&self, index: u8, peer: IpAddr) -> u32 {
         let least = if peer.is_ipv4() { 2 } else { 6 };
         let bytes = common_bits(self.faces[usize::from(index)].bound, peer).unwrap_or(0) / 8;

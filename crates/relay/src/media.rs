@@ -38,9 +38,9 @@ impl Side {
 /// Which socket of a side: RTP on the even port, RTCP on the odd one after it (RFC 3550 §11).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Component {
-    /// The even port; RTCP too where it is multiplexed (RFC 5761).
+    /// The even port, for RTP. It carries RTCP too if that is multiplexed (RFC 5761).
     Rtp,
-    /// The odd port.
+    /// The odd port, for RTCP.
     Rtcp,
 }
 
@@ -49,7 +49,7 @@ pub enum Component {
 pub struct Port {
     /// The party's host. Ports are allocated on an address that it can reach, if there is one.
     pub peer: IpAddr,
-    /// The RTP address previously advertised to it, which is kept while its family is right.
+    /// Our RTP address previously advertised to the party. It is kept while its address family is right.
     pub held: Option<SocketAddr>,
 }
 
@@ -88,9 +88,9 @@ pub enum Protection {
 /// What a payload type carries, as far as the relay cares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum PayloadKind {
-    /// Speech: its timestamps give jitter.
+    /// Speech. Its timestamps are used to measure jitter.
     Audio,
-    /// DTMF as RFC 4733 events: counted, and kept out of the jitter.
+    /// DTMF as RFC 4733 events. The digits are counted, and the packets are excluded from the jitter measurement.
     TelephoneEvent,
     /// Anything else, such as comfort noise or video.
     Other,
@@ -99,11 +99,11 @@ pub enum PayloadKind {
 /// One payload type that SDP negotiated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Payload {
-    /// The RTP payload type with which it arrives, 0–127.
+    /// The RTP payload type number with which the packets arrive, 0–127.
     pub number: u8,
     /// The payload type that the other side expects. The same, unless the sender uses its own numbering.
     pub forward_as: u8,
-    /// What it carries.
+    /// The kind of content that the payload type carries.
     pub kind: PayloadKind,
     /// The RTP clock rate in hertz, from `a=rtpmap`.
     pub clock_hz: u32,
@@ -128,7 +128,7 @@ impl SessionId {
 /// Where an SDP's sender receives media.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Remote {
-    /// At this address.
+    /// The party receives media at this address.
     At(SocketAddr),
     /// No address for now: old-style hold (RFC 3264 §8.4) or a rejected stream. The party has not moved and may keep
     /// sending.
@@ -172,11 +172,12 @@ pub struct Update {
     pub side: Side,
     /// The offer/answer state.
     pub stage: Stage,
-    /// The current source of its SIP messages, if known. Behind a NAT, its media usually comes from there too.
+    /// The current source address of the side's SIP messages, if known. Behind a NAT, its media usually comes from
+    /// there too.
     pub host: Option<IpAddr>,
-    /// Its RTP address from `c=` and `m=`; meaningless with ICE.
+    /// The side's RTP address from `c=` and `m=`; meaningless with ICE.
     pub remote: Remote,
-    /// Its RTCP address if `a=rtcp` gave one (RFC 3605); else the port after `remote`.
+    /// The side's RTCP address if `a=rtcp` gave one (RFC 3605); else the port after `remote`.
     pub rtcp: Option<SocketAddr>,
     /// RTP and RTCP share the RTP port (RFC 5761), negotiated with that side.
     pub rtcp_mux: bool,
@@ -186,21 +187,22 @@ pub struct Update {
     pub sends: bool,
     /// The packet format.
     pub protocol: Protocol,
-    /// The encryption.
+    /// How the side's packets are encrypted.
     pub protection: Protection,
     /// ICE and DTLS parameters, if the side uses either. After a takeover, these accompany the existing keys.
     pub handshake: Option<Arc<Terms>>,
-    /// The call was answered on another node. The party already has our SDP, so a missing handshake counts towards the
-    /// timeout. From then on, all SRTP of the session is sent under new SSRCs.
+    /// The call was answered on another node and has been taken over. The party already has our SDP, so the timeout for
+    /// its handshake starts at once. From then on, all SRTP of the session is sent under new SSRCs.
     pub resumes: bool,
-    /// The SRTP indices reached with [`Protection::Keys`] on another node, for sent and for received packets.
+    /// After a takeover: the SRTP packet indices that the previous node reached with [`Protection::Keys`], for sent and
+    /// for received packets.
     pub progress: Option<Arc<[Progress; 2]>>,
     /// The negotiated payload types and their kinds. Other types are forwarded too.
     pub payloads: SmallVec<[Payload; 8]>,
 }
 
 impl Update {
-    /// A side that sends and receives any payload, with an optional address.
+    /// Creates the parameters of a side that sends and receives any payload, at `remote` if its address is known.
     #[must_use]
     pub fn new(stream: u8, side: Side, remote: Option<SocketAddr>) -> Self {
         Self {

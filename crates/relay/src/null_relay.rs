@@ -19,7 +19,7 @@ pub struct StillSession {
     pub id: SessionId,
     /// The RTP addresses advertised to sides A and B.
     pub local: [SocketAddr; 2],
-    /// The RTP ports in their SDP, once known.
+    /// The RTP ports in the SDP of sides A and B, once known.
     pub remote_ports: [Option<u16>; 2],
 }
 

@@ -18,12 +18,13 @@ pub struct Options {
     /// order. Of several bound addresses with the same advertised address, only one is used, because peers cannot
     /// distinguish them.
     pub advertise: Vec<IpAddr>,
-    /// Networks inside that NAT, or on the inner side of a dual-homed node. Parties there get a bound address from
-    /// these networks, if there is one, advertised as is.
+    /// Networks on this node's side of a NAT, or on the inner side of a dual-homed node. Parties there get a bound
+    /// address from these networks, if there is one, advertised as is.
     pub local: Vec<Network>,
-    /// Networks from which a stream is accepted although neither the party's SDP nor its SIP is from that host.
+    /// Networks from which a party's media is accepted even if the source host is neither in its SDP nor the source of
+    /// its SIP messages.
     pub latch_from: Arc<[Network]>,
-    /// UDP ports; RTP takes the even ones and RTCP the odd one after (RFC 3550 §11).
+    /// The range of UDP media ports. RTP uses the even ports, and RTCP the odd port after each (RFC 3550 §11).
     pub ports: RangeInclusive<u16>,
     /// The offset into the port range for the first session; any number. A process that restarts quickly must not reuse
     /// the ports of its last calls, to which parties are still sending.
@@ -31,11 +32,12 @@ pub struct Options {
     /// How long to listen at startup for packets from a previous process's calls. Ports that receive any are allocated
     /// last. Should exceed the packet interval; zero disables this.
     pub listens: Duration,
-    /// Packet threads: at least one, ideally one per core.
+    /// The number of packet forwarding threads: at least one, and ideally one per core.
     pub workers: usize,
     /// The media timeout, after which [`crate::Event::Silence`] is emitted.
     pub silence: Duration,
-    /// How long a side of a watched session may send nothing, when it should, before [`crate::Event::Unheard`].
+    /// How long a side that should send media may send none, after one-way audio detection has started, before
+    /// [`crate::Event::Unheard`] is emitted.
     pub unheard: Duration,
     /// How long a busy worker sleeps between iterations. This batches packets and halves the cost per packet. Zero
     /// disables it.

@@ -8,7 +8,7 @@ use crate::interfaces::Faces;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 
-/// An even port and the odd one after it, on one of the addresses.
+/// A pair of ports for RTP and RTCP: an even port and the odd one after it, on one of the local media addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Pair {
     /// The index into [`Options::addresses`].
@@ -17,13 +17,13 @@ pub(crate) struct Pair {
     pub(crate) port: u16,
 }
 
-/// A queue of free pairs for each address.
+/// The free RTP/RTCP port pairs, in one queue per local media address.
 pub(crate) struct PortPool {
     free: Vec<VecDeque<Pair>>,
 }
 
 impl PortPool {
-    /// Creates a pool with every pair of every address in use.
+    /// Creates a pool in which all RTP/RTCP port pairs of all usable media addresses are free.
     pub(crate) fn new(options: &Options, faces: &Faces) -> Self {
         let mut free = vec![VecDeque::new(); options.addresses.len()];
         for address in faces.used() {
@@ -35,8 +35,8 @@ impl PortPool {
         Self { free }
     }
 
-    /// Takes a pair that `peer` can reach. Among the nearest addresses, it picks the one with the most free pairs, to
-    /// spread the load.
+    /// Takes an RTP/RTCP port pair that `peer` can reach. Among the nearest addresses, it picks the one with the most
+    /// free pairs, to spread the load.
     pub(crate) fn take(&mut self, faces: &Faces, peer: IpAddr) -> Option<Pair> {
         let free = |address: u8| self.free[usize::from(address)].len();
         let suiting = faces.suiting(peer);
@@ -52,12 +52,12 @@ impl PortPool {
         }
     }
 
-    /// Every free pair, in allocation order.
+    /// All free port pairs, in allocation order.
     pub(crate) fn pairs(&self) -> Vec<Pair> {
         self.free.iter().flatten().copied().collect()
     }
 
-    /// Moves these pairs to the back of their queues.
+    /// Moves these port pairs to the back of their queues, so that they are allocated last.
     pub(crate) fn put_last(&mut self, pairs: &HashSet<Pair>) {
         for row in &mut self.free {
             let (last, first): (Vec<Pair>, Vec<Pair>) = row.drain(..).partition(|pair| pairs.contains(pair));
@@ -65,7 +65,7 @@ impl PortPool {
         }
     }
 
-    /// The number of free pairs.
+    /// The number of free RTP/RTCP port pairs.
     pub(crate) fn len(&self) -> usize {
         self.free.iter().map(VecDeque::len).sum()
     }

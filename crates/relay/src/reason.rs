@@ -9,7 +9,7 @@ pub enum Reason {
     Source,
     /// Late audio on a stream that now carries another kind of media.
     Payload,
-    /// One of the sides is on hold: it may not send, or the other does not receive.
+    /// The stream is on hold: the sending side may not send, or the other side does not receive.
     Held,
     /// No SDP of the sending side is known yet.
     Early,

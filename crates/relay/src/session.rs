@@ -29,18 +29,18 @@ use stream::Stream;
 /// The most streams (`m=` lines) of one session.
 pub const MAX_STREAMS: usize = 8;
 
-/// What to do with a packet.
+/// What to do with a received packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Send it from this socket of the other side.
+    /// Forward the packet to the other side.
     Forward {
         /// The socket of the opposite side to send from.
         component: Component,
         /// The destination address.
         to: SocketAddr,
-        /// A second destination, when it is unknown which of the two the party listens on.
+        /// A second destination address, used while it is unknown which of two addresses the party listens on.
         also: Option<SocketAddr>,
-        /// Whether it is readable RTCP, regardless of the port it arrived on.
+        /// Whether the packet is readable RTCP, regardless of the port it arrived on.
         is_rtcp: bool,
         /// The RTP payload type to write before sending; `None` leaves it unchanged.
         payload_type: Option<u8>,
@@ -54,13 +54,13 @@ pub enum Verdict {
 pub struct Transmit {
     /// The destination side.
     pub side: Side,
-    /// The stream.
+    /// The index of the stream's `m=` line.
     pub stream: u8,
     /// The port to send it from.
     pub component: Component,
     /// The destination address.
     pub to: SocketAddr,
-    /// At most 1,200 bytes.
+    /// The datagram, at most 1,200 bytes.
     pub bytes: Vec<u8>,
 }
 
@@ -70,7 +70,7 @@ struct Own {
     /// The wall time at the monotonic clock's origin.
     origin: Wall,
     identity: Option<Arc<Identity>>,
-    /// See [`crate::Options::latch_from`].
+    /// The networks from which media is accepted from unknown hosts; see [`crate::Options::latch_from`].
     latch_from: Arc<[crate::Network]>,
     /// The call was answered, on this or another node, so both parties have our SDP and act on it.
     is_answered: bool,
@@ -84,7 +84,7 @@ impl Own {
     }
 }
 
-/// Two sides joined in one to [`MAX_STREAMS`] streams.
+/// The media session of one call: two sides, connected by between one and [`MAX_STREAMS`] streams.
 pub struct Session {
     streams: SmallVec<[Stream; 1]>,
     silence: Duration,
@@ -95,7 +95,7 @@ pub struct Session {
     lost_told: u64,
     /// One-way audio detection since the answer; `None` once it has reached a result.
     hearing: Option<Hearing>,
-    /// The parties' expected hosts.
+    /// The hosts from which the two parties are expected to send media.
     hosts: Option<[IpAddr; 2]>,
     /// Whether the relay terminates encryption for any side.
     is_guarded: bool,
@@ -251,7 +251,8 @@ impl Session {
         }
     }
 
-    /// Decides on one packet that arrived from `source` at our socket for that side, stream and component.
+    /// Decides whether and where to forward one packet that arrived from `source` at our socket for that side, stream
+    /// and component.
     ///
     /// Call [`Self::poll_event`] afterwards.
     pub fn handle_packet(
@@ -299,7 +300,8 @@ impl Session {
         self.streams.iter_mut().enumerate().find_map(take)
     }
 
-    /// The next SRTP index report that is due, if any. Call repeatedly.
+    /// The next `Event::Progress` that is due, which reports a side's SRTP packet indices. Call this until it returns
+    /// `None`.
     pub fn poll_progress(&mut self, now: Instant) -> Option<Event> {
         if !self.is_guarded {
             return None;
@@ -338,7 +340,7 @@ impl Session {
         self.quiet_since.max(self.silence_told) + self.silence
     }
 
-    /// The call was answered: media is expected from both sides from now on, however long it rang.
+    /// Records that the call was answered. Media is expected from both sides from now on, however long it rang.
     ///
     /// Call [`Self::poll_transmit`] afterwards.
     pub fn handle_answer(&mut self, now: Instant) {
@@ -368,7 +370,7 @@ impl Session {
         hearing.verdict(come(self.streams.get(self.audio())?))
     }
 
-    /// Packets lost since the previous call.
+    /// The number of packets lost since this method last ran.
     pub fn take_lost(&mut self) -> u64 {
         let lost: u64 = self.streams.iter().map(Stream::lost).sum();
         let new = lost.saturating_sub(self.lost_told);

@@ -123,7 +123,7 @@ impl State {
     }
 }
 
-/// Reports the counts since the last call to the metrics recorder.
+/// Reports to the metrics recorder what worker `index` has counted since this function last ran.
 fn publish(handle: &Handle, index: usize) {
     let shard = &handle.shared.shards[index];
     let mut now = Gauges { refused: shard.queue.refused(), ..Gauges::default() };

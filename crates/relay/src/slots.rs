@@ -16,7 +16,8 @@ pub(crate) struct Slot {
     pub(crate) events: Events,
     /// The receiver of RTCP copies, if any.
     pub(crate) tap: Option<Tap>,
-    /// For each RTP and RTCP socket, the low bits of the loop iteration in which it was last ready: see the worker.
+    /// For each RTP and RTCP socket, the low bits of the loop iteration in which it was last readable. A socket that is
+    /// readable in consecutive iterations is read in a burst.
     pub(crate) ready: SmallVec<[[[u16; 2]; 2]; 1]>,
     /// The next handshake deadline, as of the last handshake step.
     pub(crate) due: Option<Instant>,
@@ -49,7 +50,7 @@ impl Token {
     }
 }
 
-/// A slab: a slot keeps its number as long as it lives.
+/// A worker's sessions, stored in a slab so that each keeps its index as long as it lives.
 #[derive(Default)]
 pub(crate) struct Slots {
     slots: Vec<Option<Box<Slot>>>,

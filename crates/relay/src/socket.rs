@@ -10,7 +10,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 /// A socket for RTP or RTCP.
 pub(crate) struct MediaSocket {
     socket: UdpSocket,
-    /// Present if the socket is bound to the wildcard address.
+    /// Tracks the local address that the party sends to. Present only if the socket is bound to the wildcard address.
     asked: Option<Box<Asked>>,
 }
 
@@ -18,7 +18,7 @@ pub(crate) struct MediaSocket {
 /// firewall or NAT only accepts replies from this one.
 #[derive(Default)]
 struct Asked {
-    /// The destination of the last packet from any source.
+    /// The local address to which the last packet was sent, whatever its source.
     last: Cell<Option<IpAddr>>,
     party: Cell<Option<IpAddr>>,
 }
@@ -31,7 +31,8 @@ impl MediaSocket {
         Ok((length, source))
     }
 
-    /// Confirms that the last packet came from the party.
+    /// Records that the last packet came from the party, so that its destination address is used as the source of our
+    /// packets.
     pub(crate) fn confirm(&self) {
         if let Some(asked) = &self.asked {
             asked.party.set(asked.last.get());
@@ -60,7 +61,7 @@ impl AsFd for MediaSocket {
     }
 }
 
-/// Binds the RTP and RTCP sockets of a pair.
+/// Binds the RTP and RTCP sockets of a port pair.
 ///
 /// # Errors
 ///

@@ -10,9 +10,9 @@ use std::thread::JoinHandle;
 /// How a worker thread ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Exit {
-    /// It was asked to stop.
+    /// The thread was asked to stop.
     Stopped,
-    /// It panicked or epoll failed; its sessions have been released.
+    /// The thread panicked or epoll failed; its sessions have been released.
     Failed,
 }
 
@@ -63,7 +63,7 @@ impl Drop for Relay {
     }
 }
 
-/// Starts one shard's thread, which calls `ended` once all its sessions are gone.
+/// Starts one worker thread, which calls `ended` once all its sessions are gone.
 pub(crate) fn start_worker(
     handle: &Handle,
     index: usize,

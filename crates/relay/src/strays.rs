@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 /// The number of ports probed at once; each needs a descriptor.
 const AT_ONCE: usize = 2_048;
 
-/// The pairs whose RTP port receives a packet within [`Options::listens`].
+/// The port pairs whose RTP port receives a packet within [`Options::listens`].
 pub(crate) fn find(options: &Options, pairs: &[Pair]) -> HashSet<Pair> {
     let mut found = HashSet::new();
     for some in pairs.chunks(AT_ONCE) {

@@ -59,7 +59,7 @@ impl Wakeup {
         Ok(Self(eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?))
     }
 
-    /// Never blocks: a full counter already wakes the worker.
+    /// Wakes the worker. This never blocks, because a full eventfd counter already wakes it.
     pub(crate) fn wake(&self) {
         let _ = rustix::io::write(&self.0, &1_u64.to_ne_bytes());
     }

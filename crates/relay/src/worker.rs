@@ -29,9 +29,10 @@ use std::time::{Duration, SystemTime};
 
 /// The most sockets reported per epoll wait.
 const BATCH: usize = 512;
-/// Maximum packets read from one socket per round.
+/// The most packets read from one socket in one iteration of the worker's loop.
 const BURST: usize = 16;
-/// Larger than any Ethernet packet. A packet that fills the buffer was truncated and is dropped.
+/// The size of the receive buffer, which is larger than any Ethernet packet. A packet that fills the buffer was
+/// truncated and is dropped.
 const PACKET_BYTES: usize = 2048;
 
 pub(crate) struct Worker {
@@ -43,7 +44,7 @@ pub(crate) struct Worker {
     tally: Tally,
     cpu: Duration,
     next_tick: Instant,
-    /// Handshake deadlines before `next_tick`.
+    /// The ICE and DTLS handshake deadlines that fall before `next_tick`.
     dues: Dues,
 }
 
@@ -265,7 +266,7 @@ impl Worker {
         }
     }
 
-    /// Sweeps all sessions, which is cheaper than a per-session timer reset by every packet.
+    /// Checks the timers of all sessions. A periodic sweep is cheaper than a per-session timer reset by every packet.
     fn handle_tick(&mut self, now: Instant) {
         self.next_tick = now + self.tick();
         self.dues.clear();
@@ -398,7 +399,7 @@ impl Slot {
         self.due = self.session.next_handshake();
     }
 
-    /// Copies RTCP to the tap, if any, with its original addresses.
+    /// Copies an RTCP packet, with its original addresses, to the session's RTCP receiver (tap), if it has one.
     fn tell(&self, token: Token, from: SocketAddr, packet: &[u8]) {
         let Some(tap) = &self.tap else { return };
         let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];

@@ -2,7 +2,7 @@
 
 use super::rtp::u32_at;
 
-/// Events above are flash hook and other signals, not digits (RFC 4733 §3.2).
+/// The highest event code that is a DTMF digit. Higher codes are flash hook and other signals (RFC 4733 §3.2).
 const LAST_DIGIT: u8 = 15;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -13,7 +13,7 @@ pub(super) struct Digits {
 }
 
 impl Digits {
-    /// Processes one telephone-event packet. A digit consists of several, including retransmissions.
+    /// Processes one telephone-event packet. One digit consists of several packets, including retransmissions.
     pub(super) fn record(&mut self, timestamp: u32, payload: &[u8]) {
         let Some(event) = u32_at(payload, 0).map(|word| word >> 24) else { return };
         if event <= u32::from(LAST_DIGIT) && self.current != Some(timestamp) {

@@ -9,9 +9,11 @@ use std::time::Duration;
 
 /// How long the previous keys are still accepted after a rekey.
 const LATE: Duration = Duration::from_secs(3);
-/// Delay after new keys before the first SRTP index report; by then the stream's sequence numbers are known.
+/// The delay from new keys to the first report of the SRTP packet indices. By then the stream's sequence numbers are
+/// known.
 const FIRST_TOLD: Duration = Duration::from_secs(3);
-/// The interval between later reports. A [`Progress`] stays usable for ten minutes.
+/// The interval between reports of the SRTP packet indices, after the first. A [`Progress`] stays usable for ten
+/// minutes.
 const TOLD: Duration = Duration::from_secs(300);
 
 /// The SRTP state of one side.
@@ -41,14 +43,15 @@ struct Keyed {
     theirs: Keys,
     sealer: Sealer,
     opener: Opener,
-    /// The sending context's indices on the previous node. They are passed on unchanged, because a node of protocol 7
-    /// or older that takes the call over continues the original SSRCs from them.
+    /// The packet indices that the SRTP sending context had reached on the call's previous node. They are passed on
+    /// unchanged, because a node of protocol 7 or older that takes the call over continues the original SSRCs from
+    /// them.
     inherited: Option<Progress>,
     /// The context for packets under the previous keys, and the time of the rekey.
     former: Option<(Opener, Instant)>,
     /// Whether the last packet was decrypted with the current keys.
     is_current: bool,
-    /// When the next index report is due.
+    /// When the next report of the SRTP packet indices is due.
     tells: Instant,
 }
 
@@ -58,7 +61,7 @@ impl Guard {
         self.may_reuse_keys = true;
     }
 
-    /// Applies the negotiated protection. Unchanged keys keep their indices.
+    /// Applies the negotiated encryption. If the keys are unchanged, their SRTP packet indices are kept.
     pub(super) fn set(
         &mut self,
         now: Instant,

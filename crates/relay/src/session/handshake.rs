@@ -13,7 +13,7 @@ use std::net::{IpAddr, SocketAddr};
 #[derive(Default)]
 pub(super) struct Handshake {
     endpoint: Option<Box<Endpoint>>,
-    /// The result to report; boxed because most sessions have none.
+    /// The handshake result that is still to be reported. It is boxed because most sessions have none.
     outcome: Option<Box<Outcome>>,
 }
 
@@ -60,7 +60,7 @@ impl Handshake {
         }
     }
 
-    /// The party now has our SDP, so its handshake is expected.
+    /// Records that the party has received our SDP, so its handshake is expected from now on.
     pub(super) fn expect(&mut self, now: Instant) {
         if let Some(endpoint) = &mut self.endpoint {
             endpoint.expect(now);
@@ -89,7 +89,7 @@ impl Handshake {
         true
     }
 
-    /// `last_media` is when RTP or RTCP last came from the party.
+    /// Processes the handshake's expired timers. `last_media` is when RTP or RTCP last came from the party.
     pub(super) fn handle_timeout(&mut self, now: Instant, last_media: Option<Instant>) {
         if let Some(endpoint) = &mut self.endpoint
             && endpoint.poll_timeout().is_some_and(|at| at <= now)

@@ -9,13 +9,13 @@ const FOREIGN: u32 = 50;
 /// Packet counts per side.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Come {
-    /// Media packets.
+    /// The media packets received from each side.
     pub(super) heard: [u64; 2],
     /// Packets from the party's hosts that failed to decrypt.
     pub(super) foreign: [u32; 2],
 }
 
-/// The packet counts when detection started.
+/// The state of one-way audio detection: the packet counts when it started.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hearing {
     since: Instant,

@@ -20,20 +20,22 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long after an SDP a side may still latch to another address.
+/// How long after an SDP change or the answer a side may still latch to another source address.
 const WINDOW: Duration = Duration::from_secs(3);
-/// Silence after which the same stream may continue from another address.
+/// How long the latched source must be silent before the same RTP stream is accepted from another address.
 const PAUSE: Duration = Duration::from_millis(100);
-/// Silence after which another port of the same host is accepted.
+/// How long the latched source must be silent before another port of the same host is accepted.
 const GONE: Duration = Duration::from_millis(500);
-/// Silence after which RTCP is accepted from another port. The usual report interval is 5 s (RFC 3550 §6.2).
+/// How long the latched RTCP source must be silent before RTCP is accepted from another port. The usual report interval
+/// is 5 s (RFC 3550 §6.2).
 const REPORTS: Duration = Duration::from_secs(15);
-/// A party that reports this many more packets than were sent is receiving duplicates. Equals half a second of audio.
+/// A party whose RTCP reports this many more received packets than were sent is receiving duplicates. The value equals
+/// half a second of audio.
 const TWICE: i32 = 25;
 /// Maximum sequence gap for a stream that continues from another address.
 const MOST_AHEAD: u16 = 3000;
 
-/// The destination, plus a second one if it is unknown which the party listens on.
+/// The address to send a party's media to, plus a second one if it is unknown which of the two the party listens on.
 pub(super) type Places = (SocketAddr, Option<SocketAddr>);
 
 /// The SSRC and sequence number that tie a packet to its stream.
@@ -63,7 +65,8 @@ impl Numbers {
 pub(super) struct Probation {
     /// The networks in which unknown hosts are considered at all.
     latch_from: Arc<[Network]>,
-    /// An unverified source and the packet that would confirm it. Plain datagrams have no numbers.
+    /// An unverified source address, and the SSRC and sequence number of the packet that would confirm it. Non-RTP
+    /// datagrams have neither.
     expected: Option<(SocketAddr, Option<Numbers>)>,
 }
 
@@ -87,7 +90,8 @@ pub(super) struct Learn {
     port: Option<u16>,
     /// The host from which the party's SIP comes.
     sip: Option<IpAddr>,
-    /// The signalled host's address as seen from here, learnt before the port changed.
+    /// The public address of the host in the party's SDP, as seen from here. It was learnt by latching before the party
+    /// signalled another port.
     outside: Option<IpAddr>,
     /// The destination selected by ICE. The party may send from other addresses.
     chosen: Option<SocketAddr>,
@@ -101,7 +105,7 @@ pub(super) struct Learn {
     has_gone: bool,
     /// The party receives at both the latched and the SDP address.
     is_reached: bool,
-    /// The highest loss count that it has reported since latching.
+    /// The highest cumulative packet loss that the party has reported by RTCP since latching.
     lost: i32,
     /// The source of a non-media packet received before any media.
     sign: Option<SocketAddr>,
@@ -145,7 +149,7 @@ impl Learn {
         }
     }
 
-    /// The SDP names an unresolved host with this port.
+    /// Records that the party's SDP has this port and a host name that is not resolved yet.
     pub(super) fn search(&mut self, now: Instant, port: u16) {
         if self.signalled.is_some() {
             *self = self.anew(now);
@@ -254,13 +258,13 @@ impl Learn {
         is_its
     }
 
-    /// Marks the packet with these numbers as authenticated by the party's keys, so it needs neither a known host nor
-    /// probation.
+    /// Marks the packet with this SSRC and sequence number as authenticated by the party's SRTP keys. It then needs
+    /// neither a known source host nor confirmation by a second packet.
     pub(super) const fn prove(&mut self, numbers: Numbers) {
         self.last = Some(numbers.former());
     }
 
-    /// Like `accept_rtp` for an opaque datagram. Two from one source count as a stream.
+    /// Like `accept_rtp`, but for a non-RTP datagram. Two datagrams from one source count as a stream.
     pub(super) fn accept_datagram(&mut self, now: Instant, source: SocketAddr, probation: &mut Probation) -> bool {
         self.accept(now, source, None, probation)
     }
@@ -368,12 +372,13 @@ impl Probation {
         Self { latch_from: Arc::clone(latch_from), expected: None }
     }
 
-    /// Whether an unknown host at this address may become the party's.
+    /// Whether media may be accepted from this address although its host is not known to be the party's.
     pub(super) fn permits(&self, source: SocketAddr) -> bool {
         self.latch_from.iter().any(|network| network.holds(source.ip()))
     }
 
-    /// Whether a packet confirms a stream from `source`, because the previous one belonged to the same stream.
+    /// Whether a packet confirms `source` as a new source, because it continues the stream of the previous packet from
+    /// there.
     fn confirms(&mut self, source: SocketAddr, fit: Fit, numbers: Option<Numbers>) -> bool {
         if fit == Fit::Stranger && !self.permits(source) {
             return false;
@@ -418,7 +423,7 @@ impl Reports {
         is_its
     }
 
-    /// Where to send.
+    /// The addresses to which this side's RTCP is sent.
     pub(super) fn places(&self, audio: &Learn) -> Option<Places> {
         match (self.source, self.signalled) {
             (Some(source), named) => {
@@ -433,7 +438,8 @@ impl Reports {
     }
 }
 
-/// False for an old-style hold address (0.0.0.0, RFC 3264 §8.4), port 0, multicast and broadcast.
+/// Whether media can be sent to this address. It cannot for an old-style hold address (0.0.0.0, RFC 3264 §8.4), port 0,
+/// multicast and broadcast.
 fn is_usable(address: &SocketAddr) -> bool {
     let ip = address.ip();
     let broadcast = matches!(ip, IpAddr::V4(v4) if v4.is_broadcast());

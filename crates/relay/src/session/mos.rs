@@ -1,6 +1,6 @@
 //! MOS estimation: the E-model (ITU-T G.107) reduced to delay, loss and codec.
 
-/// The rating of an undisturbed connection with default values (G.107 §7.7).
+/// The E-model rating R of an undisturbed connection with default values (G.107 §7.7).
 const BEST: f32 = 93.2;
 /// Delay added by the receiver's buffer and one frame, in milliseconds, on top of twice the jitter.
 const RECEIVER_DELAY_MS: f32 = 40.0;
@@ -19,7 +19,7 @@ const fn impairment(payload_type: u8) -> (f32, f32) {
     }
 }
 
-/// The mean opinion score, 1.0–4.5. `one_way_ms` is the delay of the network from mouth to ear.
+/// Estimates the mean opinion score, 1.0–4.5. `one_way_ms` is the delay of the network from mouth to ear.
 pub(super) fn estimate(payload_type: u8, loss_percent: f32, jitter_ms: f32, one_way_ms: f32) -> f32 {
     let delay = one_way_ms + RECEIVER_DELAY_MS + 2.0 * jitter_ms;
     let delay_impairment = 0.024 * delay + 0.11 * (delay - 177.3).max(0.0);
@@ -28,7 +28,7 @@ pub(super) fn estimate(payload_type: u8, loss_percent: f32, jitter_ms: f32, one_
     score(BEST - delay_impairment - loss_impairment)
 }
 
-/// G.107 annex B.
+/// Converts an E-model rating R to a MOS (G.107 annex B).
 fn score(rating: f32) -> f32 {
     let r = rating.clamp(0.0, 100.0);
     (1.0 + 0.035 * r + r * (r - 60.0) * (100.0 - r) * 7e-6).clamp(1.0, 4.5)

@@ -3,9 +3,10 @@
 use super::rtp::Header;
 use clock::Instant;
 
-/// A forward jump of this many packets is a gap; a larger one a restart of the sender (RFC 3550 A.1).
+/// A forward jump in RTP sequence numbers of up to this many counts as packet loss, and a larger one as a restart of
+/// the sender (RFC 3550 A.1).
 const MAX_DROPOUT: u16 = 3000;
-/// A packet up to this far behind is late, not a restart.
+/// A packet whose sequence number is up to this far behind counts as reordered, not as a restart of the sender.
 const MAX_MISORDER: u16 = 100;
 /// A gap of more than a second between two packets is a pause in speech or a new clock, and is not counted as jitter.
 const MAX_STEP_S: f32 = 1.0;
@@ -17,7 +18,7 @@ const BUFFER_S: f32 = 0.2;
 pub(super) struct Reception {
     received: u64,
     bytes: u64,
-    /// Packets expected in earlier sequences.
+    /// The packets expected before the sender last changed its SSRC or restarted its sequence numbers.
     expected_before: u64,
     /// Packets that arrived too late for the listener's jitter buffer.
     late: u64,
@@ -29,14 +30,14 @@ pub(super) struct Reception {
     last: Option<Instant>,
 }
 
-/// The sequence of one SSRC.
+/// The sequence number state of one SSRC.
 #[derive(Clone, Copy, Debug)]
 struct Source {
     ssrc: u32,
     base: u16,
     highest: u16,
     cycles: u32,
-    /// The sequence number that would confirm a restart.
+    /// The sequence number that would confirm that the sender has restarted its numbering.
     restart: Option<u16>,
     timestamp: u32,
     arrived: Instant,
@@ -99,7 +100,8 @@ impl Reception {
         self.source = Some(Source::new(now, header));
     }
 
-    /// J += (|D| − J) / 16, D being how much the spacing of two packets changed on the way.
+    /// Updates the interarrival jitter: J += (|D| − J) / 16, where D is how much the spacing of two packets changed in
+    /// transit.
     fn jitter(&mut self, source: &mut Source, now: Instant, header: &Header, clock_hz: u32) {
         if clock_hz == 0 {
             return;
@@ -152,12 +154,12 @@ impl Reception {
         self.expected_before + self.source.map_or(0, |source| source.expected())
     }
 
-    /// Packets that are missing; duplicates may hide some.
+    /// The number of packets missing by sequence number. Duplicates may hide some losses.
     pub(super) fn lost(&self) -> u64 {
         self.expected().saturating_sub(self.received)
     }
 
-    /// Duplicate packets; losses may hide some.
+    /// The number of duplicate packets. Losses may hide some duplicates.
     pub(super) fn repeated(&self) -> u64 {
         self.received.saturating_sub(self.expected())
     }
@@ -178,7 +180,7 @@ impl Reception {
         }
     }
 
-    /// The mean over the session.
+    /// The mean interarrival jitter over the session, in milliseconds.
     pub(super) fn jitter_ms(&self) -> f32 {
         match self.jitter_samples {
             0 => 0.0,

@@ -3,7 +3,7 @@
 use super::rtcp::Heard;
 use clock::Instant;
 
-/// A longer round trip indicates a faulty clock.
+/// The longest plausible RTCP round-trip time, in seconds. A longer one indicates a faulty clock.
 const MAX_ROUND_TRIP_S: f32 = 30.0;
 
 /// The last sender report forwarded to the other side, kept to time the matching receiver report (RFC 3550 §6.4.1).
@@ -18,7 +18,7 @@ impl Sent {
     }
 }
 
-/// What one side reported.
+/// The measurements taken from one side's RTCP reports.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reported {
     packets: u32,

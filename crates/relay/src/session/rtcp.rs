@@ -4,7 +4,7 @@ use super::rtp::{u16_at, u32_at};
 
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
-/// The packet types that RFC 5761 §4 keeps apart from RTP.
+/// The RTCP packet types, which RFC 5761 §4 keeps distinct from RTP payload types.
 const TYPES: std::ops::RangeInclusive<u8> = 192..=223;
 const BLOCK: usize = 24;
 
@@ -24,9 +24,9 @@ pub(super) struct Heard {
     pub(super) fraction_lost: u8,
     /// Cumulative packets lost; negative if there were duplicates.
     pub(super) lost: i32,
-    /// LSR: which of our sender reports it saw last; 0 when none.
+    /// LSR: identifies the last sender report that the reporting party received; 0 if there was none.
     pub(super) last_report: u32,
-    /// DLSR: the delay since that sender report, in 1/65536 s.
+    /// DLSR: the delay from receiving the last sender report to sending this report, in units of 1/65536 s.
     pub(super) delay: u32,
 }
 

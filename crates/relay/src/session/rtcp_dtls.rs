@@ -18,7 +18,8 @@ pub(super) struct RtcpDtls {
 }
 
 impl RtcpDtls {
-    /// The association after an update; `None` unless the side uses DTLS and a separate RTCP port.
+    /// Returns the RTCP port's DTLS association after an SDP update; `None` unless the side uses DTLS and a separate
+    /// RTCP port.
     pub(super) fn updated(former: Option<Box<Self>>, now: Instant, own: &Own, update: &Update) -> Option<Box<Self>> {
         let terms = update.handshake.as_deref().filter(|_| !update.rtcp_mux)?;
         // We offer no ICE candidate for this port, so with ICE its address is unverified and we send nothing first.

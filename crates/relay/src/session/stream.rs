@@ -35,16 +35,16 @@ struct Party {
     rtp: Learn,
     rtcp: Reports,
     probation: Probation,
-    /// Whether its offer/answer exchange is complete.
+    /// Whether this side's offer/answer exchange is complete.
     is_described: bool,
-    /// The host and port in its SDP, if the host was unresolved at the time.
+    /// The host and port in this side's SDP, if the host was unresolved at the time.
     host: Option<(Option<Arc<str>>, u16)>,
-    /// Its SDP has no address, so nothing is sent to it, not even RTCP.
+    /// This side's SDP has no address, so nothing is sent to it, not even RTCP.
     is_deaf: bool,
     rtcp_mux: bool,
     receives: bool,
     sends: bool,
-    /// The format of its packets after decryption.
+    /// The format of this side's packets after decryption.
     protocol: Protocol,
     guard: Guard,
     handshake: Handshake,
@@ -56,7 +56,7 @@ struct Party {
     sent: Sent,
     reported: Reported,
     dropped: Drops,
-    /// Packets from its own hosts that failed to decrypt.
+    /// The number of packets from this party's known hosts that failed to decrypt.
     foreign: u32,
     payload: Option<u8>,
     last_sign: Option<Instant>,
@@ -479,7 +479,8 @@ impl Party {
         self.reception.received() + self.datagrams.packets
     }
 
-    /// RTCP is forwarded on hold too (RFC 3264 §5.1), but not to a side without an address (§8.4).
+    /// Handles an RTCP packet. RTCP is forwarded on hold too (RFC 3264 §5.1), but not to a side without an address
+    /// (§8.4).
     fn handle_rtcp(
         &mut self,
         now: Instant,
