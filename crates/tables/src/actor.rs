@@ -13,12 +13,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval of Raft maintenance and of freeing unused old views.
+/// The interval for Raft maintenance and for freeing old in-memory views of the tables that no call uses any more.
 const TICK: Duration = Duration::from_secs(1);
-/// Maximum proposals planned in one batch.
+/// The most proposed changes that the leader evaluates in one batch.
 const BATCH: usize = 512;
 
-/// The service: opened once, spawned by a supervisor, spawned again after a failure.
+/// The service that stores and replicates the tables. It is opened once and spawned by a supervisor, which spawns it
+/// again after a failure.
 #[derive(Clone, Debug)]
 pub struct Tables {
     shared: Arc<Shared>,
@@ -161,7 +162,7 @@ impl Tables {
     }
 }
 
-/// Frees old views, off the call path.
+/// Frees old in-memory views of the tables in the background, so that no call pays for that.
 async fn free(replica: Arc<Replica>) {
     let freed = Arc::clone(&replica);
     let freeing = blocking(&replica, move || {

@@ -1,4 +1,4 @@
-//! Requests that only the leader can execute, in their wire format.
+//! Requests that only the Raft leader can execute, in their wire format.
 
 use crate::command::RequestId;
 use crate::error::Error;
@@ -28,16 +28,16 @@ pub(crate) enum Ask {
     Rollback {
         to: Revision,
         by: Signature,
-        /// The expected revision. A leader on an older release ignores it.
+        /// The revision that the tables must be at for the request to proceed. A leader on an older release ignores it.
         #[serde(default)]
         expect: Option<Revision>,
     },
-    /// Since protocol 9.
+    /// Edits of single rows. Supported since inter-node protocol 9.
     Edit(crate::EditRequest),
     Cluster(ClusterChange),
-    /// A ledger change. Since protocol 6.
+    /// A ledger change. Supported since inter-node protocol 6.
     Money(Box<ledger::Change>),
-    /// Since protocol 9.
+    /// A change of the API tokens. Supported since inter-node protocol 9.
     Tokens(Box<tokens::Change>),
     /// A chunk of an import. Its body follows the header.
     Stage {
@@ -74,7 +74,7 @@ impl Ask {
         )
     }
 
-    /// Whether the request depends on stored state and must therefore be first in its batch.
+    /// Whether the request depends on stored state and must therefore be first in its batch of proposed changes.
     pub(crate) const fn stands_alone(&self) -> bool {
         matches!(self, Self::Rollback { .. } | Self::Commit { .. })
     }
@@ -93,7 +93,7 @@ impl Ask {
         }
     }
 
-    /// The bytes that follow the header.
+    /// The bytes that follow the request's header in its wire format.
     pub(crate) fn body(&self) -> &[u8] {
         if let Self::Stage { body, .. } = self { body } else { &[] }
     }

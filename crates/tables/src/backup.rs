@@ -1,7 +1,8 @@
 //! The backup file of one revision: a header, one line per row in the store's format, and a trailer with the row count
 //! and SHA-256. An incomplete file is rejected entirely.
 //!
-//! The ledger is in the header, where versions without a ledger ignore it. Any overflow follows in separate lines.
+//! The ledger is in the header, where versions without a ledger ignore it. Ledger data that does not fit there follows
+//! in separate lines.
 //!
 //! Later versions read earlier files. The format number increases when compatibility breaks.
 
@@ -16,23 +17,23 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The newest supported format, with ledger lines after the header. Written only when such lines are needed.
+/// The newest supported backup format, with ledger lines after the header. Written only when such lines are needed.
 const FORMAT: u32 = 2;
-/// The format with the whole ledger in the header.
+/// The backup format that has the whole ledger in the header.
 const SHORT: u32 = 1;
-/// Maximum line length: a row plus its tag.
+/// The maximum length of a line in a backup file: a row plus its tag.
 const LINE_MAX: usize = limits::ROW + (1 << 20);
 /// Output chunk size in bytes.
 const PIECE: usize = 256 << 10;
-/// Maximum bytes of accounts per line, and likewise of payments.
+/// The most bytes of account balances in one line of a backup file. The same limit applies to payments.
 const PART: usize = LINE_MAX / 4;
-/// Bytes of payments restored per ledger change.
+/// The most bytes of payments that one ledger change restores from a backup.
 const ENTERED: usize = 1 << 20;
 
 /// The first line of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Head {
-    /// The format of the lines.
+    /// The version of the backup format.
     pub tandem_backup: u32,
     /// The cluster that was backed up.
     pub cluster: String,
@@ -40,7 +41,8 @@ pub struct Head {
     pub revision: Revision,
     /// Creation time, in RFC 3339 format.
     pub made: String,
-    /// The ledger at that time. In the file, only its first part.
+    /// The ledger at the time of the backup. In the file, this field holds only the first part, and any others follow
+    /// in separate lines.
     #[serde(default, skip_serializing_if = "Statement::is_empty")]
     pub ledger: Statement,
 }
@@ -62,7 +64,7 @@ impl Statement {
         self.accounts.is_empty() && self.payments.is_empty()
     }
 
-    /// Splits the statement into parts that each fit in a line.
+    /// Splits the statement into parts that each fit in one line of the backup file.
     fn parts(self) -> Vec<Self> {
         let mut accounts = limits::portions(self.accounts, PART).into_iter();
         let mut payments = limits::portions(self.payments, PART).into_iter();
@@ -109,7 +111,7 @@ struct More {
     ledger: Statement,
 }
 
-/// The last line.
+/// The last line of a backup file, with the row count and checksum.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct End {
@@ -158,7 +160,7 @@ fn hex(bytes: &[u8]) -> String {
 pub struct Backup {
     /// The header line.
     pub head: Head,
-    /// Its rows, not checked for consistency.
+    /// The backup's rows, not checked for consistency.
     pub tables: Tables,
     /// The row count.
     pub rows: u64,

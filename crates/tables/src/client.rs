@@ -16,26 +16,26 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-/// How long to retry without any sign of a leader.
+/// How long a request is retried while there is no sign of a Raft leader.
 const PATIENCE: Duration = Duration::from_secs(5);
 /// Maximum wait for a leader that reports the request as pending.
 const LONGEST: Duration = Duration::from_secs(300);
-/// Timeout of one attempt. The leader replies sooner, if only with "pending".
+/// The timeout of one attempt to send a request to the leader. The leader replies sooner, if only with "pending".
 const QUESTION: Duration = Duration::from_secs(4);
-/// How long the requester is kept waiting while its request is parsed.
+/// How long the leader waits for a large request to be parsed before it replies "pending".
 const READING: Duration = Duration::from_secs(2);
 /// Delay between retries.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A request in progress.
+/// A request that is being sent to the Raft leader, with its retry state.
 struct Question {
     id: RequestId,
     ask: Arc<Ask>,
-    /// Its queue permit, until it is handed over.
+    /// The request's slot in this node's queue of proposed changes, held until the request is handed to the leader.
     place: Option<OwnedSemaphorePermit>,
-    /// Its wire form, once encoded.
+    /// The request's wire form, once encoded.
     letter: Option<Letter>,
-    /// The leader has received it.
+    /// Whether the leader has received the request.
     pending: bool,
 }
 
@@ -183,7 +183,7 @@ async fn read_and_serve(shared: Arc<Shared>, id: RequestId, whole: Bytes) -> Res
     leader::serve(&shared, id, Arc::new(ask), None).await
 }
 
-/// Waits until this node has applied an entry. Returns `false` on timeout; the change is committed regardless.
+/// Waits until this node has applied a Raft log entry. Returns `false` on timeout; the change is committed regardless.
 async fn see(shared: &Shared, index: u64) -> bool {
     let mut applied = shared.core.replica.applied.subscribe();
     let seen = applied.wait_for(|applied| *applied >= index);

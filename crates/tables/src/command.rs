@@ -12,7 +12,7 @@ use std::fmt;
 pub(crate) struct RequestId {
     /// Random ID of the requesting process, chosen at startup.
     pub(crate) process: u64,
-    /// Sequence number within that process.
+    /// The request's sequence number within the requesting process.
     pub(crate) number: u64,
 }
 
@@ -25,7 +25,7 @@ impl RequestId {
         self.number & Self::KEYED != 0
     }
 
-    /// Whether both have the same idempotency key, whatever their requests.
+    /// Whether both request IDs come from the same idempotency key, even if their requests differ.
     pub(crate) const fn shares_key(self, other: Self) -> bool {
         self.is_keyed() && other.is_keyed() && self.process == other.process
     }
@@ -37,7 +37,7 @@ impl RequestId {
 /// [`Command::CommitStaged`] were staged earlier. Both are applied the same way ([`Rows`]).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
-    /// Consecutive revisions, planned by the leader against revision `base`.
+    /// Consecutive revisions of the tables, which the leader computed on top of revision `base`.
     Change {
         base: Revision,
         revisions: Vec<Made>,
@@ -54,14 +54,14 @@ pub(crate) enum Command {
     Stage {
         import: RequestId,
         piece: u32,
-        /// Length of the body, which follows the entry.
+        /// The length of the chunk's body, which follows the log entry.
         length: u32,
         #[serde(skip)]
         body: Bytes,
     },
     /// Commits all chunks staged under `import` as one revision.
     CommitStaged { id: RequestId, import: RequestId, pieces: u32, base: Revision, info: RevisionInfo },
-    /// Discards staged chunks.
+    /// Discards the chunks staged under `import` without committing them.
     Discard { import: RequestId },
 }
 
@@ -69,7 +69,8 @@ pub(crate) enum Command {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Made {
     pub(crate) id: RequestId,
-    /// Time and signature come from the leader, so that all nodes have the same history.
+    /// The revision's history entry. Its time, author and comment come from the leader, so that all nodes have the same
+    /// history.
     pub(crate) info: RevisionInfo,
     pub(crate) change: Change,
 }
@@ -77,9 +78,9 @@ pub(crate) struct Made {
 /// Where the rows of a committed revision are stored.
 #[derive(Debug)]
 pub(crate) enum Rows {
-    /// In the entry itself, as one chunk.
+    /// The rows are in the log entry itself, as one chunk.
     Here(Change),
-    /// In `pieces` chunks staged under `import`.
+    /// The rows are in `pieces` chunks that earlier log entries staged under `import`.
     Staged { import: RequestId, pieces: u32 },
 }
 

@@ -4,13 +4,13 @@ use crate::history::Revision;
 use model::Row;
 use std::collections::VecDeque;
 
-/// Number of past states kept for comparison with other nodes.
+/// The number of past summaries of the tables that are kept for comparison with other nodes.
 const KEPT: usize = 1024;
 
 /// A summary of a node's tables after a log entry. Nodes that differ after the same entry have diverged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Content {
-    /// The last applied entry.
+    /// The index of the last applied Raft log entry.
     pub entry: u64,
     /// The tables' revision.
     pub revision: Revision,
@@ -21,7 +21,7 @@ pub struct Content {
 }
 
 impl Content {
-    /// Whether the contents are equal, ignoring the entry index.
+    /// Whether two summaries describe the same tables and cluster state, ignoring the log entry index.
     const fn is_same(&self, other: &Self) -> bool {
         self.revision == other.revision && self.cluster == other.cluster && self.digest == other.digest
     }
@@ -63,11 +63,11 @@ impl Sum {
     }
 }
 
-/// Recent contents of this node's tables, by log entry.
+/// The recent summaries of this node's tables, by Raft log entry.
 #[derive(Debug, Default)]
 pub(crate) struct Past(VecDeque<Held>);
 
-/// A content that held from entry `first` to `content.entry`.
+/// A summary of the tables that was valid from log entry `first` to `content.entry`.
 #[derive(Clone, Copy, Debug)]
 struct Held {
     first: u64,
@@ -75,7 +75,7 @@ struct Held {
 }
 
 impl Past {
-    /// Records the content after a batch of entries.
+    /// Records the summary of the tables after a batch of log entries.
     pub(crate) fn note(&mut self, content: Content) {
         match self.0.back_mut() {
             Some(last) if last.content.entry > content.entry => self.0.clear(),
@@ -91,7 +91,8 @@ impl Past {
         self.0.push_back(Held { first: content.entry, content });
     }
 
-    /// Whether another node's content matches this node's at the same entry; `None` if that is not known.
+    /// Whether another node's summary of the tables matches this node's at the same log entry; `None` if that is not
+    /// known.
     pub(crate) fn is_same(&self, other: &Content) -> Option<bool> {
         let then = self.0.iter().rev().find(|held| (held.first..=held.content.entry).contains(&other.entry));
         then.map(|held| held.content.is_same(other))

@@ -5,11 +5,11 @@ use crate::priority::give_way;
 use model::{Change, Row, RowKey, Step, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A callback that receives each step until it fails.
+/// A callback that receives each step of a diff. Returning an error stops the iteration.
 pub(crate) type Take<'t> = &'t mut dyn FnMut(&Step) -> Result<(), Error>;
 
-/// The steps between two states. The head of a plan or deck comes before its routes or rates; otherwise no step depends
-/// on another.
+/// A diff between two states of the tables, as steps that each change a row. The head of a plan or deck comes before
+/// its routes or rates; otherwise no step depends on another.
 pub(crate) trait Difference {
     /// Emits the steps from the earlier state to the later one.
     fn there(&self, take: Take<'_>) -> Result<(), Error>;
@@ -60,7 +60,7 @@ impl Difference for Delta {
 }
 
 impl Delta {
-    /// Whether the change has changed nothing.
+    /// Whether the change left all rows as they were.
     pub(crate) const fn is_empty(&self) -> bool {
         self.there.is_empty()
     }
@@ -176,7 +176,8 @@ fn touched(tables: &Tables, change: &Change) -> BTreeSet<RowKey> {
     keys
 }
 
-/// Deleting a plan or deck deletes its routes or rates, so these are counted with it instead of listed.
+/// Removes the steps that delete the routes of a deleted plan or the rates of a deleted deck. Deleting the plan or deck
+/// implies them, so they are counted with it instead of listed.
 fn without_bodies(steps: &mut Vec<Step>) {
     let gone = |step: &Step| if let Step::Gone(key, _) = step { Some(key.clone()) } else { None };
     let owns = |key: &RowKey| matches!(key, RowKey::Plan(_) | RowKey::Deck(_));

@@ -1,4 +1,5 @@
-//! Edits of single rows. The leader evaluates them, so that their preconditions hold for the revision that they make.
+//! Edits of single rows. The Raft leader evaluates them, so their preconditions are checked against the very tables
+//! that they change.
 
 use crate::command::RequestId;
 use crate::history::Revision;
@@ -27,9 +28,10 @@ pub struct EditReply {
     pub revision: Revision,
     /// Each edit's row at that revision; `None` if it is deleted.
     pub rows: Vec<Option<Shown>>,
-    /// The diff, one line per row. Empty when replayed.
+    /// The diff, one line per row. Empty if the reply repeats the result of an earlier attempt (`is_replayed`).
     pub lines: Vec<String>,
-    /// The limits and prices that are removed. Empty when replayed.
+    /// Warnings about the limits and prices that the edits remove. Empty if the reply repeats the result of an earlier
+    /// attempt (`is_replayed`).
     pub losses: Vec<String>,
     /// Whether an earlier attempt of this request had already made the revision.
     pub is_replayed: bool,
@@ -40,8 +42,8 @@ pub struct EditReply {
 pub struct IdempotencyKey(pub(crate) RequestId);
 
 impl IdempotencyKey {
-    /// `client` keeps the keys of different clients apart. `request` is the request's content, which a repetition must
-    /// match.
+    /// Builds the key from a client's idempotency `key`. `client` keeps the keys of different clients apart. `request`
+    /// is the request's content, which a repetition must match.
     #[must_use]
     pub fn new(client: &str, key: &str, request: &[u8]) -> Self {
         let hash =
@@ -51,7 +53,7 @@ impl IdempotencyKey {
     }
 }
 
-/// The balances that a change abandons or relabels.
+/// Warnings about the account balances that a change of the tables would abandon, or relabel with another currency.
 pub(crate) fn balance_losses(before: &Tables, after: &Tables, ledger: &Ledger) -> Vec<String> {
     let mut lines = Vec::new();
     before.accounts().differences(after.accounts(), |name, was, now| {

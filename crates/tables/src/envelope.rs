@@ -11,9 +11,9 @@ use std::collections::VecDeque;
 
 /// Maximum bytes per message.
 const PART: usize = 768 << 10;
-/// Maximum requests in reassembly. A new one evicts the oldest.
+/// The most split requests that the leader reassembles at once. A new one evicts the oldest.
 const OPEN: usize = 4;
-/// Maximum parts per request: a few hundred megabytes.
+/// The most parts into which a request may be split, which allows a few hundred megabytes.
 const PARTS: u32 = 512;
 
 /// A message to the leader.
@@ -76,7 +76,7 @@ struct Open {
 }
 
 impl Parts {
-    /// Marks a request as being parsed.
+    /// Marks a request as being parsed until the returned guard is dropped.
     pub(crate) fn reading(&self, id: RequestId) -> Reading<'_> {
         self.read.lock().push(id);
         Reading(self, id)

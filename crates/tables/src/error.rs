@@ -15,25 +15,25 @@ pub enum Error {
     #[error("{dir} is in use by another process; stop that node first")]
     #[serde(skip)]
     Locked {
-        /// The directory.
+        /// The directory of the tables.
         dir: PathBuf,
     },
     /// The directory contains files that this crate did not write.
     #[error("{dir} contains `{found}`, which is not part of a table store; use an empty directory or the correct one")]
     #[serde(skip)]
     Foreign {
-        /// The directory.
+        /// The directory of the tables.
         dir: PathBuf,
-        /// The first unexpected entry.
+        /// The name of the first unexpected file in the directory.
         found: String,
     },
-    /// A newer version wrote the directory.
+    /// A newer version of Tandem wrote the directory.
     #[error("{dir} is written in format {found}, and this version reads up to {known}; run the newer version")]
     #[serde(skip)]
     Newer {
-        /// The directory.
+        /// The directory of the tables.
         dir: PathBuf,
-        /// Its format.
+        /// The storage format version found in the directory.
         found: u32,
         /// The newest format that this version supports.
         known: u32,
@@ -44,7 +44,7 @@ pub enum Error {
     )]
     #[serde(skip)]
     Broken {
-        /// The directory.
+        /// The directory of the tables.
         dir: PathBuf,
         /// A description of the damage.
         what: String,
@@ -54,7 +54,7 @@ pub enum Error {
     #[error("the tables in {dir} cannot be opened: {what}")]
     #[serde(skip)]
     Database {
-        /// The directory.
+        /// The directory of the tables.
         dir: PathBuf,
         /// The RocksDB error.
         what: String,
@@ -105,13 +105,14 @@ pub enum Error {
         /// The current revision.
         newest: Revision,
     },
-    /// The proposal queue is full.
+    /// This node's queue of proposed changes is full.
     #[error("too many configuration changes are waiting on this node; try again")]
     Busy,
     /// A disk write failed. The change may still appear once the disk recovers.
     #[error("failed to write the change to disk: {0}; check `tandem history` before you retry")]
     Write(String),
-    /// No quorum: the leader is gone and no other was elected in time. Describes the last attempt.
+    /// No quorum: the leader is gone and no other was elected in time. The text describes the last attempt to reach a
+    /// leader.
     #[error(
         "the change cannot be made now: no quorum of the cluster answers ({0}). Calls continue with the current tables; retry when a majority of the voters is connected"
     )]
@@ -130,9 +131,9 @@ pub enum Error {
     )]
     #[serde(skip)]
     Identity {
-        /// Its actual owner.
+        /// The node and cluster that the directory belongs to.
         found: String,
-        /// The node that tried to use it.
+        /// The node that tried to use the directory.
         asked: String,
     },
     /// A message from another node is malformed or of an unknown version.
@@ -148,9 +149,9 @@ pub enum Error {
     #[error("`{field}` has {bytes} bytes, but the limit is {limit}; shorten it")]
     #[serde(skip)]
     Signature {
-        /// `who` or `comment`.
+        /// The field that is too long: `who` or `comment`.
         field: String,
-        /// Its length.
+        /// The field's length in bytes.
         bytes: usize,
         /// The maximum length.
         limit: usize,
@@ -158,7 +159,7 @@ pub enum Error {
     /// A change of the voters or learners that cannot be made.
     #[error("failed to change the Raft voters: {0}")]
     Membership(String),
-    /// Members of an older release would permanently miss the change.
+    /// The change is refused because members that run an older release would permanently miss it.
     #[error("{0}")]
     #[serde(skip)]
     Older(String),
@@ -172,7 +173,7 @@ pub enum Error {
     )]
     #[serde(skip)]
     Behind,
-    /// The service is not running.
+    /// The service that stores and replicates the tables is not running.
     #[error("the table store on this node is not running")]
     #[serde(skip)]
     Stopped,
@@ -186,7 +187,8 @@ impl Error {
         Self::File { path: path.to_path_buf(), source: Arc::new(source) }
     }
 
-    /// Converts the error for the leader's reply. If the leader cannot serve, the requester retries with the next one.
+    /// Converts the error into one that the leader can send to the requesting node. If the error means that this leader
+    /// cannot serve, the requester retries with the next leader.
     pub(crate) fn told(self) -> Self {
         match self {
             Self::Edit(_) | Self::Refused(_) | Self::Moved { .. } | Self::NoRevision { .. } | Self::Membership(_) => {

@@ -29,14 +29,15 @@ use tokio::sync::OwnedSemaphorePermit;
 /// Timeout for this node to catch up with a revision that the leader has.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// A handle for reading the published view and proposing changes. Cheap to clone.
+/// A handle for reading the published view of the tables and proposing changes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(crate) shared: Arc<Shared>,
 }
 
 impl Tables {
-    /// Opens the directory, reads every row and builds the first view. Blocks: a million prefixes take a few seconds.
+    /// Opens the directory, reads every row and builds the first in-memory view of the tables. Blocks: a million
+    /// prefixes take a few seconds.
     ///
     /// # Errors
     /// Fails if the directory is in use, foreign, written by a newer version, damaged or inaccessible.
@@ -61,7 +62,7 @@ impl Tables {
 }
 
 impl Handle {
-    /// [`Tables::open`] on a thread that may block. Nothing can be proposed before [`Handle::spawn`].
+    /// Runs [`Tables::open`] on a thread that may block. No change can be proposed before [`Handle::spawn`].
     ///
     /// # Errors
     /// As [`Tables::open`].
@@ -69,7 +70,7 @@ impl Handle {
         Tables::open_apart(options, transport).await.map(|(_, handle)| handle)
     }
 
-    /// Starts the proposal actor under `supervisor`, or restarts it after a failure.
+    /// Starts the actor that handles proposed changes under `supervisor`, or restarts it after a failure.
     ///
     /// # Errors
     /// [`Error::Stopped`] if the supervisor is shutting down.
@@ -81,20 +82,21 @@ impl Handle {
         })
     }
 
-    /// The current view. Never waits.
+    /// The current view: an immutable in-memory snapshot of the tables. Never waits.
     #[must_use]
     pub fn view(&self) -> Arc<View> {
         self.shared.core.replica.publisher.view()
     }
 
-    /// Borrows the current view without reference counting, for the call path. Do not hold it across an await.
+    /// Borrows the current view of the tables without reference counting, which is cheaper for call processing. Do not
+    /// hold it across an await.
     #[must_use]
     pub fn load(&self) -> Guard<Arc<View>> {
         self.shared.core.replica.publisher.guard()
     }
 
-    /// A weak reference to the current view, such as a call keeps during setup. It stays valid for up to 16 further
-    /// changes, after which the holder must use the latest view.
+    /// A weak reference to the current view of the tables, such as a call keeps during setup. It stays valid for up to
+    /// 16 further changes, after which the holder must use the latest view.
     #[must_use]
     pub fn pin(&self) -> Weak<View> {
         Arc::downgrade(&self.load())
@@ -112,7 +114,7 @@ impl Handle {
         self.shared.core.replica.publisher.history()
     }
 
-    /// The current tables as TOML. Takes a second for a million rows, so keep it off the call path.
+    /// The current tables as TOML. Takes a second for a million rows, so do not use it while processing calls.
     #[must_use]
     pub fn export(&self) -> String {
         self.view().tables().to_toml()
@@ -205,7 +207,7 @@ impl Handle {
         self.history().iter().rev().find(|info| info.revision == revision).and_then(|info| info.digest)
     }
 
-    /// Whether the tables had this digest at a revision of the history.
+    /// Whether the tables had this digest at any revision that is still in the history.
     #[must_use]
     pub fn knows(&self, digest: u64) -> bool {
         overtaken::revision_of(&self.history(), digest).is_some()
@@ -258,13 +260,13 @@ impl Handle {
         blocking(&self.shared.core.replica, move || replica.show(revision)).await
     }
 
-    /// Takes a permit in this node's queue and sends the request to the leader.
+    /// Reserves a slot in this node's queue of proposed changes, and sends the request to the leader.
     async fn ask(&self, ask: Ask) -> Answer {
         let place = self.place()?;
         client::ask(&self.shared, ask, Some(place)).await
     }
 
-    /// Waits until this node has caught up with `revision`. An earlier retry would be stale again.
+    /// Waits until this node has applied `revision`. Retrying a change before that would base it on stale tables again.
     async fn reach(&self, revision: Revision) -> Result<(), Error> {
         let mut applied = self.shared.core.replica.applied.subscribe();
         let reached = applied.wait_for(|_| self.revision() >= revision);
@@ -272,7 +274,7 @@ impl Handle {
         if in_time { Ok(()) } else { Err(Error::Behind) }
     }
 
-    /// Takes a permit in this node's queue.
+    /// Reserves a slot in this node's queue of proposed changes.
     fn place(&self) -> Result<OwnedSemaphorePermit, Error> {
         if self.shared.actor.load().is_none() {
             return Err(Error::Stopped);

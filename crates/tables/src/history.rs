@@ -9,16 +9,16 @@ pub type Revision = u64;
 /// A revision's metadata: time, author, comment and row counts.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct RevisionInfo {
-    /// Its number.
+    /// The revision number.
     pub revision: Revision,
-    /// When it was made.
+    /// When the revision was made.
     pub at: Wall,
     /// The author as stated by the client, if given.
     pub who: String,
-    /// The name of the API token that authorised it; empty if there was none.
+    /// The name of the API token that authorised the change; empty if there was none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub token: String,
-    /// The reason, if given.
+    /// The reason for the change, if given.
     pub comment: String,
     /// Number of rows added.
     pub added: u64,
@@ -28,13 +28,15 @@ pub struct RevisionInfo {
     pub deleted: u64,
     /// The target revision, if this one is a rollback.
     pub rollback_to: Option<Revision>,
-    /// [`Content::digest`](crate::Content::digest) at this revision, computed by each node.
+    /// The digest of all rows at this revision ([`Content::digest`](crate::Content::digest)), which each node computes
+    /// itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest: Option<u64>,
 }
 
 impl RevisionInfo {
-    /// The author for messages: the token, followed by the name that the client stated. Empty if there is neither.
+    /// The author as shown in messages: the API token's name, followed by the name that the client stated. Empty if
+    /// there is neither.
     #[must_use]
     pub fn author(&self) -> String {
         match (self.token.as_str(), self.who.as_str()) {

@@ -75,7 +75,7 @@ pub(crate) async fn join_as(shared: &Shared, identity: Identity) -> Result<(), E
     keep(shared, Batch::default(), identity).await
 }
 
-/// Rejects a member that does not own the directory.
+/// Returns the data directory's identity, or an error if the directory does not belong to this member.
 pub(crate) fn check(shared: &Shared, me: &Member) -> Result<Identity, Error> {
     let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
     if *identity.name != *me.name {
@@ -88,8 +88,8 @@ pub(crate) fn check(shared: &Shared, me: &Member) -> Result<Identity, Error> {
     Ok(identity)
 }
 
-/// Whether a standalone node is still recorded with another release's protocol, since nothing makes it start a new
-/// incarnation on upgrade.
+/// Whether the member record of a standalone node still has another release's protocol version. That can happen because
+/// such a node does not rejoin when it is upgraded.
 pub(crate) fn is_outdated(shared: &Shared) -> bool {
     let protocol = shared.options.alone.as_ref().map(|me| me.protocol);
     protocol.is_some_and(|protocol| known(shared).is_some_and(|known| known.protocol != protocol))

@@ -23,7 +23,7 @@ pub struct Import {
 /// The progress of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Progress {
-    /// Rows staged on a quorum.
+    /// The number of rows that a quorum has stored so far, ahead of the commit.
     pub staged: u64,
     /// Whether all rows are staged and only the commit remains.
     pub committing: bool,

@@ -24,7 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, watch};
 const PENDING: Duration = Duration::from_secs(2);
 /// Timeout for a quorum to confirm this node's leadership.
 const CONFIRMED: Duration = Duration::from_millis(500);
-/// Maximum number of times a batch is replanned because the tables have changed.
+/// The most times that the leader re-evaluates a batch of proposed changes because the tables have changed meanwhile.
 const PLANS: usize = 8;
 
 /// Serves a request as leader. Errors are converted to variants that other nodes know.
@@ -47,7 +47,7 @@ pub(crate) fn serve(
     })
 }
 
-/// Polls a queued request.
+/// Handles a requester's repeated query for the result of a request that is already queued.
 pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error> {
     let running = shared.running().map_err(Error::told)?;
     let waiting = shared.waiting.lock().get(&id).cloned();
@@ -55,7 +55,7 @@ pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error
     in_time(&running, wait(waiting.ok_or_else(unknown)?)).await
 }
 
-/// Replies within the reply timeout, if only with "pending".
+/// Runs `work` and returns its result, or "pending" if it does not finish within the reply timeout.
 async fn in_time(running: &Running, work: impl Future<Output = Result<Reply, Error>>) -> Result<Reply, Error> {
     match tokio::time::timeout(PENDING, work).await {
         Ok(answer) => answer.map_err(Error::told),
@@ -133,7 +133,7 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
     Ok(Reply { index, outcome: Outcome::Nothing })
 }
 
-/// Rejects a node whose older release would lose part of the tables.
+/// Rejects a joining or restarting node if it runs an older release that would lose part of the tables.
 async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
     let (ClusterChange::Join(node) | ClusterChange::Start(node)) = change else { return Ok(()) };
     may_join_with(&shared.core.replica.tokens.read(), node)?;
@@ -200,7 +200,8 @@ async fn step(shared: &Shared, batch: &VecDeque<Queued>) -> Result<Vec<Result<Re
     Ok(planned.into_iter().map(reply).collect())
 }
 
-/// Stages a plan's rows if needed and writes the entry that commits its revisions. Returns `None` if it has none.
+/// Writes the log entry that commits the planned revisions, staging their rows first if needed. Returns `None` if no
+/// revision was planned.
 async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Planned]) -> Result<Option<u64>, Error> {
     let mut revisions = Vec::new();
     for planned in planned {

@@ -13,11 +13,11 @@ pub struct Leadership {
     /// Whether this node was leader at its last contact with the others. [`Handle::leads`](crate::Handle::leads) is
     /// authoritative.
     pub me: bool,
-    /// The last entry in this node's log.
+    /// The index of the last entry in this node's Raft log.
     pub log: u64,
-    /// The last entry known to be committed.
+    /// The index of the last Raft log entry known to be committed.
     pub committed: u64,
-    /// The last entry applied to this node's tables.
+    /// The index of the last Raft log entry applied to this node's tables.
     pub applied: u64,
     /// On the leader, each other node's match index.
     pub matched: Vec<(NodeId, Option<u64>)>,
@@ -26,7 +26,7 @@ pub struct Leadership {
 /// The owner of a data directory, written once when the node creates or joins a cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Identity {
-    /// [`placement::Cluster::id`].
+    /// The cluster's ID ([`placement::Cluster::id`]).
     pub cluster: String,
     /// The node's number.
     pub node: NodeId,

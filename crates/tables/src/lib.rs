@@ -84,7 +84,7 @@ pub struct Options {
     pub storage: Storage,
     /// Number of revisions retained for history and rollback. At least 1, and the same on every node of a cluster.
     pub revisions_kept: usize,
-    /// Proposal queue capacity; further proposals fail with [`Error::Busy`]. At least 1.
+    /// The capacity of the queue of proposed changes. Further proposals fail with [`Error::Busy`]. At least 1.
     pub queue: usize,
     /// Set for a standalone node, which creates a single-node cluster as this member. With `None`, the caller must call
     /// [`Handle::found`], [`Handle::start`] or [`Handle::join_as`].
@@ -94,13 +94,14 @@ pub struct Options {
 }
 
 impl Options {
-    /// A standalone node on a directory, with the default limits: 1,000 revisions and 64 queued proposals.
+    /// The options for a standalone node that stores its tables in `dir`, with the default limits: 1,000 revisions and
+    /// 64 queued proposals.
     #[must_use]
     pub fn new(dir: impl Into<PathBuf>) -> Self {
         Self { alone: Some(member("node", "here", "")), ..Self::meshed(Storage::Disk(dir.into())) }
     }
 
-    /// A cluster node, with the default limits.
+    /// The options for a node in a cluster, with the default limits.
     #[must_use]
     pub const fn meshed(storage: Storage) -> Self {
         Self { storage, revisions_kept: 1000, queue: 64, alone: None, seed: None }

@@ -7,16 +7,18 @@ use model::{Document, Row, RowKey};
 use serde::Serialize;
 use std::io::{self, Write};
 
-/// Maximum stored size of a row in bytes: 1.7 million prefixes.
+/// The maximum stored size of a row in bytes, which is enough for 1.7 million prefixes.
 pub(crate) const ROW: usize = 32 << 20;
-/// Number of list values above which a row's size is measured. Each value is under a kilobyte.
+/// A row's size is measured only if its lists have more values than this. Each value is under a kilobyte, so a row with
+/// fewer cannot be too large.
 const VALUES: usize = ROW >> 10;
-/// Maximum bytes of a change's author and comment.
+/// The maximum length of a change's author, in bytes. `COMMENT` limits its comment.
 const WHO: usize = 256;
 const COMMENT: usize = 16 << 10;
 /// Maximum bytes per log entry. An inter-node message holds 4 MB.
 pub(crate) const ENTRY: usize = 3 << 20;
-/// Number of items above which a ledger change's size is measured. Each item is under 8 KB.
+/// A ledger change's size is measured only if it has more items than this. Each item is under 8 KB, so a change with
+/// fewer cannot be too large.
 const PARTS: usize = ENTRY >> 13;
 
 /// Rejects oversized rows, with their file and line in the document.
@@ -80,7 +82,8 @@ pub(crate) fn portions<T: Serialize>(items: Vec<T>, most: usize) -> Vec<Vec<T>> 
     portions
 }
 
-/// The error for a row that needs a split chunk, which members of an older release cannot read.
+/// The error for a row so long that it would have to be split over several log entries, which members of an older
+/// release cannot read.
 pub(crate) fn too_long_for_older(key: RowKey, bytes: usize) -> Error {
     let what = format!("it is {} MB when encoded, which nodes of an older release cannot accept", bytes >> 20);
     let mend = "upgrade all nodes first, or write it as several rows".to_owned();

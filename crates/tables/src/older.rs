@@ -1,4 +1,5 @@
-//! Compatibility with members of older releases, which ignore changes of the ledger and tokens, and know no edits.
+//! Compatibility with members of older releases, which ignore changes of the ledger and of API tokens, and do not
+//! support edits of single rows.
 
 use crate::Error;
 use placement::{Cluster, Member};
@@ -11,22 +12,24 @@ const EDITS: u32 = 9;
 /// The first protocol version that supports run-time API tokens.
 const TOKENS: u32 = 9;
 
-/// Fails while any member would permanently miss a ledger change.
+/// Returns an error while any member runs a release without the ledger, and so would permanently miss a change to it.
 pub(crate) fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, LEDGER, "accounts are not charged")
 }
 
-/// Fails while any member could not evaluate an edit as leader, or would forget idempotency keys early.
+/// Returns an error while any member runs a release that could not evaluate an edit of single rows as leader, or would
+/// forget idempotency keys early.
 pub(crate) fn all_know_edits(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, EDITS, "single rows and idempotency keys cannot be written")
 }
 
-/// Fails while any member would permanently miss a change of the tokens.
+/// Returns an error while any member runs a release without API tokens, and so would permanently miss a change to them.
 pub(crate) fn all_keep_tokens(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, TOKENS, "API tokens cannot be changed")
 }
 
-/// Rejects a node that would ignore tokens while there are any: no token could be revoked while it is a member.
+/// Rejects a joining node whose release ignores API tokens, if any tokens exist, because no token could be revoked
+/// while it is a member.
 pub(crate) fn may_join_with(tokens: &Tokens, node: &Member) -> Result<(), Error> {
     match tokens.after(None).find(|token| token.revoked.is_none()) {
         Some(token) if node.protocol < TOKENS => Err(Error::Membership(format!(

@@ -5,25 +5,26 @@ use crate::proposal::Applied;
 use placement::Outcome as ClusterOutcome;
 use serde::{Deserialize, Serialize};
 
-/// A successful result. Other releases depend on the variant names.
+/// A successful result. The variant names are part of the wire format, so other releases depend on them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     /// The resulting revision, with diff lines where needed.
     Revision(Applied),
     Cluster(ClusterOutcome),
     Nothing,
-    /// Sent only in reply to a ledger change.
+    /// The result of a ledger change.
     Money(ledger::Outcome),
-    /// Sent only in reply to an edit.
+    /// The result of an edit of single rows.
     Edited(Box<crate::EditReply>),
-    /// Sent only in reply to a change of the tokens.
+    /// The result of a change of the API tokens.
     Tokens(tokens::Outcome),
 }
 
 /// An outcome or an error.
 pub(crate) type Answer = Result<Outcome, Error>;
 
-/// An outcome, and the entry that the requester must apply to observe it.
+/// The leader's reply to a request: the outcome, and the index of the log entry that the requester must apply before it
+/// can observe that outcome.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Reply {
     pub(crate) index: u64,
@@ -32,7 +33,7 @@ pub(crate) struct Reply {
 }
 
 impl Outcome {
-    /// A revision without its diff.
+    /// The outcome that reports a revision number without its diff.
     pub(crate) const fn revision(revision: u64) -> Self {
         Self::Revision(Applied { revision, lines: Vec::new() })
     }

@@ -9,7 +9,7 @@ use model::{Change, Row, RowKey};
 use routing::View;
 use std::collections::BTreeSet;
 
-/// Maximum number of rows reported.
+/// The most rows listed in the error for a document that would revert later changes.
 const TOLD: usize = 20;
 
 /// The newest revision at which the tables had this digest.

@@ -21,7 +21,7 @@ use tokio::time::MissedTickBehavior;
 
 /// The first inter-node protocol version that reads compressed chunks.
 pub const PACKED: u32 = 3;
-/// The first version that reads split chunks.
+/// The first inter-node protocol version that reads chunks split into parts.
 const CUT: u32 = 4;
 
 /// The first byte of a compressed chunk. JSON never starts with it.
@@ -32,10 +32,10 @@ const HEADER: usize = 5;
 const LONGEST: usize = 64 << 20;
 const _: () = assert!(limits::ROW < LONGEST, "a row fits into a piece");
 
-/// The first byte of each part of a split chunk: more follow, or this is the last.
+/// The first byte of a part of a split chunk if more parts follow. The last part starts with `LAST`.
 const MORE: u8 = 2;
 const LAST: u8 = 3;
-/// Maximum bytes per part.
+/// The maximum size of one part of a split chunk, in bytes.
 const PART: usize = 384 << 10;
 
 /// The chunk encoding.
@@ -50,7 +50,7 @@ pub(crate) enum Form {
 }
 
 impl Form {
-    /// The best encoding that all members support.
+    /// The best chunk encoding that all members support.
     pub(crate) fn of(cluster: &Cluster) -> Self {
         match cluster.members().values().map(|member| member.protocol).min() {
             Some(oldest) if oldest < PACKED => Self::Plain,
@@ -97,13 +97,13 @@ fn pack(json: Vec<u8>) -> Bytes {
     }
 }
 
-/// The payload of one staging entry.
+/// The payload of one Raft log entry that stages a chunk of rows ahead of its commit.
 #[derive(Debug)]
 pub(crate) struct Staged {
-    /// Its index within the import.
+    /// The payload's index within the import.
     pub(crate) number: u32,
     pub(crate) body: Bytes,
-    /// Number of rows that it completes.
+    /// The number of rows that are completely staged once this payload is.
     pub(crate) rows: u64,
 }
 
@@ -187,9 +187,10 @@ impl<I: Iterator<Item = Row>> Iterator for Pieces<I> {
     }
 }
 
-/// Chunks in flight at once, to cover the latency between distant sites.
+/// The most chunks of an import in flight at once. Several are needed to cover the latency between distant sites.
 pub(crate) const UNDER_WAY: usize = 24;
-/// Interval between chunks, which leaves time for calls. A million rates take about four seconds.
+/// The interval between the chunks of an import, which leaves CPU time for calls. A million rates take about four
+/// seconds.
 const PACE: Duration = Duration::from_millis(8);
 
 type Piece = Result<Staged, Error>;
@@ -239,12 +240,12 @@ fn paced<T: Send + 'static>(items: impl Stream<Item = T> + Send + Unpin + 'stati
     .boxed()
 }
 
-/// Reassembles staged parts.
+/// Reassembles a chunk of rows from the parts in which it was staged.
 #[derive(Debug, Default)]
 pub(crate) struct Joiner(Vec<u8>);
 
 impl Joiner {
-    /// Adds the next body. Returns the chunk's JSON once it is complete.
+    /// Adds the body of the next staged log entry. Returns the chunk's JSON once it is complete.
     pub(crate) fn take<'b>(&mut self, body: &'b [u8]) -> Result<Option<Cow<'b, [u8]>>, String> {
         let (more, part) = match body.split_first() {
             Some((&MORE, part)) => (true, part),

@@ -1,5 +1,5 @@
-//! The leader's planning of proposals: each is validated against the result of the previous one. Pure, except for
-//! reading history and staged import chunks from the store.
+//! The Raft leader turns proposed changes into planned revisions, validating each against the result of the previous
+//! one. The code is pure, except for reading history and staged import chunks from the store.
 
 use crate::ask::Ask;
 use crate::command::RequestId;
@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
-/// Maximum rows and keys, and bytes, per entry. A larger change is staged in chunks first.
+/// The most rows and keys in one log entry. A change with more, or with too many bytes, is staged in chunks first.
 const LARGE: usize = 1000;
 const LARGE_BYTES: usize = 256 << 10;
 
@@ -44,7 +44,7 @@ pub(crate) struct NewRevision {
     pub(crate) staged: Option<(RequestId, u32)>,
     /// The rows that are not staged.
     pub(crate) rows: Change,
-    /// Whether the rows are staged ahead of the commit entry, which then holds no other revision.
+    /// Whether the rows are staged ahead of the log entry that commits them, which then holds no other revision.
     pub(crate) is_apart: bool,
     /// The diff for the reply.
     lines: Vec<String>,
@@ -53,7 +53,7 @@ pub(crate) struct NewRevision {
 }
 
 impl Planned {
-    /// The answer, once everything is written.
+    /// The answer for the requester, to be sent once the planned revision is written.
     pub(crate) fn answer(self) -> Answer {
         match self {
             Self::Answered(answer) => answer,
@@ -65,12 +65,12 @@ impl Planned {
     }
 }
 
-/// The plan for the proposals at the front of the queue.
+/// The revisions and answers that the leader has planned for the proposed changes at the front of its queue.
 #[derive(Debug)]
 pub(crate) struct Plan {
     /// The revision on which the plan is based.
     pub(crate) base: Revision,
-    /// The last entry applied to that revision's tables.
+    /// The index of the last log entry applied to the tables at revision `base`.
     pub(crate) applied: u64,
     /// One result per planned proposal, in order. The remaining proposals go into the next plan.
     pub(crate) planned: Vec<Planned>,
@@ -85,7 +85,7 @@ struct Draft<'r> {
     withheld: Withheld,
 }
 
-/// Plans as many proposals as fit in one entry.
+/// Validates as many proposed changes as fit in one log entry, and plans their revisions.
 pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<Plan, Error> {
     let (mut draft, applied, known) = {
         let state = replica.state();
@@ -241,7 +241,8 @@ impl Draft<'_> {
         Ok(delta)
     }
 
-    /// Plans the commit of a fully staged import. Only the replacements remain to be written.
+    /// Plans the commit of a fully staged import. Only the changes that clear the decks and plans in `replace` remain
+    /// to be written.
     fn commit(
         &mut self,
         id: RequestId,
@@ -289,7 +290,8 @@ impl Draft<'_> {
         })))
     }
 
-    /// The change that replaces decks and plans: deletes them, and restores their header rows along with the import.
+    /// The change that clears the decks and plans that an import replaces. It deletes them, and restores the header
+    /// rows of those for which the import has none.
     fn replacement(&self, heads: &Change, replace: &[RowKey]) -> Change {
         let imported: BTreeSet<RowKey> = heads.put.iter().map(Row::key).collect();
         let heads = replace.iter().filter(|key| !imported.contains(key)).filter_map(|key| self.tables.get(key));

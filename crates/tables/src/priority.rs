@@ -21,11 +21,11 @@ use std::time::{Duration, Instant};
 const NICE: i32 = 10;
 /// The time slice for background work, in nanoseconds. The default is at most 2.8 ms.
 const SLICE: u64 = 3_000_000;
-/// Selects the default slice.
+/// The value that selects the scheduler's default time slice.
 const USUAL: u64 = 0;
 /// Work time between two pauses. A scheduler tick is 1 to 10 ms.
 const WORK: Duration = Duration::from_micros(500);
-/// Length of a pause: about ten call processing steps.
+/// The length of a pause in background work. About ten inputs of calls can be processed in that time.
 const PAUSE: Duration = Duration::from_micros(200);
 
 thread_local! {

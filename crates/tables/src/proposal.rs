@@ -7,19 +7,19 @@ use serde::{Deserialize, Serialize};
 /// The author and reason of a change, stored with the revision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Signature {
-    /// A person or a program, as stated by the client.
+    /// The person or program that made the change, as stated by the client.
     pub who: String,
-    /// The name of the API token that authorised it; empty if there was none.
+    /// The name of the API token that authorised the change; empty if there was none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub token: String,
-    /// The reason.
+    /// The reason for the change.
     pub comment: String,
 }
 
 /// A change to be made as one revision.
 #[derive(Clone, Debug, Default)]
 pub struct Proposal {
-    /// The rows.
+    /// The rows to add, modify or delete.
     pub change: Change,
     /// Author and comment.
     pub by: Signature,

@@ -1,4 +1,4 @@
-//! Publishes the current view, and retains old views until they are unused.
+//! Publishes the current in-memory view of the tables, and retains old views until they are unused.
 
 use crate::history::{Revision, RevisionInfo};
 use arc_swap::{ArcSwap, Guard};
@@ -9,11 +9,12 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Maximum old views retained for current and pinned readers. Beyond that, the last reader frees a view.
+/// The most old views of the tables that are retained for readers that still use them, such as calls in setup. Beyond
+/// that, a view is freed by its last reader.
 const RETIRED_LIMIT: usize = 16;
 
-/// Publishes views. A view of a million prefixes takes a tenth of a second to free, so the publisher outlives every
-/// reader of an old view and frees it itself, away from the calls.
+/// Publishes in-memory views of the tables. A view of a million prefixes takes a tenth of a second to free, so the
+/// publisher outlives every reader of an old view and frees it itself, away from the calls.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     current: ArcSwap<View>,
@@ -93,7 +94,7 @@ impl Publisher {
         });
     }
 
-    /// Frees unused old views and returns whether any remain. Blocks while freeing.
+    /// Frees unused old views of the tables and returns whether any remain. Blocks while freeing.
     pub(crate) fn free_retired(&self) -> bool {
         let (free, left) = {
             let mut retired = self.retired.lock();

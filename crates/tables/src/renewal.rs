@@ -17,7 +17,8 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Tables that diverge again within this time have another cause and are not discarded again.
+/// If the tables diverge again within this time of a resynchronisation, the cause is one that resynchronising does not
+/// fix, so they are not discarded again.
 const AGAIN: Duration = Duration::from_secs(600);
 
 /// The actor's resynchronisation state.
@@ -33,8 +34,8 @@ fn is_under_way(engine: &Engine) -> Result<bool, Error> {
 }
 
 impl Renewal {
-    /// Discards the tables. They are first saved next to the directory, since they may hold changes that no other node
-    /// has.
+    /// Discards this node's diverged tables. They are first saved to a file next to their directory, since they may
+    /// hold changes that no other node has.
     pub(crate) async fn begin(&mut self, shared: &Shared, why: &str) {
         let replica = &shared.core.replica;
         if self.begun.is_some_and(|begun| begun.elapsed() < AGAIN) {

@@ -1,7 +1,7 @@
 //! The replicated state machine: rows and their history, the cluster state, and cached replies.
 //!
-//! Entries are applied in log order, with one store batch and one view per group. The leader has already validated
-//! them; only a wrong base revision is rejected here.
+//! Log entries are applied in order and in groups, with one write to the store and one new view of the tables per
+//! group. The leader has already validated them; only a wrong base revision is rejected here.
 
 mod answers;
 mod apply;
@@ -35,14 +35,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
 
-/// [`Cluster`], as JSON.
+/// The key under which the [`Cluster`] state is stored, as JSON.
 const CLUSTER_KEY: &[u8] = b"cluster";
-/// The last entry that was applied.
+/// The key under which the ID of the last applied Raft log entry is stored.
 const APPLIED_KEY: &[u8] = b"applied";
-/// The Raft voters and learners.
+/// The key under which the Raft voters and learners are stored.
 const MEMBERS_KEY: &[u8] = b"members";
 
-/// The reason for a resynchronisation, stored in [`Family::Meta`] while it lasts.
+/// The key in [`Family::Meta`] under which the reason for a resynchronisation is stored while it lasts.
 pub(crate) const RENEWING_KEY: &[u8] = b"astray";
 
 /// The replicated state, its store and its published views.
@@ -52,7 +52,7 @@ pub(crate) struct Replica {
     pub(crate) publisher: Publisher,
     pub(crate) money: Money,
     pub(crate) tokens: RwLock<Tokens>,
-    /// The last entry that is written and published.
+    /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
     /// Recent table digests, for detecting divergence.
     past: Mutex<Past>,
@@ -64,7 +64,8 @@ pub(crate) struct Replica {
     kept: u64,
 }
 
-/// A summary for readers that must not wait, since the state is locked while a batch is applied.
+/// A summary of the replicated state for readers that must not wait, since the full state is locked while a batch of
+/// log entries is applied.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Summary {
     pub(crate) applied: Option<Id>,
@@ -75,7 +76,7 @@ pub(crate) struct Summary {
     pub(crate) content: Content,
 }
 
-/// The full state. It is ahead of the published view only while a batch is applied.
+/// The full replicated state. It is ahead of the published view only while a batch of log entries is applied.
 #[derive(Debug, Default)]
 pub(crate) struct State {
     pub(crate) tables: Tables,
@@ -86,13 +87,14 @@ pub(crate) struct State {
     first: Revision,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) applied: Option<Id>,
-    /// The leader whose entries precede the latest leader's; no other committed an entry in between. Known once the
-    /// latest leader's first entry is applied.
+    /// The previous Raft leader, whose log entries directly precede the latest leader's; no other leader committed an
+    /// entry in between. Known once the latest leader's first entry is applied.
     former: Option<NodeId>,
     pub(crate) members: Members,
     pub(crate) answers: Answers,
     pub(crate) imports: Imports,
-    /// A hash of the history of the ledger and the API tokens, equal on members that have the same ones.
+    /// A hash of the history of the ledger and the API tokens, equal on members that have applied the same changes to
+    /// them.
     mark: u64,
 }
 
@@ -146,7 +148,8 @@ impl Replica {
         self.summary.lock().clone()
     }
 
-    /// Whether another node's content matches this node's at the same entry; `None` if that is not known.
+    /// Whether another node's summary of the tables matches this node's at the same Raft log entry; `None` if that is
+    /// not known.
     pub(crate) fn is_same(&self, other: &Content) -> Option<bool> {
         self.past.lock().is_same(other)
     }
@@ -156,7 +159,7 @@ impl Replica {
         self.whole.load(Ordering::SeqCst)
     }
 
-    /// Sets the flag and returns its previous value.
+    /// Sets whether the tables are believed to match the cluster's, and returns the previous value.
     pub(crate) fn set_whole(&self, is_whole: bool) -> bool {
         self.whole.swap(is_whole, Ordering::SeqCst)
     }
@@ -201,7 +204,7 @@ impl Replica {
         Ok(tables)
     }
 
-    /// Checks that a revision is available. The oldest is the one before the oldest retained change.
+    /// Checks that a revision is available. The oldest available revision is the one before the oldest retained change.
     fn known(&self, asked: Revision, newest: Revision) -> Result<(), Error> {
         let oldest = self.publisher.oldest().map_or(newest, |oldest| oldest.saturating_sub(1));
         if (oldest..=newest).contains(&asked) { Ok(()) } else { Err(Error::NoRevision { asked, oldest, newest }) }

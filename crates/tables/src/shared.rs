@@ -32,7 +32,8 @@ pub(crate) struct Shared {
     pub(crate) running: ArcSwapOption<Running>,
     pub(crate) identity: Mutex<Option<Identity>>,
     pub(crate) actor: ArcSwapOption<ActorRef<Message>>,
-    /// Queue permits for local proposals and for forwarded ones.
+    /// The free slots in the queue of changes proposed on this node. `forwarded` has those for changes from other
+    /// nodes.
     pub(crate) queue: Arc<Semaphore>,
     pub(crate) forwarded: Arc<Semaphore>,
     /// Pending requests by ID.
@@ -49,25 +50,25 @@ pub(crate) struct Shared {
 /// The result of a queued request, once available.
 pub(crate) type Answered = Option<Result<Reply, Error>>;
 
-/// A proposal in the queue.
+/// A proposed change that is waiting in the leader's queue.
 #[derive(Debug)]
 pub(crate) struct Queued {
     pub(crate) id: RequestId,
     pub(crate) ask: Arc<Ask>,
     pub(crate) to: watch::Sender<Answered>,
-    /// Its queue permit, released before the reply is sent.
+    /// The change's slot in the queue of proposed changes, released before the reply is sent.
     pub(crate) place: Option<OwnedSemaphorePermit>,
 }
 
-/// A message to the actor. Only a handle makes one.
+/// A message to the actor that runs Raft for the tables. Only a `Handle` can create one.
 #[derive(Debug)]
 pub struct Message(pub(crate) Request);
 
 #[derive(Debug)]
 pub(crate) enum Request {
-    /// A proposal for the queue.
+    /// Add a proposed change to the queue.
     Submit(Queued),
-    /// The running batch has finished.
+    /// The current batch of proposed changes has been processed.
     Ended,
     /// Start Raft with the directory's current identity.
     Run(oneshot::Sender<Result<(), Error>>),

@@ -1,5 +1,5 @@
-//! Detects a stalled log, whose entries no quorum accepts. While it is stalled, no changes and no takeovers are
-//! possible.
+//! Detects a stalled Raft log: one whose new entries no quorum accepts. While it is stalled, no changes and no
+//! takeovers are possible.
 
 use crate::Leadership;
 use std::time::Duration;

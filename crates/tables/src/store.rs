@@ -29,18 +29,18 @@ use serde::{Deserialize, Serialize};
 const FORMAT: u32 = 2;
 /// The key of the format number, in decimal digits. Every version can read it.
 const FORMAT_KEY: &[u8] = b"format";
-/// The key of the [`Head`].
+/// The key of the [`Head`] record, which describes the current revision.
 pub(crate) const HEAD_KEY: &[u8] = b"head";
 /// The key of the revision whose rows are being written, if they are too many for one batch.
 const PENDING_KEY: &[u8] = b"pending";
 
-/// The head record, written with every revision.
+/// The record that describes the store's current revision. It is rewritten with every revision.
 #[derive(Debug, Default, Clone, Serialize, Deserialize)]
 pub(crate) struct Head {
     pub(crate) revision: Revision,
     /// The row count, verified on load.
     pub(crate) rows: u64,
-    /// The rows' [`Sum`], and the protocol version that determines which columns it covers.
+    /// The digest of all rows ([`Sum`]), and the protocol version that determines which columns it covers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sum: Option<(u32, u64)>,
 }
@@ -50,7 +50,7 @@ impl Head {
         Self { revision, rows, sum: Some((PROTOCOL, sum.0)) }
     }
 
-    /// The sum, unless it is missing or was written by another release.
+    /// The stored digest of all rows, unless it is missing or was written by another release.
     fn sum(&self) -> Option<Sum> {
         self.sum.filter(|(protocol, _)| *protocol == PROTOCOL).map(|(_, sum)| Sum(sum))
     }
@@ -64,7 +64,7 @@ fn first_content() -> Result<Batch, Error> {
     Ok(batch)
 }
 
-/// Writes the history entry and head that commit a revision.
+/// Writes the history entry and the head record that commit a revision.
 fn put_head(batch: &mut Batch, info: &RevisionInfo, rows: u64, sum: Sum) -> Result<(), Error> {
     batch.put(Family::History, info.revision.to_be_bytes(), encode(info)?);
     batch.put(Family::Meta, HEAD_KEY, encode(&Head::new(info.revision, rows, sum))?);

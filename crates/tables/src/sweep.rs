@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// How long an import may make no progress.
+/// How long an import may make no progress before the leader discards it.
 const STILL: Duration = Duration::from_secs(120);
 
 /// Each open import's chunk count, and when it last changed.
@@ -50,7 +50,8 @@ impl Sweep {
         }
     }
 
-    /// Retries discards: chunks may arrive after their import was abandoned, or there may have been no leader.
+    /// Retries discarding abandoned imports, because chunks may arrive after their import was abandoned, or there may
+    /// have been no leader.
     fn discard_abandoned(&mut self, shared: &Arc<Shared>, open: &[RequestId]) {
         let abandoned = shared.abandoned(open);
         if abandoned.is_empty() || self.discarding.as_ref().is_some_and(|task| !task.is_finished()) {

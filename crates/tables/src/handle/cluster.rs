@@ -33,7 +33,8 @@ impl Handle {
     }
 
     /// Like [`Handle::change_cluster`], but only while this node is leader. It is never forwarded to a new leader,
-    /// which may have made conflicting promises. The change may have been applied despite an error.
+    /// which may have made conflicting decisions, such as granting a lease. The change may have been applied despite an
+    /// error.
     ///
     /// # Errors
     /// As [`Handle::change_cluster`]; [`Error::NoQuorum`] if this node is not the leader.
@@ -57,13 +58,14 @@ impl Handle {
         taken
     }
 
-    /// A summary of this node's tables.
+    /// A summary of this node's tables, which other nodes compare with theirs to detect divergence.
     #[must_use]
     pub fn content(&self) -> Content {
         self.shared.core.replica.summary().content
     }
 
-    /// Whether another node's content matches this node's at the same entry; `None` if that is not known.
+    /// Whether another node's summary of the tables matches this node's at the same Raft log entry; `None` if that is
+    /// not known.
     #[must_use]
     pub fn is_same(&self, other: &Content) -> Option<bool> {
         self.shared.core.replica.is_same(other)
@@ -94,7 +96,8 @@ impl Handle {
         self.shared.core.leadership.subscribe()
     }
 
-    /// Whether this node leads and a quorum has confirmed it recently, by Raft's lease: only then may it grant leases.
+    /// Whether this node is the Raft leader and a quorum has recently confirmed that, within Raft's leader lease. Only
+    /// then may it grant leases to nodes.
     pub async fn leads(&self) -> bool {
         match self.shared.running() {
             Ok(running) => running.is_confirmed().await,
@@ -116,7 +119,8 @@ impl Handle {
         self.shared.core.replica.summary().former
     }
 
-    /// Creates a single-node cluster with a random ID and secret. Returns the node ID and incarnation.
+    /// Creates a single-node cluster with a random ID and secret. Returns the node's ID and its incarnation, which
+    /// identifies this period of its membership.
     ///
     /// # Errors
     /// [`Error::Identity`] if the directory already belongs to a cluster; [`Error::Write`].
@@ -126,7 +130,8 @@ impl Handle {
         Ok(founded)
     }
 
-    /// Rejoins with an existing data directory as a new incarnation. Returns the node ID and incarnation.
+    /// Rejoins the cluster with an existing data directory, starting a new incarnation (membership period). Returns the
+    /// node ID and incarnation.
     ///
     /// # Errors
     /// [`Error::NotFounded`], [`Error::Identity`], [`Error::Membership`] if the cluster rejects the node,
@@ -147,8 +152,8 @@ impl Handle {
         }
     }
 
-    /// Turns this node into a single-node cluster after most voters are permanently lost. Entries that only they had
-    /// are lost; local uncommitted entries are kept. Returns the new identity.
+    /// Turns this node into a single-node cluster after most voters are permanently lost. Raft log entries that only
+    /// those voters had are lost; local uncommitted entries are kept. Returns the new identity.
     ///
     /// # Errors
     /// [`Error::Astray`] if the node has no data, [`Error::NotFounded`], [`Error::Membership`], [`Error::Write`],

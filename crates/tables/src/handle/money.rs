@@ -13,7 +13,7 @@ use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// Maximum accounts opened per log entry.
+/// The most accounts whose opening balances are entered into the ledger by one Raft log entry.
 const OPENED: usize = 2_000;
 
 impl Handle {

@@ -39,7 +39,7 @@ pub(crate) fn read<T: DeserializeOwned>(mut frame: Bytes) -> Result<(T, Bytes), 
     serde_json::from_slice(&header).map(|header| (header, rest)).map_err(|error| error.to_string())
 }
 
-/// The bodies of entries, in their order.
+/// The raw bodies of these Raft log entries, in order.
 pub(super) fn bodies(entries: &[Entry]) -> Vec<&[u8]> {
     entries
         .iter()

@@ -33,7 +33,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// Entries between log compactions, and entries kept for lagging nodes.
+/// The number of Raft log entries between compactions. `KEPT` is how many are kept for lagging nodes.
 const COMPACT_EVERY: u64 = 5000;
 const KEPT: u64 = 1000;
 /// Log growth in bytes that triggers an early compaction, as after an import, and the entries kept then.
@@ -52,7 +52,8 @@ pub(crate) struct Running {
     inbox: Inbox,
     writing: Mutex<Option<Writing>>,
     watching: JoinHandle<()>,
-    /// The joint consensus entry, if it was still incomplete at the last check.
+    /// The log entry that started a change of voters (joint consensus), if that change was still incomplete at the last
+    /// check.
     halved: Mutex<Option<Id>>,
     /// The last term in which this node gave up leadership because its disk stalled.
     given_away: AtomicU64,
@@ -147,7 +148,7 @@ fn config() -> Result<Config, Error> {
 }
 
 impl Running {
-    /// Runs periodic checks.
+    /// Runs the periodic checks of this Raft instance.
     pub(crate) fn look(self: &Arc<Self>) {
         self.inbox.look(&self.raft);
         self.complete_voters();

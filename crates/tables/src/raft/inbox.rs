@@ -59,8 +59,8 @@ impl Inbox {
         Self { replica, log, began: now, led: Mutex::new(now), incoming: Arc::default() }
     }
 
-    /// A lagging node cannot catch up without a leader, so after a long time without one it enables elections, if there
-    /// are other voters.
+    /// Lets a lagging node stand for election after a long time without a leader, if there are other voters, because it
+    /// cannot catch up without a leader.
     pub(super) fn look(&self, raft: &Raft) {
         if self.led.lock().elapsed() >= LEADERLESS && raft.voter_ids().nth(1).is_some() {
             raft.runtime_config().elect(true);
@@ -107,8 +107,9 @@ impl Inbox {
         }
     }
 
-    /// A sole voter elects itself on startup. If the log shows that only because entries are missing, persists that
-    /// fact first.
+    /// Records on disk that committed entries are still missing, if this node's log shows it as the only voter. A sole
+    /// voter elects itself on startup, which must not happen if it only appears to be one because its log is
+    /// incomplete.
     async fn await_entries(
         &self,
         raft: &Raft,
@@ -127,9 +128,9 @@ impl Inbox {
         self.log.await_entries(last, committed).await.map_err(|error| Error::Write(error.to_string()))
     }
 
-    /// A node that has just started may have acknowledged a leader that relies on no other being elected ([`NO_VOTE`]).
-    /// A resynchronising node has forgotten what it acknowledged, but must vote eventually, since it cannot
-    /// resynchronise without a leader.
+    /// Whether this node may vote now. A node that has just started must wait, because before its restart it may have
+    /// acknowledged a leader that relies on no other being elected ([`NO_VOTE`]). A resynchronising node has forgotten
+    /// what it acknowledged, but must vote eventually, since it cannot resynchronise without a leader.
     fn may_vote(&self) -> bool {
         let patience = if self.replica.is_whole() { NO_VOTE } else { LEADERLESS };
         self.began.elapsed() >= NO_VOTE && self.led.lock().elapsed() >= patience.saturating_sub(NO_VOTE)
@@ -193,7 +194,7 @@ fn is_complete<I: Ord>(last: Option<I>, before: Option<I>, newest: Option<I>, co
     then >= committed
 }
 
-/// Accepts a chunk if it is the next one; otherwise returns the offset to resume from.
+/// Accepts a snapshot chunk if it is the next one; otherwise returns the offset to resume from.
 fn take_piece(
     slot: &mut Option<Incoming>,
     replica: &Replica,
@@ -248,7 +249,7 @@ impl Incoming {
 }
 
 impl Sink {
-    /// Deletes the file, to leave room for the next snapshot.
+    /// Deletes the file of an incoming snapshot, to leave room for the next one.
     fn discard(self) {
         if let Self::File(path, _) = self {
             remove(&path);

@@ -42,14 +42,14 @@ struct Tail {
     vote: Option<Vote>,
     purged: Option<Id>,
     last: Option<Id>,
-    /// See [`Log::await_entries`].
+    /// The committed entry that this node's log must reach before it counts as complete; see [`Log::await_entries`].
     awaited: Option<Id>,
     /// The newest entries with their sizes.
     entries: BTreeMap<u64, (Entry, usize)>,
     bytes: usize,
     /// Bytes appended since the last compaction.
     grown: usize,
-    /// First entry and start time of each pending write.
+    /// For each pending disk write, the index of its first log entry and when it started.
     unwritten: VecDeque<(u64, Instant)>,
 }
 
@@ -92,8 +92,8 @@ impl Log {
         (tail.last, tail.vote)
     }
 
-    /// Whether entries recorded by [`Self::await_entries`] are still missing. Applied entries count as present, since a
-    /// snapshot is applied just before the log is reset.
+    /// Whether the log entries recorded as expected by [`Self::await_entries`] are still missing. Applied entries count
+    /// as present, since a snapshot is applied just before the log is reset.
     pub(super) fn is_behind(&self, applied: Option<Id>) -> bool {
         let tail = self.tail.lock();
         tail.last.max(applied) < tail.awaited
@@ -188,7 +188,7 @@ impl Log {
 }
 
 impl Writing {
-    /// Stops the thread after all queued writes. Blocks.
+    /// Stops the log's writer thread after all queued writes. Blocks.
     pub(super) fn stop(mut self) {
         let Some((jobs, thread)) = self.0.take() else { return };
         // The thread may have ended already.
@@ -197,7 +197,8 @@ impl Writing {
     }
 }
 
-/// A node that aborts or fails to start has no orderly shutdown. Pending writes take only milliseconds.
+/// Stops and joins the writer thread on drop, because a node that aborts or fails to start has no orderly shutdown.
+/// Pending writes take only milliseconds.
 impl Drop for Writing {
     fn drop(&mut self) {
         if let Some((jobs, thread)) = self.0.take()
@@ -224,7 +225,7 @@ impl Tail {
         }
     }
 
-    /// Evicts old entries that are on disk.
+    /// Evicts old log entries from the in-memory cache if they are already on disk.
     fn trim(&mut self) {
         let unwritten = self.unwritten.iter().map(|(first, _)| *first).min().unwrap_or(u64::MAX);
         while self.bytes > CACHED

@@ -1,4 +1,4 @@
-//! The state machine: hands entries to the replica, on a thread that may block.
+//! Raft's state machine: passes committed log entries to this node's replica of the tables, on a thread that may block.
 
 use super::{Entry, Id, Members, Types};
 use crate::Error;
@@ -12,10 +12,10 @@ use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot, Snapsh
 use std::io;
 use std::sync::Arc;
 
-/// Maximum entries applied with one write and one new view.
+/// The most log entries applied with one disk write and one new view of the tables.
 const TOGETHER: usize = 1024;
 
-/// The replica as openraft sees it.
+/// The adapter that presents this node's replica of the tables to openraft as its state machine.
 #[derive(Clone)]
 pub(crate) struct Machine(pub(super) Arc<Replica>);
 
@@ -29,7 +29,7 @@ pub(crate) enum Data {
 }
 
 impl Machine {
-    /// The state is its own snapshot, since it is already in the store.
+    /// Describes the current state as a Raft snapshot. No copy is made, since the state is already in the store.
     fn snapshot(&self) -> Option<SnapshotOf<Types, Data>> {
         let summary = self.0.summary();
         let last_log_id = summary.applied?;

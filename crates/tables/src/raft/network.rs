@@ -30,10 +30,10 @@ const INSTALL_PATIENCE: Duration = Duration::from_secs(120);
 const BYTE: Duration = Duration::from_micros(8);
 /// Snapshot chunk size in bytes.
 const PIECE: usize = 768 << 10;
-/// Retries of a chunk before the snapshot is abandoned.
+/// How many times a snapshot chunk is retried before the transfer is abandoned.
 const TRIES: u32 = 20;
 
-/// State shared by all links of a node.
+/// The state shared by this node's Raft connections to all other nodes.
 #[derive(Clone)]
 pub(super) struct Network {
     pub(super) me: NodeId,
@@ -41,7 +41,7 @@ pub(super) struct Network {
     pub(super) transport: Arc<dyn Transport>,
 }
 
-/// The link to one node.
+/// The Raft connection to one other node.
 pub(super) struct Link {
     network: Network,
     to: NodeId,
@@ -49,7 +49,7 @@ pub(super) struct Link {
     address: String,
 }
 
-/// [`RaftCall::Vote`].
+/// The body of a [`RaftCall::Vote`] message: a vote or pre-vote request.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Ballot {
     Vote(VoteRequest<Types>),
@@ -61,7 +61,7 @@ pub(super) enum Ballot {
 pub(super) struct Piece {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMetaOf<Types>,
-    /// Identifies the transfer.
+    /// The number that identifies the snapshot transfer.
     pub(super) number: u64,
     pub(super) offset: u64,
     pub(super) length: u64,
@@ -74,7 +74,7 @@ pub(super) struct Piece {
 pub(super) enum Progress {
     /// Continue sending from this offset.
     From(u64),
-    /// It is installed, or a newer leader is known.
+    /// The snapshot is installed, or the receiver knows a newer leader.
     Done(SnapshotResponse<Types>),
 }
 

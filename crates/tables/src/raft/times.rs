@@ -1,4 +1,4 @@
-//! When nodes stand for election, and when they vote.
+//! The Raft timeouts that determine when nodes stand for election and when they may vote.
 
 use std::time::Duration;
 

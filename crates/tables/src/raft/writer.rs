@@ -9,7 +9,8 @@ use std::sync::Weak;
 use std::thread::JoinHandle;
 use tokio::sync::{mpsc, oneshot};
 
-/// Maximum queued writes. A backstop, since Raft limits its own writes in flight.
+/// The most Raft log writes queued for the writer thread. This is only a safeguard, since Raft limits its own writes in
+/// flight.
 const WAITING: usize = 1024;
 /// Maximum bytes per grouped write.
 const TOGETHER: usize = 16 << 20;

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 
-/// Cache size. At the highest request rate, it covers the retry period several times.
+/// The number of replies cached. At the highest request rate, this covers the retry period several times.
 const REMEMBERED: usize = 10_000;
 /// The key prefix of cached replies.
 const PREFIX: u8 = b'q';
@@ -31,7 +31,8 @@ enum Stored {
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
     internal: Recent<RequestId, Stored>,
-    /// By the hash of the key: the hash of the request, and its revision.
+    /// The replies to requests with an idempotency key. Each maps the key's hash to the request's hash and the revision
+    /// that it made.
     keyed: Recent<u64, (u64, Revision)>,
 }
 

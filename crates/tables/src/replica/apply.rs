@@ -22,7 +22,7 @@ pub(crate) enum Load {
 }
 
 impl Load {
-    /// Whether applying it reads data that earlier entries wrote to the store.
+    /// Whether applying this log entry reads data that earlier entries wrote to the store.
     fn reads_the_store(&self) -> bool {
         let Self::Command(command) = self else { return false };
         matches!(command, Command::CommitStaged { .. }) || money::looks_at_payments(command)

@@ -12,9 +12,9 @@ use ledger::{Around, Change, Kept, Key, Ledger, Payment};
 use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::watch;
 
-/// Key prefix, which sorts before all other keys in [`Family::Cluster`].
+/// The key prefix of the ledger's data. It sorts before all other keys in [`Family::Cluster`].
 const PREFIX: &[u8] = b"$";
-/// The [mark](State::mark).
+/// The key of the [hash of the ledger's and API tokens' history](State::mark), with which members detect divergence.
 const MARK_KEY: &[u8] = b"$m";
 /// Key prefixes of the ledger parts that are held in memory.
 const PARTS: [&[u8]; 4] = [b"$b", b"$o", b"$s", b"$w"];
@@ -23,7 +23,8 @@ const PAYMENTS: &[u8] = b"$p";
 /// The shared ledger and a counter of its changes.
 #[derive(Debug)]
 pub(crate) struct Money {
-    /// Updated as soon as an entry is applied: a committed change counts even before it is on this disk.
+    /// The in-memory ledger. It is updated as soon as a log entry is applied: a committed change counts even before it
+    /// is on this disk.
     ledger: RwLock<Ledger>,
     changes: watch::Sender<u64>,
 }
@@ -49,7 +50,7 @@ impl Money {
         self.changes.subscribe()
     }
 
-    /// Notifies watchers of a change.
+    /// Notifies watchers that the ledger has changed.
     pub(super) fn tell(&self) {
         self.changes.send_modify(|changes| *changes += 1);
     }
@@ -77,7 +78,7 @@ pub(super) fn read_mark(engine: &Engine) -> Result<u64, Error> {
 }
 
 impl State {
-    /// Mixes the entry that is being applied into the [mark](State::mark).
+    /// Mixes the log entry that is being applied into the [hash of the ledger's and API tokens' history](State::mark).
     pub(super) fn advance_mark(&mut self, batch: &mut Batch) -> Result<(), Error> {
         let entry = self.applied.map_or(0, |id| id.index ^ id.leader_id.term.rotate_left(32));
         self.mark = splitmix::mix(self.mark ^ entry);
@@ -86,7 +87,8 @@ impl State {
     }
 }
 
-/// Whether applying an entry reads payments, which may be in the same batch.
+/// Whether applying this command reads stored payments, which an earlier entry of the same batch may not have written
+/// yet.
 pub(super) fn looks_at_payments(command: &Command) -> bool {
     let Command::Change { money: Some(change), .. } = command else { return false };
     matches!(**change, Change::Pay(_) | Change::Restore(_))

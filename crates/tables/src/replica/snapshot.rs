@@ -12,15 +12,15 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-/// The column families in a snapshot.
+/// The column families that a snapshot includes.
 const FAMILIES: [Family; 5] = [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];
-/// Maximum length of a valid record.
+/// The maximum length of a valid record in a snapshot, in bytes.
 const LONGEST: u32 = 1 << 30;
 
 /// A completely received snapshot.
 #[derive(Debug)]
 pub(crate) enum Received {
-    /// In a file, which is removed once it is installed.
+    /// The snapshot is in a file, which is removed once the snapshot is installed.
     File(PathBuf),
     /// In memory.
     Bytes(Vec<u8>),
@@ -32,9 +32,9 @@ pub(crate) struct Taken {
     pub(crate) body: Received,
     pub(crate) length: u64,
     pub(crate) crc: u32,
-    /// The last entry included.
+    /// The last Raft log entry that the snapshot includes.
     pub(crate) applied: Option<Id>,
-    /// The Raft membership at that entry.
+    /// The Raft voters and learners at the snapshot's last log entry.
     pub(crate) members: Members,
 }
 

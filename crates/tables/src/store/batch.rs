@@ -7,15 +7,16 @@ use rocksdb::{DB, WriteBatch};
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[repr(u8)]
 pub(crate) enum Family {
-    /// Rows by [`model::RowKey::to_bytes`].
+    /// The rows of the tables, keyed by [`model::RowKey::to_bytes`].
     Rows = 0,
-    /// [`crate::RevisionInfo`] by revision.
+    /// The history: one [`crate::RevisionInfo`] per revision number.
     History = 1,
     /// The rows of each change and of its inverse, in chunks.
     Changes = 2,
-    /// The format number, the head, the identity, and Raft's state other than the log.
+    /// The storage format number, the current revision's head record, the node's identity, and Raft's state other than
+    /// the log.
     Meta = 3,
-    /// Raft's log by index.
+    /// The Raft log entries, keyed by index.
     Log = 4,
     /// The cluster state, Raft's applied state and cached replies.
     Cluster = 5,

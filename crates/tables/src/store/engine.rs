@@ -13,7 +13,7 @@ use rocksdb::{DB, FlushOptions, IngestExternalFileOptions, ReadOptions, SstFileW
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Size in bytes from which data is ingested as separate SST files.
+/// The size in bytes from which data is ingested into RocksDB as separate SST files instead of being written normally.
 pub(super) const APART: usize = 16 << 20;
 
 /// A key and its value.
@@ -37,12 +37,13 @@ enum Kind {
     Memory(MemoryStore),
 }
 
-/// `folder` and `db` are `None` after closing; `db` is also `None` after a failed reopen.
+/// A store in RocksDB. `folder` and `db` are `None` after closing; `db` is also `None` after a failed reopen.
 #[derive(Default)]
 struct Disk {
     folder: Option<Folder>,
     db: Option<DB>,
-    /// Locked during each write. RocksDB serialises writes anyway.
+    /// The marker appended to the last write, for checking the write-ahead log. It is locked during each write, which
+    /// costs nothing because RocksDB serialises writes anyway.
     mark: Mutex<Mark>,
 }
 
@@ -105,7 +106,7 @@ impl Engine {
         }
     }
 
-    /// Whether a write has failed since the last opening, or it is closed.
+    /// Whether a write has failed since the store was last opened, or the store is closed.
     pub(crate) fn is_failed(&self) -> bool {
         self.failed.load(Ordering::SeqCst)
     }

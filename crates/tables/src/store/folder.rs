@@ -12,13 +12,14 @@ use std::fs::{self, DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-/// The format before Raft: the same rows, without the families for it. It is migrated in place.
+/// The storage format of releases before Raft. It has the same rows but lacks Raft's column families, and is migrated
+/// in place.
 const ALONE: u32 = 1;
 
 const LOCK: &str = "lock";
 const DATABASE: &str = "db";
 const UNFINISHED: &str = "new";
-/// Snapshots in transit and files to ingest. Leftovers from a crash can be deleted.
+/// The subdirectory for snapshots in transit and files to ingest. Leftovers from a crash can be deleted.
 pub(super) const SNAPSHOT: &str = "snapshot";
 
 /// A directory that is locked until this is dropped.
@@ -128,7 +129,7 @@ impl Folder {
     }
 }
 
-/// The families that format 1 does not have.
+/// The column families that storage format 1 does not have.
 const ADDED: [&str; 3] = [Family::Log.name(), Family::Cluster.name(), Family::Staged.name()];
 
 fn synced() -> WriteOptions {
@@ -163,7 +164,8 @@ fn options() -> Options {
     options
 }
 
-/// Staged data is deleted within seconds and is not worth compressing.
+/// The RocksDB options for a column family. Staged import chunks are not compressed, because they are deleted within
+/// seconds.
 pub(super) fn family_options(name: &str) -> Options {
     let mut options = Options::default();
     if name == Family::Staged.name() {

@@ -11,13 +11,14 @@ use crate::Error;
 use crate::history::Revision;
 use model::{Change, RowKey};
 
-/// Maximum rows per chunk, and maximum bytes excluding the last row.
+/// The most rows in one stored chunk of a past change. A chunk's size in bytes, excluding its last row, is limited too.
 const PIECE: usize = 1024;
 const PIECE_BYTES: usize = 1 << 20;
-/// Maximum bytes in the revision's own batch; more is written ahead. Below the flush threshold.
+/// The most bytes of chunks in the batch that commits a revision; more are written ahead of that batch. The value is
+/// below the batch size that triggers a flush.
 pub(super) const AHEAD: usize = 4 << 20;
 
-/// The direction of a change, which is part of its storage key.
+/// Whether a stored change makes its revision or undoes it. This is part of its storage key.
 #[derive(Clone, Copy)]
 pub(super) enum Way {
     /// From the previous revision to this one.
@@ -26,7 +27,7 @@ pub(super) enum Way {
     Back = 1,
 }
 
-/// Writes one direction of a change, row by row.
+/// Writes a revision's change, or its inverse, to the store row by row.
 pub(super) struct Writer<'e> {
     engine: &'e Engine,
     revision: Revision,
@@ -60,7 +61,8 @@ impl<'e> Writer<'e> {
         self.counted()
     }
 
-    /// Returns the unwritten chunks. If any were written ahead, writes the rest too and returns an empty batch.
+    /// Returns the unwritten chunks. If any were already written ahead of the revision's commit, writes the rest too
+    /// and returns an empty batch.
     pub(super) fn finish(mut self) -> Result<Batch, Error> {
         self.end_piece()?;
         if self.is_ahead {
@@ -119,7 +121,7 @@ fn push(list: &mut Vec<u8>, item: &[u8]) {
     list.extend_from_slice(item);
 }
 
-/// Deletes the chunks of one direction.
+/// Deletes the stored chunks of a revision's change or of its inverse, as `way` selects.
 pub(super) fn forget(batch: &mut Batch, revision: Revision, way: Way) {
     let mut end = start(revision, way);
     end.extend_from_slice(&[0xff; 5]);

@@ -68,9 +68,10 @@ pub(crate) fn put_revision(
 struct Ahead<'e> {
     engine: &'e Engine,
     revision: Revision,
-    /// Whether rows may be written before the revision's batch.
+    /// Whether rows may be written ahead of the batch that commits the revision.
     may_go: bool,
-    /// The unwritten part of the inverse change, until the first row is written.
+    /// The part of the inverse change that is not written yet. It is held here until the revision's first row is
+    /// written.
     back: Option<Batch>,
     rows: Batch,
 }

@@ -14,9 +14,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The key of the mark, in [`Family::Meta`].
+/// The key in [`Family::Meta`] of the marker that each write carries for checking the write-ahead log.
 const KEY: &[u8] = b"mark";
-/// The size of a mark: three 8-byte numbers.
+/// The size of a write's marker (`Mark`): three 8-byte numbers.
 const LENGTH: usize = 24;
 /// The WAL block size. No fragment crosses a block boundary.
 const BLOCK: usize = 32 << 10;
@@ -28,10 +28,10 @@ const MASK: u32 = 0xa282_ead8;
 /// CRC-32C, 16 bytes at a time, since startup waits while up to 64 MB of WAL is checked.
 static CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
-/// The marker appended to every write.
+/// The marker appended to every write, with which holes in the write-ahead log are found after a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Mark {
-    /// Identifies the opening of the database. Later openings have higher numbers.
+    /// A number that identifies the time the database was opened. It increases with each opening.
     life: u64,
     number: u64,
     /// All writes up to this number were durable when this one was written.
@@ -44,7 +44,7 @@ impl Mark {
         Self { life: db.latest_sequence_number(), ..Self::default() }
     }
 
-    /// Appends the next mark to the end of a batch.
+    /// Appends the next write's marker to the end of a batch.
     pub(super) fn put(&mut self, db: &DB, batch: &mut WriteBatch) {
         self.number += 1;
         let numbers = [self.life, self.number, self.synced].map(u64::to_be_bytes);
@@ -84,7 +84,7 @@ struct End {
     last: Mark,
     file: usize,
     byte: usize,
-    /// Whether the data that follows is not the next write.
+    /// Whether the data after the last intact write is something other than the next write in sequence.
     is_broken: bool,
 }
 
@@ -164,7 +164,7 @@ fn files(database: &Path) -> io::Result<Vec<PathBuf>> {
     Ok(files.into_iter().map(|(_, path)| path).collect())
 }
 
-/// The records of a file. After damage, reading resumes at the next block.
+/// Reads the records of a WAL file. After damage, reading resumes at the next block.
 fn read(bytes: &[u8]) -> Vec<Found> {
     let (mut found, mut begun, mut at) = (Vec::new(), None::<Vec<u8>>, 0);
     while at < bytes.len() {
