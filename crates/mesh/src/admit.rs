@@ -10,12 +10,12 @@ use tonic::Status;
 pub(crate) enum Purpose {
     /// Discovering this node's identity.
     Hello,
-    /// Raft messages. Raft is safe across incarnations and must reach nodes whose tables are behind, so a member that
-    /// the tables do not list yet is accepted on its certificate.
+    /// Raft messages. Raft stays correct across node restarts and must reach nodes whose tables are behind, so a member
+    /// that the tables do not list yet is accepted on its certificate.
     Raft,
     /// Heartbeats and lease renewals.
     Control,
-    /// Messages to actors. Not allowed from a fenced node, because other nodes own its shards.
+    /// Messages to this node's actors. They are not allowed from a fenced node, because other nodes own its shards.
     Parcels,
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn admit(
     }
 }
 
-/// The two nodes must have a protocol version in common.
+/// Checks that the sender and this node have a protocol version in common.
 pub(crate) fn check_protocol(from: &Identity) -> Result<(), Status> {
     let (theirs, ours) = (from.oldest_protocol..=from.protocol, OLDEST_PROTOCOL..=PROTOCOL);
     if theirs.start() <= ours.end() && ours.start() <= theirs.end() {
@@ -83,7 +83,7 @@ pub(crate) fn check_protocol(from: &Identity) -> Result<(), Status> {
     )))
 }
 
-/// The certificate must match the claimed node name. Without TLS there is no certificate, and all nodes are on
+/// Checks that the certificate matches the claimed node name. Without TLS there is no certificate, and all nodes are on
 /// loopback.
 pub(crate) fn check_certificate(from: &Identity, certificate: Option<&str>) -> Result<(), Status> {
     match certificate {

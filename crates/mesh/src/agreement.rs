@@ -6,10 +6,11 @@ use placement::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a difference must persist before action is taken. By then all other members have reported their tables.
+/// How long a difference between a member's tables and the leader's must persist before action is taken. By then all
+/// other members have reported their tables.
 const PROOF: Duration = Duration::from_millis(1000);
 
-/// The leader's verdict on a member.
+/// The leader's verdict on whether a member's tables have diverged from its own.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
     /// There is no sign of divergence.

@@ -23,9 +23,10 @@ const BACK_DAYS: i64 = 1;
 /// A node to make a certificate for.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Subject {
-    /// `[node] name`.
+    /// The node's name: `[node] name` of node.toml.
     pub name: String,
-    /// Its host names and addresses, for other programs that check them. The nodes themselves check the name only.
+    /// The node's host names and addresses, for other programs that check them. The nodes themselves check the name
+    /// only.
     pub hosts: Vec<String>,
 }
 
@@ -149,7 +150,7 @@ pub(crate) mod tests {
         Subject { name: name.to_owned(), hosts: Vec::new() }
     }
 
-    /// Writes a certificate from that CA which expired yesterday.
+    /// Writes a certificate from the directory's CA that expired yesterday.
     pub(crate) fn make_expired(out: &Path, name: &str) {
         let authority = authority(out, &mut Vec::new()).expect("an authority");
         let key = KeyPair::generate().expect("a key");

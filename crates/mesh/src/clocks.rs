@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The jump in other nodes' clocks, in milliseconds, that indicates a stall of this machine. The lease's own margin is
 /// smaller.
 const JUMP: i64 = 500;
-/// Jumps within this time count as simultaneous.
+/// Jumps of several nodes' clocks within this time count as simultaneous.
 const TOGETHER: Duration = Duration::from_millis(1000);
 
 /// The wall-clock time, for comparison with other nodes.
@@ -24,7 +24,7 @@ pub(crate) fn wall_ms() -> u64 {
 /// The clock readings in another node's heartbeat response.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reading {
-    /// Its wall clock, in milliseconds since 1970.
+    /// The other node's wall clock, in milliseconds since 1970.
     pub(crate) wall_ms: u64,
     /// The other node's monotonic clock, in microseconds since an arbitrary origin; 0 from releases that do not send
     /// it.

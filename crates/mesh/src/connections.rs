@@ -48,7 +48,7 @@ pub(crate) struct Me {
     /// The cluster ID; empty until the node has joined one.
     pub(crate) cluster: String,
     pub(crate) node: NodeId,
-    /// This node's incarnation; 0 until it has joined.
+    /// This node's incarnation, which identifies its current period of membership; 0 until it has joined.
     pub(crate) incarnation: u64,
 }
 
@@ -113,7 +113,7 @@ impl Connections {
         self.me.borrow().node
     }
 
-    /// This node's incarnation.
+    /// This node's incarnation, which identifies its current period of membership.
     pub(crate) fn incarnation(&self) -> u64 {
         self.me.borrow().incarnation
     }
@@ -122,7 +122,7 @@ impl Connections {
         self.me.subscribe()
     }
 
-    /// Changes this node's identity, which makes the links reopen.
+    /// Changes this node's identity, which makes the links to all other nodes reopen.
     pub(crate) fn become_node(&self, me: Me) {
         self.me.send_if_modified(|now| std::mem::replace(now, me.clone()) != me);
     }
@@ -161,8 +161,8 @@ impl Connections {
         self.known.store(Arc::new(known));
     }
 
-    /// Records a member's address, as reported by itself or another node. It overrides the tables until their entry
-    /// changes.
+    /// Records a member's address, as reported by itself or another node. It overrides the address in the tables until
+    /// that address changes.
     pub(crate) fn is_at(&self, node: NodeId, name: &str, address: &str) {
         let known = self.known.load();
         let Some(said) = known.get(&node).filter(|known| known.name == name && node != self.node()) else { return };
@@ -270,7 +270,7 @@ impl Connection {
 }
 
 impl Certificates {
-    /// Records the certificate details of an error, which gRPC's errors lose.
+    /// Records the details of a certificate error, because gRPC's error type drops them.
     fn note(&self, error: io::Error) -> io::Error {
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
         if let Some(fault) = inner.and_then(explain) {

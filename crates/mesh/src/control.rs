@@ -1,5 +1,5 @@
-//! The control loop. Feeds time and messages to the state machines for liveness, lease, handover and leader duties, and
-//! executes their effects. It makes no decisions itself.
+//! The mesh's control loop. Feeds time and messages to the state machines for liveness, lease, handover and leader
+//! duties, and executes their effects. It makes no decisions itself.
 
 mod effects;
 mod former_leader;
@@ -52,7 +52,7 @@ enum Done {
         about: NodeId,
         answered: bool,
     },
-    /// The read barrier: all entries committed before this term are applied here.
+    /// The result of a Raft read barrier, after which all entries committed before this term are applied on this node.
     Barrier {
         term: u64,
         reached: bool,
@@ -67,10 +67,11 @@ struct Control {
     duties: Duties,
     leads: Option<u64>,
     former_leader: FormerLeader,
-    /// The term in which the barrier was reached. `settling` is the term whose barrier is pending.
+    /// The last Raft term in which this node, as leader, had applied all entries committed earlier (the read barrier).
+    /// `settling` is the term for which that is still pending.
     settled_term: u64,
     settling: Option<u64>,
-    /// Each node's newest control stream, for deferred replies.
+    /// The reply queue of each node's newest control stream, for replies that are sent later.
     replies: BTreeMap<NodeId, Queue<ControlReply>>,
     agreement: Agreement,
     /// A leader has reported that this node's tables have diverged.
@@ -80,7 +81,7 @@ struct Control {
     /// The last reason why this node could not start, and when it was logged.
     told: Option<(String, Instant)>,
     work: JoinSet<Done>,
-    /// The state has changed and must be published.
+    /// The control loop's state has changed and must be published to its readers.
     changed: bool,
     publish_at: Instant,
     raft_members_at: Instant,

@@ -37,10 +37,10 @@ pub(crate) struct Core {
     pub(crate) joined: Mutex<VecDeque<(Bytes, Answer)>>,
     pub(crate) status: Status,
     pub(crate) phase: watch::Sender<Phase>,
-    /// A node of another cluster that considers this node one of its members.
+    /// The identity of a node of another cluster that considers this node one of its members, if there is one.
     pub(crate) claim: watch::Sender<Option<Identity>>,
     events: mpsc::Sender<Event>,
-    /// Held by the control loop while it runs.
+    /// The receiving end of the control loop's event queue. The loop holds this lock while it runs.
     pub(crate) events_in: Mutex<mpsc::Receiver<Event>>,
 }
 
@@ -84,8 +84,8 @@ impl Core {
         (self.options.clock)()
     }
 
-    /// Sends an event to the control loop. If the queue is full the event is dropped and counted; all events are
-    /// repeated.
+    /// Sends an event to the control loop. If the queue is full the event is dropped and counted; that is safe because
+    /// every kind of event recurs.
     pub(crate) fn event(&self, event: Event) {
         if self.events.try_send(event).is_err() {
             metrics::counter!("tandem_queue_full_total", "queue" => "mesh_events").increment(1);

@@ -22,7 +22,8 @@ impl Handle {
         give_vote_on(self.core(), leaving).await
     }
 
-    /// Before a planned stop, transfers leadership, and the vote too if this node is the only voter.
+    /// Before a planned stop, transfers Raft leadership to another node, and also makes another node a voter if this
+    /// node is the only voter.
     pub async fn retire(&self) {
         let me = self.me();
         if self.core().tables.voters().iter().eq([&me]) && self.peers().iter().any(crate::Peer::is_up) {
@@ -45,7 +46,7 @@ impl Handle {
     }
 }
 
-/// See [`Handle::give_vote_on`].
+/// Changes the Raft voters so that they have a quorum without `leaving`; see [`Handle::give_vote_on`].
 pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, tables::Error> {
     let (tables, me) = (&core.tables, core.connections.node());
     for _ in 0..STEPS {
@@ -62,7 +63,7 @@ pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, t
     Ok(!tables.voters().contains(&leaving))
 }
 
-/// Why a rescue is refused.
+/// Why this node refuses a rescue, which would make it a single-node cluster after the quorum is lost.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoRescue {
     /// This node holds its lease, so the cluster has a quorum.
@@ -73,7 +74,7 @@ pub enum NoRescue {
     /// Other nodes are up.
     #[error("{0} is still reachable and would be cut off by a rescue; fix the connection between the voters instead")]
     Heard(String),
-    /// Not all other members were named.
+    /// The request did not name all other members as lost.
     #[error("to confirm, name all other nodes as permanently lost: {0}")]
     Unnamed(String),
     /// The tables returned an error.

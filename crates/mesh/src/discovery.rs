@@ -17,7 +17,7 @@ const EVERY: Duration = Duration::from_secs(2);
 /// The timeout per queried node.
 const GREETING: Duration = Duration::from_millis(1500);
 
-/// Runs until stopped.
+/// Periodically looks for the other members while this node has no lease, until stopped.
 pub(crate) async fn run(core: Arc<Core>) -> String {
     loop {
         tokio::time::sleep(EVERY).await;
@@ -33,7 +33,8 @@ pub(crate) async fn run(core: Arc<Core>) -> String {
     }
 }
 
-/// The error if this node is alone with empty tables while another cluster counts it as a member.
+/// Returns an error if this node has founded a cluster of its own, still with empty tables, while another cluster
+/// counts it as a member.
 fn second(core: &Core) -> Option<Error> {
     let is_new = core.tables.revision() == 0 && core.tables.cluster().members().len() == 1;
     let claim = core.claim.borrow();
@@ -41,7 +42,7 @@ fn second(core: &Core) -> Option<Error> {
     by_another.map(entry::claimed)
 }
 
-/// Queries all addresses known from sources other than the tables.
+/// Queries the nodes at all addresses known from sources other than the tables, to find members that have moved.
 async fn look(core: &Core) {
     let moved = core.connections.moved().into_iter().map(|member| member.mesh);
     let addresses: Vec<String> = core.options.join.iter().cloned().chain(moved).collect();

@@ -23,7 +23,7 @@ const GREETING: Duration = Duration::from_millis(500);
 /// a connection attempt after two seconds and back off for at most two more (`links/session.rs`), and a network link
 /// that has just come up needs extra time.
 const LISTENING: Duration = Duration::from_secs(6);
-/// Like [`LISTENING`], but used if only nodes on this machine can connect, as in a first trial.
+/// Like [`LISTENING`], but used if only nodes on this machine can connect, as when trying Tandem out.
 const LISTENING_AT_HOME: Duration = Duration::from_secs(1);
 /// How often a joining node logs again what it is waiting for.
 const REMIND: Duration = Duration::from_secs(30);
@@ -34,7 +34,7 @@ const HOPS: usize = 4;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Entered {
     pub(crate) node: NodeId,
-    /// The incarnation, if this process obtained one by founding or joining.
+    /// This node's incarnation (membership period), if this process obtained one by founding or joining the cluster.
     pub(crate) incarnation: Option<u64>,
 }
 
@@ -108,9 +108,10 @@ async fn found(core: &Core) -> Result<Entered, Error> {
     Ok(Entered { node, incarnation: Some(incarnation) })
 }
 
-/// The result of starting a new incarnation of a known node, after a process start or fencing.
+/// The result of starting a new incarnation (membership period) of a known node, after its process started or it was
+/// fenced.
 pub(crate) enum Start {
-    /// Started with this incarnation.
+    /// The node is an active member again, with this incarnation number.
     Begun(u64),
     /// A temporary failure.
     Failed(String),
@@ -118,7 +119,7 @@ pub(crate) enum Start {
     Refused(Error),
 }
 
-/// Tries once to start a new incarnation.
+/// Tries once to rejoin the cluster with a new incarnation (membership period).
 pub(crate) async fn start(core: &Core) -> Start {
     let member = Member { id: core.connections.node(), ..core.options.member() };
     match core.tables.start(member).await {
@@ -150,7 +151,7 @@ async fn join(core: &Core) -> Result<Entered, Error> {
     }
 }
 
-/// How an attempt failed.
+/// How an attempt to join the cluster failed.
 enum Attempt {
     Final(Error),
     Again(String),
@@ -174,7 +175,7 @@ async fn round(core: &Core, request: &[u8]) -> Result<Joined, Attempt> {
     }
 }
 
-/// How one address failed.
+/// How the join request to one address failed.
 enum Failed {
     Refused(Error),
     Certificate(Error),

@@ -30,14 +30,14 @@ pub enum Error {
     /// The gRPC address cannot be bound.
     #[error("cannot listen for other nodes on {address}: {why}")]
     Listen {
-        /// `[cluster] listen` of node.toml.
+        /// The address from `[cluster] listen` in node.toml.
         address: SocketAddr,
         /// Another process uses the address, or the machine does not have it yet.
         taken: bool,
         /// The operating system's error.
         why: String,
     },
-    /// Without TLS, all addresses must be loopback.
+    /// This address is not loopback, which all addresses must be without TLS.
     #[error(
         "{0} is not loopback and [cluster.tls] is missing; make certificates with `tandem cluster certs` and name them there"
     )]
@@ -54,7 +54,7 @@ pub enum Error {
     Certificate {
         /// The file or directory.
         path: PathBuf,
-        /// The reason.
+        /// Why the certificate could not be generated or written.
         what: String,
     },
     /// The cluster permanently rejects this node.
@@ -62,7 +62,7 @@ pub enum Error {
     NotTaken {
         /// The address of the rejecting node.
         by: String,
-        /// The reason.
+        /// Why the cluster rejects this node.
         why: String,
     },
     /// The tables returned an error.

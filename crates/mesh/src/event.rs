@@ -11,6 +11,6 @@ pub(crate) enum Event {
     Asked { node: NodeId, incarnation: u64, frame: control_request::Frame, replies: Queue<ControlReply> },
     /// A reply from another node, on a stream that this node opened.
     Answered { node: NodeId, incarnation: u64, frame: control_reply::Frame },
-    /// Another node does not know this one.
+    /// Another node does not recognise this node as a member.
     Disowned,
 }

@@ -10,11 +10,11 @@ use crate::{Kind, Parcel, Reply};
 use bytes::Bytes;
 use std::time::Duration;
 
-/// The longest that a forwarded request occupies a slot on this node.
+/// The longest that this node waits for the response to a request that it forwards for another node.
 const MAX_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Handles a message from the stream that `peer` has opened. A dropped message is counted, and dropping its `reply`
-/// rejects the request.
+/// Handles a message from the stream that `peer` has opened. A dropped message is counted, and if it is a request,
+/// dropping its `reply` rejects it.
 pub(crate) fn receive(
     core: &Core,
     peer: &Identity,

@@ -30,7 +30,7 @@ impl Handle {
         &self.core
     }
 
-    /// Waits until this node is an active member: it has founded, joined or started a new incarnation.
+    /// Waits until this node is an active member: it has founded, joined or rejoined the cluster.
     ///
     /// # Errors
     /// Returns [`Error::NotTaken`] if it never will be, or [`Error::Stopped`].
@@ -68,7 +68,7 @@ impl Handle {
         self.core.connections.node()
     }
 
-    /// This node's incarnation; 0 until it has started.
+    /// This node's incarnation, which identifies its current period of membership; 0 until it has started.
     #[must_use]
     pub fn incarnation(&self) -> u64 {
         self.core.connections.incarnation()
@@ -125,7 +125,7 @@ impl Handle {
         node == self.me() || self.core.status.peers().iter().any(|peer| peer.id == node && peer.is_up())
     }
 
-    /// The other members.
+    /// The other members, as this node sees them.
     #[must_use]
     pub fn peers(&self) -> Vec<Peer> {
         self.core.status.peers().to_vec()

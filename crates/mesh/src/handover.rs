@@ -23,7 +23,7 @@ pub enum Input<'a> {
     Released {
         /// The previous owner.
         from: NodeId,
-        /// The released shards, each with the epoch that ended its ownership.
+        /// The released shards, each with the epoch in which it passed to the next owner.
         shards: &'a [(u16, u32)],
     },
 }
@@ -48,13 +48,14 @@ pub enum Effect {
 struct Ownership {
     owner: Option<NodeId>,
     epoch: u32,
-    /// The owner in the previous epoch.
+    /// The shard's owner before its last change of ownership.
     former: Option<NodeId>,
     /// The time from which no previous owner can still be serving the shard.
     clear_at: Instant,
 }
 
-/// A shard release to send to the new owner once our own wait for the previous owner has ended.
+/// A pending notice to a shard's new owner that this node has stopped serving the shard. It is sent once this node's
+/// own wait for the previous owner has ended.
 #[derive(Clone, Copy, Debug)]
 struct Owed {
     due: Instant,
@@ -71,7 +72,8 @@ pub struct Handover {
     seen: bool,
     version: u64,
     owed: BTreeMap<u16, Owed>,
-    /// Releases that arrived before the corresponding ownership change, one per shard.
+    /// The notices that a previous owner has stopped serving a shard, if they arrived before this node learnt of the
+    /// ownership change. There is at most one per shard.
     early: BTreeMap<u16, (u32, NodeId)>,
     /// When the next wait for a shard's previous owner ends.
     next_clear: Option<Instant>,
@@ -144,7 +146,7 @@ impl Handover {
         self.owed.values().map(|owed| owed.due).chain(self.next_clear).min()
     }
 
-    /// Returns the next effect. Drain the effects after each call.
+    /// Returns the next effect. Drain the effects after each input or timeout.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
@@ -190,7 +192,8 @@ impl Handover {
         (begin..state.epoch).all(|epoch| state.owner_at(epoch).is_some_and(silent))
     }
 
-    /// Schedules the release of a shard that we owned until now, no earlier than the end of our own wait.
+    /// Schedules the notice that this node has stopped serving a shard that it owned until now. The notice is not sent
+    /// before this node's own wait for the shard's previous owner has ended.
     fn owe(&mut self, now: Instant, shard: u16, before: &Ownership, state: &Shard) {
         let epoch = before.epoch + 1;
         match state.owner_at(epoch) {

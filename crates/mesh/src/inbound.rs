@@ -1,4 +1,5 @@
-//! Streams opened by other nodes: one per kind and node. The newest incarnation and the newest stream win.
+//! Streams opened by other nodes: one per kind and node. A newer stream, or one from a restarted node, replaces the
+//! older one.
 
 use parking_lot::Mutex;
 use placement::NodeId;
@@ -18,14 +19,16 @@ pub(crate) struct Inbound(Mutex<BTreeMap<NodeId, Node>>);
 
 #[derive(Debug, Default)]
 struct Node {
-    /// The newest incarnation that has opened a stream. Kept after its streams end.
+    /// The node's newest incarnation (membership period) that has opened a stream. It is kept after the streams end.
     incarnation: u64,
-    /// The highest route generation seen in the node's messages.
+    /// The highest route generation seen in the node's messages. The sender increases it whenever it changes the route
+    /// to this node.
     generation: u64,
     lanes: BTreeMap<Lane, oneshot::Sender<()>>,
 }
 
-/// The error if the node has already opened a stream in this newer incarnation.
+/// The error for a stream from an outdated incarnation (membership period) of a node. Holds the newer incarnation in
+/// which that node has already opened a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Older(pub(crate) u64);
 
@@ -46,7 +49,7 @@ impl Inbound {
         Ok(replaced)
     }
 
-    /// Whether this is still the node's newest known incarnation.
+    /// Whether `incarnation` is still the node's newest known one, that is, the node has not rejoined since.
     pub(crate) fn is_current(&self, node: NodeId, incarnation: u64) -> bool {
         self.0.lock().get(&node).is_none_or(|known| known.incarnation <= incarnation)
     }

@@ -83,8 +83,8 @@ fn member(request: JoinRequest, from: &Identity) -> Member {
 }
 
 /// Removes a member that returns without its disk, as `tandem cluster remove` would. It is recognised by name and
-/// address. Having forgotten its Raft vote, it could vote twice, so it must rejoin as a new member, once it is fenced
-/// and its shards have moved.
+/// address. Having forgotten its Raft vote, it could vote twice. So it must rejoin as a new member, which it can once
+/// the old member is fenced and its shards have moved.
 async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
     let cluster = core.tables.cluster();
     let is_former = |member: &&Member| member.mesh == newcomer.mesh;

@@ -18,9 +18,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the duties are evaluated.
+/// How often the leader checks whether it must fence a node, move shards or change the Raft voters.
 const TICK: Duration = Duration::from_millis(50);
-/// The pause between placement steps for shards with a live owner. Shards of dead nodes move without a pause.
+/// The pause between two rounds of moving shards away from live owners. Shards of dead nodes move without a pause.
 const PLACE_PAUSE: Duration = Duration::from_millis(200);
 /// The pause between Raft membership changes, and after gaining leadership.
 const VOTERS_PAUSE: Duration = Duration::from_millis(2000);
@@ -54,14 +54,14 @@ pub enum Input {
     },
     /// The members of the Raft group as the leader sees them.
     Raft(BTreeMap<NodeId, RaftMember>),
-    /// A node's tables have diverged, so this incarnation gets no lease.
+    /// A node's tables have diverged, so it gets no lease until it rejoins.
     Astray {
-        /// The node.
+        /// The node whose tables have diverged.
         node: NodeId,
-        /// Its incarnation.
+        /// The node's incarnation (membership period) in which its tables diverged.
         incarnation: u64,
     },
-    /// The result of a duty.
+    /// The result of an action (`Duty`) that the leader performed.
     Done {
         /// The ID from the duty's [`Effect`].
         ticket: u64,
@@ -75,18 +75,18 @@ pub enum Input {
 pub struct Lead {
     /// Raft's term.
     pub term: u64,
-    /// See [`Grantor::lead`].
+    /// The previous leader, if its lease need not be waited for; see [`Grantor::lead`].
     pub former: Option<NodeId>,
 }
 
 /// A member of the Raft group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RaftMember {
-    /// Host and port by which Raft reaches it.
+    /// The host and port at which Raft reaches the member.
     pub address: String,
-    /// Whether it votes.
+    /// Whether the member is a Raft voter.
     pub voter: bool,
-    /// Whether its log is near the end of the leader's.
+    /// Whether the member's Raft log has nearly caught up with the leader's.
     pub current: bool,
 }
 
@@ -95,7 +95,7 @@ pub struct RaftMember {
 pub struct Effect {
     /// An ID that is returned in [`Input::Done`].
     pub ticket: u64,
-    /// The duty.
+    /// The action to perform.
     pub duty: Duty,
 }
 
@@ -104,18 +104,18 @@ pub struct Effect {
 pub enum Duty {
     /// Propose fencing a node whose lease has expired.
     Fence {
-        /// The node.
+        /// The node to fence.
         node: NodeId,
-        /// Its incarnation.
+        /// The incarnation (membership period) of the node that the fencing ends.
         incarnation: u64,
     },
     /// Propose these shard moves.
     Place(Vec<Move>),
     /// Add a member to Raft as a learner, or update its address.
     AddLearner {
-        /// The node.
+        /// The node to add as a learner.
         node: NodeId,
-        /// The host and port of its gRPC server.
+        /// The host and port of the node's gRPC server.
         address: String,
     },
     /// Remove a learner that is no longer a member.
@@ -126,7 +126,8 @@ pub enum Duty {
     TransferLead(NodeId),
 }
 
-/// The leader's duties; idle on every other node.
+/// The state machine for the Raft leader's duties: leases, fencing, shard placement and voters. It is idle on every
+/// other node.
 #[derive(Debug)]
 pub struct Duties {
     me: NodeId,
@@ -137,13 +138,13 @@ pub struct Duties {
     /// reported.
     opinions: BTreeMap<(NodeId, NodeId), Opinion>,
     fenced_since: BTreeMap<NodeId, Instant>,
-    /// Each member's incarnation, and when we first saw it.
+    /// Each member's incarnation (membership period), and when this node first saw that incarnation.
     lives: BTreeMap<NodeId, (u64, Instant)>,
     raft: BTreeMap<NodeId, RaftMember>,
-    /// The incarnations whose tables have diverged.
+    /// The nodes whose tables have diverged, each with the incarnation (membership period) in which that was found.
     astray: BTreeMap<NodeId, u64>,
     slots: Slots,
-    /// The plan, and the version of the cluster that it was made for.
+    /// The planned shard moves, and the version of the cluster state that they were planned for.
     plan: Option<(u64, Vec<Move>)>,
     tick_at: Instant,
     /// The earliest time for the next leadership transfer.
@@ -214,18 +215,19 @@ impl Duties {
         self.work(now);
     }
 
-    /// When [`Self::handle_timeout`] is due. A much later call is treated as a process stall.
+    /// When [`Self::handle_timeout`] is due. Running it much later is treated as a process stall.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         self.leads.map(|_| self.tick_at)
     }
 
-    /// Returns the next effect. Drain the effects after each call.
+    /// Returns the next effect. Drain the effects after each input or timeout.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }
 
-    /// After a stall, another leader may have been elected and granted leases, so wait as a new leader does.
+    /// Detects a stall of this process. Another leader may have been elected and granted leases meanwhile, so this
+    /// leader then waits for those leases to expire, as a new leader does.
     fn notice_stall(&mut self, now: Instant) {
         if let Some(term) = self.leads.filter(|_| now > self.tick_at + LATE) {
             self.grantor.lead(now, term, None);
@@ -307,9 +309,9 @@ impl Duties {
         self.opinions.get(&(self.me, about))
     }
 
-    /// Whether a node is dead in our view and no live observer has recently reported it up. A node that just started a
-    /// new incarnation was alive then, whatever we thought of its previous one. It must have died since, or be silent
-    /// for the whole first-contact timeout.
+    /// Whether a node is dead in our view and no live observer has recently reported it up. A node that has just
+    /// rejoined was alive at that moment, whatever its earlier state. It counts as dead only if it has died since, or
+    /// has been silent for the whole timeout for a first heartbeat.
     fn is_dead(&self, now: Instant, node: NodeId) -> bool {
         let heard = |observer: NodeId| self.own_opinion(observer).is_some_and(|opinion| opinion.state == State::Up);
         let vetoed = self.opinions.iter().any(|((observer, about), opinion)| {
@@ -322,7 +324,7 @@ impl Duties {
         self.own_opinion(node).is_some_and(dead) && !vetoed
     }
 
-    /// Whether a node has had no lease for `long` within its current incarnation.
+    /// Whether a node has had no lease for `long` since it last joined the cluster.
     fn is_unleased(&self, now: Instant, node: NodeId, long: Duration) -> bool {
         let lives = self.lives.get(&node).is_some_and(|(_, since)| now >= *since + long);
         lives && self.grantor.unleased(node, now) >= long
@@ -374,8 +376,8 @@ impl Duties {
         }
     }
 
-    /// Proposes the next placement step. Skips the shards of a fenced node that may still hold a lease, which happens
-    /// if another leader fenced it.
+    /// Proposes the next set of shard moves. Skips the shards of a fenced node that may still hold a lease, which
+    /// happens if another leader fenced it.
     fn place(&mut self, now: Instant) {
         if self.slots.fencing() || !self.slots.is_free(now, Slot::Place, self.cluster.version) {
             return;

@@ -1,4 +1,4 @@
-//! A node's lease: the right to act as an owner, for one second at a time.
+//! A node's lease: the right to serve the shards that it owns, for one second at a time.
 //!
 //! A node renews it with the Raft leader every 200 ms. The [`Holder`] counts from when it *sent* the request, and the
 //! [`Grantor`] from when it *granted* it, which is later. So the holder stops first, whatever the network delay. A

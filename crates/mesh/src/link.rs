@@ -30,7 +30,7 @@ pub(crate) struct Session {
     control: Queue<ControlRequest>,
     parcels: Queue<ParcelRequest>,
     asks: Mutex<BTreeMap<u64, oneshot::Sender<Answer>>>,
-    /// Notified when the other node stops reading.
+    /// Notified when the other node stops reading the link's streams.
     pub(crate) stuck: Notify,
     /// The negotiated protocol version.
     protocol: u32,
@@ -54,7 +54,7 @@ impl Link {
         Self { node, session: ArcSwapOption::empty(), next_ask: AtomicU64::new(1) }
     }
 
-    /// Switches to these streams.
+    /// Makes the link send on the streams of this session.
     pub(crate) fn open(&self, session: Arc<Session>) {
         self.session.store(Some(session));
     }
@@ -69,7 +69,7 @@ impl Link {
         self.session.load().as_ref().map_or(0, |session| session.protocol)
     }
 
-    /// Sends a control frame. A node that does not even read these is disconnected.
+    /// Sends a control frame, such as a heartbeat. A node that leaves these unread is disconnected.
     pub(crate) fn control(&self, frame: control_request::Frame) {
         let Some(session) = self.session.load_full() else { return };
         if session.control.push(ControlRequest { frame: Some(frame) }, 0) == Err(Dropped::Full) {
@@ -124,7 +124,7 @@ pub(crate) struct Envelope {
     pub(crate) forwarding: Option<Forwarding>,
 }
 
-/// Removes a pending request when its requester stops waiting.
+/// A request that awaits its response. Dropping it removes the request from the link's pending requests.
 pub(crate) struct Question {
     session: Arc<Session>,
     id: u64,

@@ -128,24 +128,25 @@ async fn handshake(core: &Core, stream: Box<dyn Stream>) -> Result<(Box<dyn Stre
     Ok((Box::new(stream), Some(node.into())))
 }
 
-/// A connection that holds a slot. It ends with the server, or if the HTTP/2 preface does not arrive in time.
+/// An accepted connection, which counts against the connection limit. It ends with the server, or if the HTTP/2 preface
+/// does not arrive in time.
 struct Connection {
     stream: Box<dyn Stream>,
     caller: Caller,
     gone: Pin<Box<dyn Future<Output = ()> + Send>>,
-    /// Set until the preface has arrived.
+    /// The deadline for the HTTP/2 preface; `None` once the preface has arrived.
     mute: Option<Mute>,
     _place: OwnedSemaphorePermit,
 }
 
-/// The deadline for the preface, and the number of bytes still missing.
+/// The deadline for a connection's HTTP/2 preface, and the number of bytes still missing.
 struct Mute {
     until: Pin<Box<tokio::time::Sleep>>,
     owed: usize,
 }
 
 impl Mute {
-    /// Counts `said` received bytes and returns whether the preface has timed out.
+    /// Counts `said` received bytes and returns whether the wait for the HTTP/2 preface has timed out.
     fn is_over(&mut self, cx: &mut Context<'_>, said: usize) -> bool {
         self.owed = self.owed.saturating_sub(said);
         self.owed > 0 && self.until.as_mut().poll(cx).is_ready()

@@ -1,8 +1,8 @@
 //! Failure detection.
 //!
-//! Within a site, silence alone makes a peer dead. Between sites the link may be at fault, so an observer with a
-//! different network path must agree, and a peer is not dead if an observer reaches it or its SIP address responds. A
-//! stall of *this* node never marks a peer dead: a late timer restarts all timeouts.
+//! Within a site, silence alone makes a peer dead. Between sites the link may be at fault, so an observer (a third
+//! node) with a different network path must agree, and a peer is not dead if an observer reaches it or its SIP address
+//! responds. A stall of *this* node never marks a peer dead: a late timer restarts all timeouts.
 
 mod peer;
 #[cfg(test)]
@@ -27,7 +27,7 @@ pub enum Input {
     Heard {
         /// The sender.
         from: NodeId,
-        /// The incarnation that the sender reports.
+        /// The incarnation (membership period) that the sender reports.
         incarnation: u64,
         /// The round-trip time, if the heartbeat echoes one of ours.
         rtt: Option<Duration>,
@@ -36,20 +36,20 @@ pub enum Input {
     Asked {
         /// The asking peer.
         from: NodeId,
-        /// The peer in question.
+        /// The peer whose reachability is asked about.
         about: NodeId,
         /// The probe's round number, echoed in the response.
         round: u32,
     },
     /// An observer's answer to [`Effect::Probe`].
     Answered {
-        /// The observer.
+        /// The third node that was asked and has answered.
         via: NodeId,
-        /// The peer in question.
+        /// The peer whose reachability was asked about.
         about: NodeId,
-        /// The round of the probe.
+        /// The round number of the probe that is answered.
         round: u32,
-        /// Whether the observer can reach it.
+        /// Whether the answering node can reach the peer.
         heard: bool,
     },
     /// The result of an OPTIONS to a silent peer's SIP address ([`Effect::ProbeSip`]).
@@ -69,9 +69,9 @@ pub enum Effect {
         /// The recipient.
         to: NodeId,
     },
-    /// Ask an observer whether it can reach a silent peer.
+    /// Ask a third node (an observer) whether it can reach a silent peer.
     Probe {
-        /// The observer.
+        /// The third node to ask.
         via: NodeId,
         /// The silent peer.
         about: NodeId,
@@ -87,20 +87,20 @@ pub enum Effect {
     Answer {
         /// The asking peer.
         to: NodeId,
-        /// The peer in question.
+        /// The peer whose reachability was asked about.
         about: NodeId,
-        /// The round of the probe.
+        /// The round number of the probe that is answered.
         round: u32,
-        /// Whether we can reach it.
+        /// Whether this node can reach the peer that was asked about.
         heard: bool,
     },
     /// A peer's state or incarnation has changed.
     Changed {
         /// The peer.
         node: NodeId,
-        /// Its state now.
+        /// The peer's new liveness state.
         state: State,
-        /// Its newest known incarnation.
+        /// The peer's newest known incarnation (membership period).
         incarnation: u64,
     },
 }
@@ -110,15 +110,15 @@ pub enum Effect {
 pub struct Totals {
     /// Peers declared dead.
     pub deaths: u64,
-    /// Peers declared dead that came back in the same incarnation.
+    /// Peers declared dead that came back without having restarted or rejoined.
     pub false_alarms: u64,
-    /// Probes sent to observers.
+    /// The probes sent to third nodes to ask whether they reach a silent peer.
     pub probes: u64,
-    /// How often an observer or a SIP response kept a peer from being declared dead.
+    /// How often a third node's report or a SIP response kept a peer from being declared dead.
     pub vetoes: u64,
     /// Detected stalls of this process.
     pub stalls: u64,
-    /// Heartbeats from an old incarnation or an unknown node.
+    /// Heartbeats from an unknown node, or from a node's incarnation that has since been replaced.
     pub strays: u64,
 }
 
@@ -128,7 +128,7 @@ pub struct Liveness {
     me: NodeId,
     cluster: Arc<Cluster>,
     peers: BTreeMap<NodeId, Peer>,
-    /// When this state machine was last called. `expected` is the deadline for the next call.
+    /// When this state machine last ran. `expected` is when it should run next.
     called: Instant,
     expected: Option<Instant>,
     totals: Totals,
@@ -167,7 +167,7 @@ impl Liveness {
         self.peers.iter().map(move |(node, peer)| (*node, peer.figures(now)))
     }
 
-    /// The counters.
+    /// The failure detector's counters since this process started.
     #[must_use]
     pub const fn totals(&self) -> Totals {
         self.totals
@@ -206,13 +206,13 @@ impl Liveness {
         self.run(now);
     }
 
-    /// When [`Self::handle_timeout`] is due. A much later call is treated as a process stall.
+    /// When [`Self::handle_timeout`] is due. Running it much later is treated as a process stall.
     #[must_use]
     pub const fn poll_timeout(&self) -> Option<Instant> {
         self.expected
     }
 
-    /// Returns the next effect. Drain the effects after each call.
+    /// Returns the next effect. Drain the effects after each input or timeout.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }

@@ -16,7 +16,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
 /// Creates listeners and outgoing connections.
 pub trait Net: Send + Sync + 'static {
-    /// Listens.
+    /// Starts listening for connections at this address.
     fn listen(&self, at: SocketAddr) -> Boxed<'_, io::Result<Box<dyn Listener>>>;
     /// Connects to a host and port.
     fn connect<'a>(&'a self, to: &'a str) -> Boxed<'a, io::Result<Box<dyn Stream>>>;

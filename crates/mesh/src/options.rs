@@ -35,19 +35,20 @@ impl SipProbe for Nobody {
 pub struct Options {
     /// Where to listen for other nodes.
     pub listen: SocketAddr,
-    /// The members to contact for joining; empty founds a cluster. Ignored once the data directory has an identity.
+    /// The members to contact for joining; if empty, this node founds a cluster. Ignored once the data directory has an
+    /// identity.
     pub join: Vec<String>,
-    /// `[cluster.tls]`. The certificates can be reloaded through any clone.
+    /// The certificates from `[cluster.tls]` in node.toml. They can be reloaded through any clone.
     pub tls: Option<tls::Certificates>,
-    /// `[node] name`.
+    /// The node's name: `[node] name` of node.toml.
     pub name: String,
-    /// `[node] site`.
+    /// The node's site: `[node] site` of node.toml.
     pub site: String,
-    /// `[node] witness`.
+    /// Whether the node is a witness, which votes but carries no calls: `[node] witness` of node.toml.
     pub witness: bool,
     /// Host and port by which others reach `listen`.
     pub mesh: String,
-    /// Host and port of HTTP.
+    /// The host and port of the node's HTTP API.
     pub http: String,
     /// Host and port of each SIP address on UDP.
     pub sip: Vec<String>,
@@ -59,7 +60,7 @@ pub struct Options {
     pub sip_probe: Arc<dyn SipProbe>,
     /// The seed for backoff jitter and request IDs.
     pub seed: u64,
-    /// The safety delays. Only simulations change the default.
+    /// The delays that keep two nodes from serving the same shard. Only simulations change the default.
     pub waits: Waits,
 }
 
@@ -85,7 +86,7 @@ impl Options {
         }
     }
 
-    /// This node as a member. The cluster assigns the ID and the incarnation.
+    /// Builds this node's member record. The cluster assigns the ID and the incarnation.
     pub(crate) fn member(&self) -> Member {
         Member {
             id: 0,

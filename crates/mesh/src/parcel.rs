@@ -13,7 +13,7 @@ pub const LARGEST: usize = 1 << 20;
 pub struct Parcel {
     /// The type of the body.
     pub kind: Kind,
-    /// At most [`LARGEST`] bytes.
+    /// The message body, at most [`LARGEST`] bytes.
     pub body: Bytes,
 }
 
@@ -25,9 +25,9 @@ pub enum Kind {
     Sip = 1,
     /// The reply to send for a forwarded SIP message.
     SipReply = 2,
-    /// To the actor of a trunk.
+    /// A message to the actor of a trunk.
     Trunk = 3,
-    /// To the actor of a registration.
+    /// A message about a registration.
     Registration = 4,
     /// A query about recent calls.
     Call = 5,
@@ -77,7 +77,8 @@ impl Kind {
 
 /// Receives inter-node messages on this node.
 pub trait Receiver: Send + Sync + 'static {
-    /// Must not block: it runs on the link from that node. With `reply` an answer is expected.
+    /// Handles a message from another node. It must not block, because it runs on the task that reads that node's link.
+    /// If `reply` is given, the sender expects an answer.
     fn receive(&self, from: NodeId, parcel: Parcel, reply: Option<Reply>);
 }
 

@@ -11,16 +11,16 @@ use tokio::sync::mpsc;
 pub(crate) struct Limit {
     pub(crate) messages: usize,
     pub(crate) bytes: usize,
-    /// The `queue` label of `queue_full_total`.
+    /// The value of the `queue` label in the metric `queue_full_total`.
     pub(crate) name: &'static str,
 }
 
-/// The queue for heartbeats, leases and probes. A peer that leaves a hundred of them unread is stuck.
+/// The limits of the queue for heartbeats, leases and probes. A peer that leaves a hundred of them unread is stuck.
 pub(crate) const CONTROL: Limit = Limit { messages: 128, bytes: 1 << 20, name: "mesh_control" };
-/// Inter-node messages to one node.
+/// The limits of the queue of inter-node messages to one node.
 pub(crate) const PARCELS: Limit = Limit { messages: 4096, bytes: 16 << 20, name: "mesh" };
 
-/// The sending end.
+/// The sending end of the bounded queue in front of a gRPC stream.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     to: mpsc::Sender<(T, usize)>,
@@ -28,7 +28,7 @@ pub(crate) struct Queue<T> {
     limit: Limit,
 }
 
-/// The receiving end, read by a gRPC stream.
+/// The receiving end of a bounded queue, read by a gRPC stream.
 #[derive(Debug)]
 pub(crate) struct Outgoing<T> {
     from: mpsc::Receiver<(T, usize)>,

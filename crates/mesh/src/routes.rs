@@ -22,7 +22,7 @@ const DETOUR_AFTER: Duration = FAR.suspect;
 pub(crate) struct Route {
     /// The node that forwards; `None` for the direct link.
     pub(crate) via: Option<NodeId>,
-    /// Increases with every change of `via`.
+    /// A counter that increases with every change of `via`.
     pub(crate) generation: u64,
 }
 
@@ -32,9 +32,9 @@ pub(crate) struct Direct {
     pub(crate) node: NodeId,
     /// The peer's heartbeats arrive, and the streams to it are open.
     pub(crate) is_usable: bool,
-    /// Time since its last heartbeat.
+    /// The time since the peer's last heartbeat.
     pub(crate) silent: Duration,
-    /// Witnesses are often small machines, so they forward only if no other node can.
+    /// Whether the peer is a witness. Witnesses are often small machines, so they forward only if no other node can.
     pub(crate) is_witness: bool,
 }
 

@@ -171,8 +171,8 @@ async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
     })
 }
 
-/// Serves a stream until it ends or is replaced, or this node starts a new incarnation or stops. The client then sees
-/// the stream end and opens another.
+/// Serves a stream until it ends or is replaced, or this node rejoins the cluster or stops. The client then sees the
+/// stream end and opens another.
 async fn until_replaced(
     mut life: watch::Receiver<Me>,
     replaced: oneshot::Receiver<()>,

@@ -14,25 +14,25 @@ use tokio::sync::watch;
 /// Another member, as this node sees it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// Its node ID.
+    /// The member's node ID.
     pub id: NodeId,
-    /// Its name.
+    /// The member's name.
     pub name: String,
-    /// Its site.
+    /// The member's site.
     pub site: String,
-    /// Its liveness state.
+    /// The member's liveness state.
     pub state: State,
-    /// Its newest known incarnation.
+    /// The member's newest known incarnation (membership period).
     pub incarnation: u64,
-    /// Whether messages can be sent to it now.
+    /// Whether messages can be sent to the member now.
     pub linked: bool,
-    /// The node that forwards messages to it while the direct link is down.
+    /// The node that forwards messages to the member while the direct link is down.
     pub via: Option<NodeId>,
     /// The protocol version negotiated in the last hello; 0 if it is not linked.
     pub protocol: u32,
     /// The smoothed round-trip time, if one was measured.
     pub rtt: Option<Duration>,
-    /// By how many milliseconds its wall clock is ahead of this node's, as far as a round trip can tell.
+    /// By how many milliseconds the member's wall clock is ahead of this node's, as far as a round trip can tell.
     pub clock_ms: Option<i64>,
 }
 
@@ -89,7 +89,7 @@ impl Status {
         self.handover.read().as_ref().map_or_else(Vec::new, |handover| handover.acting(now).collect())
     }
 
-    /// The handover state machine. Only the control loop writes it.
+    /// The state machine that tracks which shards this node may serve. Only the control loop writes it.
     pub(crate) const fn handover(&self) -> &RwLock<Option<Handover>> {
         &self.handover
     }

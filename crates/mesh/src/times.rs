@@ -13,8 +13,9 @@ pub const RENEW: Duration = Duration::from_millis(200);
 /// The margin added to a lease before others rely on its expiry. It covers clock drift and an action already in
 /// progress.
 pub const MARGIN: Duration = Duration::from_millis(200);
-/// How long a new owner waits for a live previous owner that has not sent a release. By then that node's lease has
-/// expired, because it is not renewed for a view older than the move.
+/// How long a shard's new owner waits for a live previous owner that has not reported that it stopped serving the
+/// shard. By then that node's lease has expired, because it is not renewed while its view of the cluster is older than
+/// the move.
 pub const HANDOVER: Duration = Duration::from_millis(1200);
 
 /// The safety delays that keep two nodes from serving the same shard. All nodes must use the same values, so they are
@@ -23,7 +24,8 @@ pub const HANDOVER: Duration = Duration::from_millis(1200);
 pub struct Waits {
     /// How long after it was last granted a lease a node may be fenced.
     pub fence: Duration,
-    /// How long a new owner waits for a live previous owner that has not sent a release.
+    /// How long a shard's new owner waits for a live previous owner that has not reported that it stopped serving the
+    /// shard.
     pub handover: Duration,
 }
 
@@ -44,22 +46,22 @@ pub struct Pace {
     pub dead: Duration,
 }
 
-/// The timing between nodes of one site.
+/// The heartbeat interval and failure timeouts between nodes of one site.
 pub const NEAR: Pace =
     Pace { beat: Duration::from_millis(100), suspect: Duration::from_millis(300), dead: Duration::from_millis(500) };
-/// The timing between sites, where an observer must also confirm a node failure.
+/// The heartbeat interval and failure timeouts between sites, where a third node must also confirm a node failure.
 pub const FAR: Pace =
     Pace { beat: Duration::from_millis(200), suspect: Duration::from_millis(600), dead: Duration::from_millis(1000) };
 
 /// The timeout for a peer's first heartbeat, also after a long stall of ours. It allows for establishing the links.
 pub const FIRST_CONTACT: Duration = Duration::from_millis(3000);
-/// The extra silence required before a peer in another site is declared dead without any observer.
+/// The extra silence required before a peer in another site is declared dead if there is no third node to confirm that.
 pub const ALONE: Duration = Duration::from_millis(1000);
-/// How often observers and the silent node's SIP address are asked again.
+/// How often third nodes are asked again about a silent peer, and its SIP address is probed again.
 pub const PROBE: Duration = Duration::from_millis(200);
-/// How long an observer's response stays valid.
+/// How long a third node's report on a silent peer stays valid.
 pub const FRESH: Duration = Duration::from_millis(500);
 /// A timer that fires this late indicates that this process, or its clock, stalled.
 pub const LATE: Duration = Duration::from_millis(150);
-/// After a stall this long, the links are assumed lost.
+/// After this process has stalled for this long, its links to other nodes are assumed lost.
 pub const SLEPT: Duration = Duration::from_millis(1000);

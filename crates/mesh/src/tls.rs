@@ -17,14 +17,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// `[cluster.tls]` of node.toml: PEM files.
+/// The paths of the PEM files in `[cluster.tls]` of node.toml.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Files {
     /// The cluster's CA.
     pub ca: PathBuf,
     /// The node's certificate.
     pub cert: PathBuf,
-    /// Its key.
+    /// The node's private key.
     pub key: PathBuf,
 }
 
@@ -109,7 +109,7 @@ impl Tls {
     }
 }
 
-/// The TLS server name to expect: that of this node, or the placeholder for any node.
+/// The TLS server name to expect: that of the given node, or the placeholder for any node.
 pub(crate) fn server_name(node: Option<&str>) -> Option<ServerName<'static>> {
     ServerName::try_from(node.map_or_else(|| ANYBODY.to_owned(), dns_name)).ok()
 }
@@ -192,8 +192,8 @@ fn check_own(
     })
 }
 
-/// Verifies the chain as for any server. If no particular node is expected, verifies it against the certificate's own
-/// name.
+/// Verifies another node's certificate chain like any TLS server's. If no particular node is expected, verifies it
+/// against the certificate's own name.
 #[derive(Debug)]
 struct NodeVerifier(Arc<WebPkiServerVerifier>);
 

@@ -16,7 +16,7 @@ impl Control {
         self.liveness.live().into_iter().filter(|node| self.protocol_with(*node) >= FORWARDING).collect()
     }
 
-    /// The protocol of the direct link; 0 while it is down.
+    /// The protocol version negotiated on the direct link to a node; 0 while the link is down.
     fn protocol_with(&self, node: NodeId) -> u32 {
         self.core.links.load().get(&node).map_or(0, |link| link.protocol())
     }

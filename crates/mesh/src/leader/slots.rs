@@ -1,18 +1,18 @@
-//! Tracks duties in progress: one fencing per node, one placement step and one Raft membership change.
+//! Tracks the leader's actions in progress: one fencing per node, one placement step and one Raft membership change.
 
 use clock::Instant;
 use placement::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The retry delay after a failure.
+/// The delay before the leader retries a failed fencing, shard move or Raft membership change.
 const AGAIN: Duration = Duration::from_millis(300);
 /// The timeout after which a duty without a result counts as failed.
 const FORGOTTEN: Duration = Duration::from_secs(10);
 /// How long to wait for a completed change to appear in the cluster state.
 const SHOWN: Duration = Duration::from_millis(1000);
 
-/// A kind of duty. Only one of each runs at a time.
+/// A kind of action by the leader. Only one action of each kind runs at a time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Slot {
     Fence(NodeId),
@@ -22,11 +22,11 @@ pub(super) enum Slot {
 
 #[derive(Clone, Copy, Debug)]
 enum Stage {
-    /// Waiting for the result.
+    /// The action is waiting for its result.
     Open { ticket: u64, since: Instant, version: u64 },
-    /// Completed on this version, and waiting for the cluster state to reflect it.
+    /// The action was completed on this version of the cluster state, which does not reflect it yet.
     Made { version: u64, since: Instant },
-    /// Failed, and not to be retried before this time.
+    /// The action failed, and must not be retried before this time.
     Failed(Instant),
 }
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 /// The response to a lease request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Answer {
-    /// The node holds the lease for [`LEASE`](crate::times::LEASE) from when it sent the request, once its view has
-    /// this version.
+    /// The node holds the lease for [`LEASE`](crate::times::LEASE) from when it sent the request, provided that its
+    /// view of the cluster has reached this version.
     Granted {
         /// The leader's [`Cluster::version`].
         version: u64,
@@ -26,7 +26,7 @@ pub enum Denial {
     NotLeading,
     /// The node is not a member.
     Unknown,
-    /// The node was fenced, or is about to be; it needs a new incarnation.
+    /// The node was fenced, or is about to be; it must rejoin with a new incarnation (membership period).
     Fenced,
     /// The incarnation does not match: the node has restarted since, or the leader has not seen its start yet.
     Incarnation,
@@ -44,8 +44,8 @@ pub struct Grantor {
     /// When each node was granted its lease last.
     granted: BTreeMap<NodeId, Instant>,
     waits: Waits,
-    /// Incarnations that are being fenced. They get no more leases, because the fencing may be in the log even without
-    /// a confirmation.
+    /// The nodes that are being fenced, each with its incarnation (membership period). They get no more leases, because
+    /// the fencing may be in the log even without a confirmation.
     being_fenced: BTreeMap<NodeId, u64>,
 }
 
@@ -56,8 +56,8 @@ impl Grantor {
         Self { waits, ..Self::default() }
     }
 
-    /// Starts granting in this term, once all earlier committed entries are applied. Call it again after a possible
-    /// stall, because another leader may have granted leases meanwhile.
+    /// Starts granting leases in this Raft term, once all earlier committed entries are applied. Call it again after a
+    /// possible stall, because another leader may have granted leases meanwhile.
     ///
     /// A fencing proposed in an earlier term is either committed or discarded by now. One from the same term may still
     /// be pending in the log.
@@ -74,7 +74,7 @@ impl Grantor {
         (self.leading_since, self.term, self.former) = (Some(now), term, former);
     }
 
-    /// Stops granting, because this node is no longer the leader or cannot be sure.
+    /// Stops granting leases, because this node is no longer the leader or cannot be sure.
     pub fn resign(&mut self) {
         self.leading_since = None;
         self.granted.clear();
@@ -108,7 +108,8 @@ impl Grantor {
         }
     }
 
-    /// How long the node has had no grant, as far as this leader knows. Zero if this node is not the leader.
+    /// How long the node has not been granted a lease, as far as this leader knows. Zero if this node is not the
+    /// leader.
     #[must_use]
     pub fn unleased(&self, node: NodeId, now: Instant) -> Duration {
         let last = self.leading_since.map(|since| self.granted.get(&node).map_or(since, |granted| since.max(*granted)));
@@ -121,13 +122,15 @@ impl Grantor {
         self.free_at(node).is_some_and(|free| now >= free)
     }
 
-    /// Starts fencing an incarnation. It never gets a lease again, even if the outcome of the fencing is unknown.
+    /// Starts fencing a node. This incarnation (membership period) of the node never gets a lease again, even if the
+    /// outcome of the fencing is unknown.
     pub fn begin_fence(&mut self, node: NodeId, incarnation: u64) {
         let being_fenced = self.being_fenced.entry(node).or_default();
         *being_fenced = incarnation.max(*being_fenced);
     }
 
-    /// Whether fencing of an incarnation has started. It must be completed even if the node responds again.
+    /// Whether fencing of the node in this incarnation (membership period) has started. The fencing must be completed
+    /// even if the node responds again.
     #[must_use]
     pub fn is_being_fenced(&self, node: NodeId, incarnation: u64) -> bool {
         self.being_fenced.get(&node).is_some_and(|being_fenced| *being_fenced >= incarnation)

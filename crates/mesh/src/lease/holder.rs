@@ -1,4 +1,4 @@
-//! The holder's side of a lease: this node's incarnation, and until when it may act.
+//! The holder's side of a lease: this node's incarnation (membership period), and until when it may serve its shards.
 
 use crate::times::{LEASE, RENEW};
 use clock::Instant;
@@ -6,14 +6,15 @@ use placement::{Cluster, Liveness, NodeId};
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// The retry delay after a failed start.
+/// The delay before a failed attempt to rejoin the cluster is retried.
 const START_AGAIN: Duration = Duration::from_millis(300);
-/// The timeout after which a start without a result is retried.
+/// The timeout after which an attempt to rejoin the cluster is retried if it has no result.
 const START_PATIENCE: Duration = Duration::from_secs(5);
-/// The most grants queued until our view catches up. Covers the renewals within one lease.
+/// The most lease grants queued until this node's view of the cluster reaches their version. This covers the renewals
+/// within one lease period.
 const WAITING: usize = 8;
 
-/// An input to the holder.
+/// An input to the state machine that holds this node's lease.
 #[derive(Debug)]
 pub enum Input<'a> {
     /// The current leader, as far as this node knows.
@@ -24,12 +25,12 @@ pub enum Input<'a> {
     Granted {
         /// When the request was sent, by our clock: the stamp of [`Effect::Renew`].
         stamp: Instant,
-        /// The incarnation that the grant is for.
+        /// The incarnation (membership period) of this node that the lease is granted to.
         incarnation: u64,
         /// The cluster version that the leader knew.
         version: u64,
     },
-    /// An [`Effect::Start`] succeeded, with our new incarnation.
+    /// An [`Effect::Start`] succeeded, so this node has rejoined the cluster. Holds its new incarnation number.
     Started(u64),
     /// An [`Effect::Start`] failed: no quorum, no leader or no response.
     StartFailed,
@@ -39,11 +40,11 @@ pub enum Input<'a> {
     /// stalled along with its clocks.
     Waived,
     /// Another node does not recognise this one as a member. Its view may be stale, but if this node also has no lease,
-    /// it may have been removed. Starting a new incarnation reveals that.
+    /// it may have been removed. Trying to rejoin with a new incarnation shows whether it was.
     Disowned,
 }
 
-/// An effect of the holder.
+/// An effect of the state machine that holds this node's lease.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Ask the leader for the lease.
@@ -52,13 +53,13 @@ pub enum Effect {
         to: NodeId,
         /// The current time, which the grant echoes.
         stamp: Instant,
-        /// Our incarnation.
+        /// This node's incarnation (membership period), for which the lease is requested.
         incarnation: u64,
     },
-    /// Propose `ClusterChange::Start` for this node with the incarnation in our view, and report the result. A stale
-    /// incarnation counts as a failure, not a rejection.
+    /// Rejoin the cluster: propose `ClusterChange::Start` for this node, with the incarnation that its view of the
+    /// cluster shows, and report the result. A stale incarnation counts as a failure, not a rejection.
     Start,
-    /// This incarnation has started. Use it from now on.
+    /// This node has rejoined the cluster with this incarnation number, which it must use from now on.
     Begun(u64),
     /// The lease was gained or lost. Between these effects, [`Holder::holds`] is more accurate.
     Held(bool),
@@ -68,27 +69,28 @@ pub enum Effect {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Life {
-    /// No incarnation yet. `due` is when to propose, or retry, a start.
+    /// The node has not rejoined the cluster yet. `due` is when to propose that, or to retry.
     Starting { due: Instant },
-    /// An incarnation is running. `shown` is whether it appears in our view of the cluster yet.
+    /// The node is an active member in this incarnation (membership period). `shown` is whether its view of the cluster
+    /// shows that yet.
     Running { incarnation: u64, shown: bool },
     /// No longer a member.
     Expelled,
 }
 
-/// The lease of this node.
+/// The state machine that obtains and renews this node's lease.
 #[derive(Debug)]
 pub struct Holder {
     me: NodeId,
     life: Life,
-    /// The number of proposed starts that have no result yet.
+    /// The number of proposals to rejoin the cluster that have no result yet.
     asked: u32,
     leader: Option<NodeId>,
-    /// The version of our view, and our newest incarnation in it.
+    /// The version of this node's view of the cluster state. `known` is this node's newest incarnation in that view.
     version: u64,
     known: u64,
     until: Instant,
-    /// Grants for cluster versions that our view has not reached, as (version, expiry).
+    /// The lease grants for cluster versions that this node's view has not reached yet, as (version, expiry).
     waiting: VecDeque<(u64, Instant)>,
     renew_at: Instant,
     told: bool,
@@ -96,8 +98,8 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Creates the holder. A node that joined or founded in this process passes its incarnation; any other must start
-    /// one first.
+    /// Creates the lease holder. A node that joined or founded the cluster in this process passes its incarnation
+    /// (membership period); any other must first rejoin to get one.
     #[must_use]
     pub fn new(me: NodeId, incarnation: Option<u64>, now: Instant) -> Self {
         let life = match incarnation {
@@ -119,7 +121,7 @@ impl Holder {
         }
     }
 
-    /// Whether this node may act as owner.
+    /// Whether this node holds its lease, and so may serve the shards that it owns.
     #[must_use]
     pub fn holds(&self, now: Instant) -> bool {
         matches!(self.life, Life::Running { .. }) && now < self.until
@@ -131,7 +133,7 @@ impl Holder {
         if self.holds(now) { self.until.since(now) } else { Duration::ZERO }
     }
 
-    /// Our incarnation; 0 while there is none.
+    /// This node's incarnation, which identifies its current period of membership; 0 while it has none.
     #[must_use]
     pub const fn incarnation(&self) -> u64 {
         match self.life {
@@ -214,7 +216,7 @@ impl Holder {
         due.into_iter().chain(self.told.then_some(self.until)).min()
     }
 
-    /// Returns the next effect. Drain the effects after each call.
+    /// Returns the next effect. Drain the effects after each input or timeout.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         self.effects.pop_front()
     }

@@ -71,7 +71,7 @@ struct Opened {
     session: Arc<Session>,
     control: Streaming<ControlReply>,
     parcels: Streaming<ParcelReply>,
-    /// The other node's incarnation.
+    /// The other node's incarnation, which identifies its current period of membership.
     peer: u64,
 }
 
@@ -94,7 +94,8 @@ async fn open(core: &Arc<Core>, link: &Link) -> Result<Opened, String> {
     Ok(Opened { session, control: control_in, parcels: parcels_in, peer: peer.incarnation })
 }
 
-/// Reports that a peer does not know this node. A node removed while stalled gets no log entry about its removal.
+/// Reports to the control loop that a peer does not recognise this node. A node that was removed while stalled gets no
+/// log entry about its removal, so it learns of it this way.
 fn notice_disowned(core: &Core, status: &Status) {
     if status.code() == Code::NotFound {
         core.event(Event::Disowned);

@@ -17,38 +17,38 @@ const REMEMBERED: Duration = Duration::from_secs(60);
 /// A peer's liveness state.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub enum State {
-    /// Its heartbeats are arriving.
+    /// The peer's heartbeats are arriving.
     Up,
-    /// It is silent, or has never responded.
+    /// The peer is silent, or has never responded.
     Suspect,
-    /// It was silent for too long.
+    /// The peer has been silent for too long.
     Dead,
 }
 
 /// A peer's liveness statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Figures {
-    /// Its state.
+    /// The peer's liveness state.
     pub state: State,
-    /// Its newest incarnation.
+    /// The peer's newest known incarnation (membership period).
     pub incarnation: u64,
-    /// The time since its last heartbeat.
+    /// The time since the peer's last heartbeat.
     pub silent: Duration,
     /// The smoothed round-trip time.
     pub rtt: Option<Duration>,
-    /// How often it was declared dead in the last minute.
+    /// How often the peer was declared dead in the last minute.
     pub flaps: u32,
 }
 
-/// The observers' reports about a silent peer.
+/// The reports of third nodes (observers) on whether they can reach a silent peer.
 #[derive(Debug)]
 struct Inquiry {
     ask_at: Instant,
-    /// The observers asked last.
+    /// The third nodes that were last asked about the silent peer.
     asked: Vec<NodeId>,
     /// Each observer's last answer, and when it arrived.
     answers: BTreeMap<NodeId, (bool, Instant)>,
-    /// When its SIP address answered last.
+    /// When the silent peer's SIP address last responded.
     answered: Option<Instant>,
     vetoed: bool,
 }
@@ -59,11 +59,11 @@ pub(super) struct Peer {
     incarnation: u64,
     state: State,
     heard_at: Instant,
-    /// Whether it has responded since we started or last had a long stall.
+    /// Whether the peer has responded since this process started or last had a long stall.
     met: bool,
     beat_at: Instant,
     rtt: Option<Duration>,
-    /// Consecutive heartbeats since it was declared dead.
+    /// The number of consecutive heartbeats received since the peer was declared dead.
     proof: u32,
     flaps: u32,
     died_at: Instant,
@@ -120,7 +120,8 @@ impl Peer {
         }
     }
 
-    /// Handles a new incarnation. The peer was alive a moment ago, so it gets the first-contact timeout.
+    /// Handles a peer that has rejoined with a new incarnation. It was alive a moment ago, so it gets the longer
+    /// timeout for a first heartbeat.
     fn begin_life(&mut self, now: Instant, incarnation: u64) {
         self.incarnation = incarnation;
         if self.state != State::Up {
@@ -162,7 +163,7 @@ impl Peer {
         due
     }
 
-    /// The round number, if observers should be probed now.
+    /// The number of the next probe round, if it is time to ask third nodes whether they reach this peer.
     pub(super) fn asks(&mut self, now: Instant) -> Option<u32> {
         let silent = !self.near && self.state != State::Dead && now >= self.heard_at + self.pace().suspect;
         if !silent || self.inquiry.as_ref().is_some_and(|inquiry| now < inquiry.ask_at) {
@@ -228,7 +229,8 @@ impl Peer {
         })
     }
 
-    /// Whether an observer confirms the silence and none objects. Without observers, a longer silence suffices.
+    /// Whether a third node confirms that the peer is silent, and none reaches it. If there is no third node to ask, a
+    /// longer silence suffices.
     fn is_agreed(&self, now: Instant, silent: Duration) -> bool {
         let Some(inquiry) = &self.inquiry else { return false };
         let deaf = inquiry.answers.values().any(|(heard, at)| !*heard && now.since(*at) < FRESH);
