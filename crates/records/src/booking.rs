@@ -1,5 +1,5 @@
-//! Posts CDR charges to the ledger in batches. Each batch covers a range of rows, and the ledger advances its cursor
-//! atomically with the sums.
+//! Posts CDR charges to the ledger in batches. Each batch covers a range of CDR rows, and the ledger advances its
+//! cursor over those rows atomically with adding their sums.
 
 use super::outbox::Outbox;
 use super::outbox::booked::Scale;
@@ -20,7 +20,7 @@ use std::time::Duration;
 /// totals, because every node writes each total.
 pub(crate) const EVERY: Duration = Duration::from_secs(1);
 const SUMS: u32 = 200;
-/// The maximum posting interval.
+/// The maximum interval for posting CDR charges to the ledger.
 const SELDOM: Duration = Duration::from_secs(10);
 /// The timeout for ledger requests.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
@@ -28,18 +28,19 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 /// The ledger's response to a posting.
 pub type Booked<'a> = Pin<Box<dyn Future<Output = Result<Outcome, String>> + Send + 'a>>;
 
-/// A future that resolves to whether the ledger has received the information.
+/// A future that resolves to whether the ledger knows about all calls that other nodes have taken over.
 pub type Heard<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
 
 /// The ledger interface that this crate needs.
 pub trait Ledger: Cluster {
-    /// The process identity to which credit is allocated; `None` until known.
+    /// The identity of this process, to which the ledger allocates credit; `None` until known.
     fn run(&self) -> Option<Run>;
 
     /// Whether the ledger currently accepts postings.
     fn is_open(&self) -> bool;
 
-    /// The first unposted row of an outbox; `None` if nothing was ever posted.
+    /// The number of the first CDR row in a node's outbox whose charge is not yet posted; `None` if nothing was ever
+    /// posted.
     fn place(&self, outbox: u64) -> Option<u64>;
 
     /// Returns the calculator of row charges for the current tables.
@@ -49,26 +50,28 @@ pub trait Ledger: Cluster {
     /// each node's processes before the given run number must not be released.
     fn has_heard_of_heirs<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a>;
 
-    /// Posts a batch. After an error, the next cursor shows whether it took effect.
+    /// Posts a batch of CDR charges. After an error, the ledger's cursor for the outbox shows whether it took effect.
     fn book(&self, booking: Booking) -> Booked<'_>;
 }
 
-/// A node's first unposted row. It never changes once the node is removed.
+/// The number of a node's first CDR row whose charge is not yet posted to the ledger. It never changes once the node is
+/// removed.
 pub(crate) fn booked_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
     let outbox = if is_former(node) { node } else { number_of(&ledger.replicated().id, node) };
     ledger.place(outbox).unwrap_or(0)
 }
 
-/// This process's view of an outbox's posting progress.
+/// How far this node's CDR charges have been posted to the ledger, as far as this process knows.
 pub(crate) struct Progress {
     reader: Reader,
-    /// An outbox and the cursor that the ledger last returned for it. The locally published state may be older.
+    /// An outbox's ID, and the first unposted row that the ledger last returned for it. This node's own copy of the
+    /// ledger may be older.
     told: (u64, Option<u64>),
     /// Some members ran a release without the ledger. Rows written during that time are not posted.
     was_closed: bool,
     /// The nodes whose CDRs the ledger knows to be fully posted.
     settled: BTreeSet<NodeId>,
-    /// The number of account totals in the last posting round.
+    /// The number of per-account totals in the last round of posting charges to the ledger.
     sums: u32,
 }
 
@@ -101,7 +104,7 @@ impl Handle {
 }
 
 impl Progress {
-    /// Returns whether everything has been posted.
+    /// Posts the outbox's pending CDR charges to the ledger, and returns whether all have been posted.
     pub(crate) async fn book(&mut self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<bool, Error> {
         if !ledger.is_open() {
             self.was_closed = true;
@@ -158,14 +161,15 @@ impl Progress {
         }
     }
 
-    /// The row at which posting of this outbox starts.
+    /// The first CDR row of this outbox whose charge is to be posted to the ledger.
     fn begin(&self, outbox: &Outbox, ledger: &dyn Ledger) -> Result<u64, Error> {
         let formers: Vec<u64> = outbox.state().homes.formers().collect();
         let former = formers.into_iter().filter_map(|former| ledger.place(former)).max().unwrap_or(0);
         outbox.state().begin_booking(former, self.was_closed)
     }
 
-    /// Returns whether the ledger accepted the batch. If not, its cursor differs, and is saved for the retry.
+    /// Posts one batch of charges and returns whether the ledger accepted it. The ledger rejects a batch if its cursor
+    /// is at another row; that cursor is then saved for the retry.
     async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: Booking) -> Result<bool, Error> {
         let (number, until) = (booking.outbox, booking.until);
         let answer = tokio::time::timeout(PATIENCE, ledger.book(booking)).await;
@@ -184,8 +188,8 @@ impl Progress {
         }
     }
 
-    /// The fully posted nodes not yet reported to the ledger: this node's earlier processes, and removed nodes whose
-    /// rows it has taken over.
+    /// The processes whose CDR charges are all posted, but for which the ledger has not been notified of that yet: this
+    /// node's earlier processes, and removed nodes whose rows it has taken over.
     fn to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: Run) -> Vec<(NodeId, u64)> {
         let (cluster, taken) = (ledger.replicated(), outbox.state().kept.taken_over());
         // A previous cluster's node ID is valid in this ledger only if the ledger knows that node's outbox.

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 /// Access to cluster membership, other nodes and call state.
 pub trait Cluster: Send + Sync + 'static {
-    /// This node.
+    /// This node's ID.
     fn me(&self) -> NodeId;
 
-    /// This node's incarnation; 0 until known.
+    /// This node's incarnation, which identifies its current period of membership; 0 until known.
     fn incarnation(&self) -> u64;
 
     /// The replicated members and shards.
@@ -29,7 +29,7 @@ pub trait Cluster: Send + Sync + 'static {
     /// Sends a query to another node, which responds through [`Handle::receive`](crate::Handle::receive).
     fn ask(&self, node: NodeId, question: Bytes, patience: Duration) -> Answer<'_>;
 
-    /// This node's knowledge of a removed node's calls.
+    /// Which of a removed node's calls this node has taken over or may still take over.
     fn whereabouts(&self, calls: &[CallId]) -> Whereabouts;
 }
 
@@ -45,7 +45,7 @@ pub struct Peer {
 /// Another node's response; `None` on timeout.
 pub type Answer<'a> = Pin<Box<dyn Future<Output = Option<Bytes>> + Send + 'a>>;
 
-/// A node's knowledge of a set of calls.
+/// Which calls of a given set a node has taken over or may still take over.
 #[derive(PartialEq, Debug, Default, Serialize, Deserialize)]
 pub struct Whereabouts {
     /// Calls that the node has taken over; it will close their CDRs.

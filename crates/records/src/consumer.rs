@@ -12,11 +12,12 @@ use crate::read::Columns;
 use call::record::Row;
 use std::sync::Arc;
 
-/// A consumer's position. While it is open, the log keeps the rows that it has not committed, also across restarts.
+/// A consumer's position in the CDR log. While the consumer is open, the log keeps the rows that it has not committed,
+/// also across restarts.
 pub struct Consumer {
     outbox: Arc<Outbox>,
     name: &'static str,
-    /// `None` while the consumer is closed.
+    /// The position after the last committed row; `None` while the consumer is closed.
     committed: Option<Reader>,
     /// The position after the last [`Consumer::read`].
     ahead: Option<Reader>,
@@ -91,7 +92,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// The columns of a row of this node that is not in the log.
+    /// The CSV columns for a CDR row of this node that is not stored in the log.
     #[must_use]
     pub fn columns(&self, row: Row) -> Columns {
         csv_file::columns(&self.own(), &Finished::own(row))

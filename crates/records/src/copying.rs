@@ -22,17 +22,18 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long changes are batched: about the same as the disk sync interval.
+/// How long CDR changes are collected into one batch for the replica: about the same as the disk sync interval.
 const GATHER: Duration = Duration::from_millis(50);
-/// Batch size in bytes, well below the inter-node message limit.
+/// The size limit of a batch of CDR changes in bytes, well below the inter-node message limit.
 const PART: usize = 256 << 10;
 /// Maximum batches sent before rechecking which node holds the replica.
 const IN_A_ROW: usize = 16;
 /// Response timeout, after which the request is resent.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Backoff after the holder was unreachable or rejected a batch.
+/// The backoff after the node that holds the CDR replica was unreachable or rejected a batch.
 const AGAIN: Duration = Duration::from_millis(500);
-/// Heartbeat interval to the holder. Open CDRs are charged up to the last heartbeat.
+/// The interval of heartbeats to the node that holds the CDR replica. If this node is lost, its open CDRs are charged
+/// up to the last heartbeat.
 const ALIVE: Duration = Duration::from_secs(1);
 /// Once all nodes have been up this long, each CDR replica moves to the preferred node.
 const REST: Duration = Duration::from_secs(5);
@@ -57,24 +58,24 @@ struct Look;
 struct State {
     records: Handle,
     cluster: Arc<dyn Ledger>,
-    /// The number of replicas started by this process.
+    /// How many times this process has started a new replica of its CDRs.
     term: u64,
     way: Option<Way>,
-    /// Nodes that may hold an outdated replica; initially all.
+    /// The nodes that may still hold an outdated replica of this node's CDRs; initially all of them.
     former: Option<BTreeSet<NodeId>>,
-    /// Since when all possible holders have been up.
+    /// Since when all nodes that could hold the CDR replica have been up.
     complete: Option<Instant>,
     not_before: Instant,
     last_sent: Instant,
     tidy_at: Instant,
 }
 
-/// The replication stream to the holder.
+/// The replication stream to the node that holds the replica of this node's CDRs.
 struct Way {
     node: NodeId,
     /// The last position that the replica holder confirmed.
     mark: Mark,
-    /// The initial rows still to send; `None` once all are sent.
+    /// The existing rows that the new replica still needs; `None` once all are sent.
     rest: Option<Rest>,
     /// The batch in flight, which must be resent unchanged.
     sent: Option<Sent>,
@@ -93,18 +94,18 @@ struct Sent {
     /// The number of log entries in the batch.
     entries: usize,
     rest: Option<Rest>,
-    /// More data was pending than fitted.
+    /// More changes were pending than fitted in the batch.
     is_cut: bool,
 }
 
 /// The result of sending a batch.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Step {
-    /// There was nothing to send, or the holder did not accept it.
+    /// There was nothing to send, or the node that holds the replica did not accept the batch.
     Nothing,
-    /// Confirmed, and it contained everything pending when it was sent.
+    /// The batch was confirmed, and it contained everything that was pending when it was sent.
     Done,
-    /// Confirmed, but more is pending.
+    /// The batch was confirmed, but more changes are pending.
     Cut,
 }
 
@@ -126,7 +127,8 @@ impl Actor for Copying {
         Ok(())
     }
 
-    /// Flushes the last changes, so that other nodes do not export the rows already exported at shutdown.
+    /// Sends the last changes to the replica at shutdown, so that the node that holds it does not export rows that this
+    /// node has already exported.
     async fn post_stop(&self, _: ActorRef<Look>, state: &mut State) -> Result<(), ActorProcessingErr> {
         let deadline = supervise::now().mono + LAST;
         state.not_before = Instant::ORIGIN;
@@ -162,7 +164,7 @@ impl State {
         metrics::gauge!("tandem_cdr_kept").set(count(self.outbox().state().kept.len()));
     }
 
-    /// Selects the holder, and starts a new replica if it has changed.
+    /// Selects the node that holds the CDR replica, and starts a new replica if that node has changed.
     fn choose(&mut self) {
         let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
         if replicated.was_removed(me) {
@@ -223,7 +225,7 @@ impl State {
         self.heard(way, kept)
     }
 
-    /// Handles the holder's response.
+    /// Handles the response of the node that holds the CDR replica to a batch.
     fn heard(&mut self, mut way: Way, kept: Option<Option<Mark>>) -> Step {
         let is_kept = way.sent.as_ref().is_some_and(|sent| kept.flatten().is_some_and(|kept| kept.has(sent.mark)));
         if let Some(sent) = way.sent.take_if(|_| is_kept) {
@@ -246,7 +248,7 @@ impl State {
         Step::Nothing
     }
 
-    /// Builds the next batch; `None` if the holder is up to date and no heartbeat is due.
+    /// Builds the next batch of CDR changes; `None` if the replica is up to date and no heartbeat is due.
     async fn part(&self, way: &Way, now: Instant) -> Result<Option<Sent>, Error> {
         let (changes, entries, rest, is_cut) = match way.rest.clone() {
             Some(rest) => {
@@ -293,9 +295,9 @@ fn others(replicated: &Replicated, me: NodeId) -> BTreeSet<NodeId> {
     others.filter(|member| member.liveness != Liveness::Draining).map(|member| member.id).collect()
 }
 
-/// Picks the holder among the nodes that are up. Prefers another site, then the current holder, then the next node by
-/// ID, which spreads the replicas. With three or more sites, no two nodes hold each other's replicas, so one replica
-/// survives the loss of any two.
+/// Picks the node that holds this node's CDR replica, among those that are up. Prefers another site, then the current
+/// holder, then the next node by ID, which spreads the replicas. With three or more sites, no two nodes hold each
+/// other's replicas, so one replica survives the loss of any two.
 fn holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: Option<NodeId>) -> Option<NodeId> {
     let site = |node: NodeId| replicated.member(node).map(|member| &member.site);
     let elsewhere: BTreeSet<NodeId> = up.iter().copied().filter(|node| site(*node) != site(me)).collect();

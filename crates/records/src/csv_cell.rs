@@ -31,7 +31,8 @@ pub fn csv_cell(text: &str) -> Cow<'_, str> {
     Cow::Owned(safe)
 }
 
-/// `+442071230000`, also with the `#` of a tech prefix, or `-0.015`.
+/// Whether text is a phone number such as `+442071230000`, possibly with the `#` of a tech prefix, or a negative amount
+/// such as `-0.015`.
 fn is_number(text: &str) -> bool {
     match text.as_bytes() {
         [b'+', rest @ ..] => rest.iter().all(|byte| byte.is_ascii_digit() || *byte == b'#'),

@@ -14,7 +14,7 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
-/// The columns, in their fixed order.
+/// The columns of a CDR file, in their fixed order.
 pub const COLUMNS: [&str; 50] = [
     "id",
     "call_id",
@@ -76,7 +76,8 @@ pub(super) fn stamp(time: &str) -> String {
     time.chars().filter(|c| !matches!(c, '-' | ':')).take(15).chain(['Z']).collect()
 }
 
-/// `node-20261121T120000Z-sequence.csv`. Names are unique, and a node's files sort in write order.
+/// The name of a CDR file, in the form `node-20261121T120000Z-sequence.csv`. Names are unique, and a node's files sort
+/// in write order.
 pub(super) fn name(node: &str, stamp: &str, first: u64) -> String {
     format!("{node}-{stamp}-{first:012}.csv")
 }
@@ -108,8 +109,8 @@ pub(super) fn remove_unfinished(folder: &Path) -> io::Result<String> {
     Ok(newest)
 }
 
-/// Writes, syncs and renames the file, then syncs the directory. Rows without an origin get `own`. The file may exist
-/// even after an error.
+/// Writes, syncs and renames the file, then syncs the directory. Rows that name no originating node are written with
+/// the node and site in `own`. The file may exist even after an error.
 pub(super) fn write<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a Finished>) -> io::Result<()> {
     let hidden = path.with_extension(UNFINISHED);
     if let Err(error) = fill(&hidden, own, rows).and_then(|()| fs::rename(&hidden, path)) {

@@ -1,5 +1,5 @@
-//! The stored form of a CDR: the positional row, then a tail of origin node, prices, the "posted to the ledger" flag
-//! and the extension block. Older releases stop reading after the last field they know.
+//! The stored form of a CDR: the row's fields in a fixed order, then a tail of origin node, prices, the "posted to the
+//! ledger" flag and the extension block. Older releases stop reading after the last field they know.
 
 use crate::error::{Error, failed};
 use call::record::{Extension, Row, StoredCharge};
@@ -16,7 +16,7 @@ const TYPICAL: usize = 320;
 #[derive(Clone, PartialEq, Debug)]
 pub(super) struct Finished {
     pub(super) row: Row,
-    /// `None` for a row of this node.
+    /// The node that produced the row; `None` if it is this node.
     pub(super) origin: Option<Origin>,
     /// The charge was posted to the ledger before the row arrived here. Only stored for priced rows.
     pub(super) is_booked: bool,
@@ -64,7 +64,8 @@ impl Finished {
     }
 }
 
-/// Writes the tail up to its last field that has a value; earlier fields without one get placeholders.
+/// Encodes a row and the fields that follow it, up to the last of those that has a value. Earlier ones without a value
+/// get placeholders.
 fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Result<Vec<u8>> {
     let is_booked = is_booked && row.deal.is_some();
     let mut extension = Cow::Borrowed(&row.extension);

@@ -63,12 +63,12 @@ impl Folder {
         Ok(Self::Disk(path))
     }
 
-    /// Whether its operations may block.
+    /// Whether operations on the directory may block.
     pub(crate) const fn blocks(&self) -> bool {
         matches!(self, Self::Disk(_))
     }
 
-    /// The numbers of its segments, in order.
+    /// The numbers of the log segments in the directory, in order.
     pub(crate) fn segments(&self) -> io::Result<Vec<u64>> {
         let folder = match self {
             Self::Disk(folder) => folder,

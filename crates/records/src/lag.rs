@@ -12,11 +12,11 @@ use std::time::Duration;
 
 /// After this timeout a row is exported without a replica, because an isolated site must keep writing CDRs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
-/// Backlog limits, in changes and bytes. Beyond them the replica is rebuilt.
+/// The most changes in the replication backlog. If this or the limit in bytes is exceeded, the replica is rebuilt.
 const CHANGES: usize = 200_000;
 const BYTES: usize = 64 << 20;
 
-/// The changes not yet confirmed by the replica holder.
+/// The CDR changes that the node holding this node's replica has not confirmed yet.
 #[derive(Debug)]
 pub(crate) struct Lag {
     stage: Stage,
@@ -31,13 +31,13 @@ pub(crate) struct Lag {
 /// The state of the replica.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
-    /// No node is available to hold it.
+    /// No node is available to hold the replica.
     Nobody,
-    /// It must be rebuilt, because the backlog was dropped or the holder is new.
+    /// The replica must be rebuilt, because the backlog was dropped or a different node now holds it.
     Torn,
     /// The initial transfer is in progress; the backlog holds the changes since it began.
     Copying,
-    /// It is complete except for the backlog.
+    /// The replica is complete except for the changes in the backlog.
     Following,
 }
 
@@ -45,7 +45,7 @@ enum Stage {
 #[derive(Debug)]
 struct Entry {
     entry: Bytes,
-    /// The entry's finished rows: first row number and count.
+    /// The finished CDR rows that the entry adds: the number of the first, and their count.
     rows: Option<(u64, u64)>,
     at: Instant,
 }
@@ -104,7 +104,7 @@ impl Lag {
         }
     }
 
-    /// Records that no holder is available.
+    /// Records that no node is available to hold the CDR replica.
     pub(crate) fn stop(&mut self, has_others: bool) {
         self.empty(Stage::Nobody);
         self.has_others = has_others;

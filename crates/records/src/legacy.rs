@@ -24,17 +24,17 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// Bytes of rows processed per page.
+/// The bytes of a removed node's CDR rows that are processed at a time.
 const PAGE: usize = 128 << 10;
-/// The query timeout.
+/// The timeout for asking another node about a removed node's calls or CDR replica.
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The retry interval.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// The first protocol version that distinguishes nodes of different previous clusters.
+/// The first inter-node protocol version that distinguishes nodes of different previous clusters.
 const FORMERS: u32 = 5;
 
-/// One row of a removed node.
+/// One CDR row of a removed node.
 pub(crate) struct Legacy {
     key: Vec<u8>,
     /// For a finished row, its number in the removed node's outbox.
@@ -44,7 +44,8 @@ pub(crate) struct Legacy {
 }
 
 impl Legacy {
-    /// Marks the row as posted if its number is below the removed node's ledger cursor, `booked`.
+    /// Marks the row's charge as already posted to the ledger if its number is below `booked`, the removed node's first
+    /// unposted row.
     pub(crate) fn note_booked(&mut self, booked: u64) {
         self.found.is_booked |= self.number.is_some_and(|number| number < booked);
     }
@@ -53,14 +54,14 @@ impl Legacy {
 /// The keys of a removed node's open rows.
 pub(crate) type OpenRows = FxHashMap<RowName, Vec<u8>>;
 
-/// Which node is responsible for a row.
+/// Which node is responsible for a removed node's CDR row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Verdict {
-    /// This node exports it.
+    /// This node exports the row.
     Ours,
     /// Another node has the call and writes its final CDR.
     Theirs,
-    /// It is not known yet.
+    /// It is not known yet which node is responsible for the row.
     Undecided,
 }
 
@@ -85,7 +86,8 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
     });
 }
 
-/// Takes over the rows that can be decided now, and drops the replica once it is empty.
+/// Takes over those of a removed node's CDR rows for which this node is known to be responsible, and drops the replica
+/// once it is empty.
 async fn inherit(
     outbox: &Arc<Outbox>,
     cluster: &dyn Cluster,
@@ -161,7 +163,8 @@ async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> O
     Some(is_last)
 }
 
-/// Decides each row. Members are queried only about calls that another node may have.
+/// Decides which node is responsible for each of a removed node's CDR rows. Members are queried only about calls that
+/// another node may have.
 async fn decide(cluster: &dyn Cluster, copy: &Copy, page: &[Legacy]) -> Vec<Verdict> {
     let since = copy.alive.saturating_sub(u64::try_from(LAST_MOMENTS.as_millis()).unwrap_or(0));
     // A posted row is final, like an exported one.
@@ -199,8 +202,8 @@ fn others(cluster: &dyn Cluster) -> Vec<NodeId> {
 }
 
 impl Outbox {
-    /// Indexes a removed node's open rows by name. Also records the calls, open or finished, that it had itself taken
-    /// over, because their previous owners will ask about them.
+    /// Indexes a removed node's open CDR rows by call and attempt. Also records the calls, open or finished, that the
+    /// removed node had itself taken over, because their previous owners will ask about them.
     pub(crate) fn open_rows_of(&self, node: NodeId) -> Result<OpenRows, Error> {
         let (mut open, mut limbo) = (OpenRows::default(), FxHashSet::default());
         for kind in [b"o", b"r"] {

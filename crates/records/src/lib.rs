@@ -53,9 +53,9 @@ use supervise::ActorHandle;
 const GROUP: Duration = Duration::from_millis(50);
 /// The default CSV export interval; `node.toml` can override it.
 pub const FILE_EVERY: Duration = Duration::from_secs(5);
-/// How long export pauses when this node is about to be removed.
+/// How long CSV export pauses when this node is about to be removed.
 const HELD: Duration = Duration::from_secs(10);
-/// How long to wait for the replica to catch up before removal.
+/// How long a node that is about to be removed waits for its CDR replica to catch up.
 const COMPLETE: Duration = Duration::from_secs(3);
 /// The polling interval while waiting for the last rows to be replicated.
 const GLANCE: Duration = Duration::from_millis(20);
@@ -63,11 +63,11 @@ const GLANCE: Duration = Duration::from_millis(20);
 /// CDR storage settings.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// `<data_dir>/outbox` holds the outbox and `<data_dir>/cdr` the files.
+    /// The node's data directory. `<data_dir>/outbox` holds the CDR log and `<data_dir>/cdr` the CSV files.
     pub data_dir: PathBuf,
-    /// The value of the `node` column.
+    /// The value of the CDRs' `node` column.
     pub node: String,
-    /// The value of the `site` column.
+    /// The value of the CDRs' `site` column.
     pub site: String,
     /// Standalone node: no other node can have taken over an earlier process's calls.
     pub alone: bool,
@@ -148,13 +148,13 @@ impl Handle {
         self.outbox.put_held(row)
     }
 
-    /// Gives up a call that another node may have taken over. Its open rows wait until that is known.
+    /// Gives up a call that another node may have taken over. Its open CDR rows wait until it is known whether one has.
     pub fn abandon(&self, call: call::CallId) {
         self.outbox.abandon(call);
     }
 
-    /// Stores a final row as an open one, because a standby may still take the call over. It stays open until
-    /// [`Handle::finalise`] or [`Handle::abandon`].
+    /// Stores a call's final CDR row without finalising it, because a standby may still take the call over. It stays
+    /// open until [`Handle::finalise`] or [`Handle::abandon`].
     ///
     /// # Errors
     /// As [`Handle::put`].
@@ -176,7 +176,7 @@ impl Handle {
         self.outbox.state().deferred.contains_key(&call)
     }
 
-    /// The number of deferred rows.
+    /// The number of final CDR rows that are not finalised yet because a standby may still take their calls over.
     #[must_use]
     pub fn deferred_len(&self) -> usize {
         self.outbox.state().deferred.len()
@@ -188,8 +188,8 @@ impl Handle {
         self.outbox.next_row()
     }
 
-    /// Whether these nodes have been queried for replicas of the CDRs from this node's earlier incarnations. None of
-    /// those rows may be closed before that.
+    /// Whether these nodes have been asked for their replicas of the CDRs that this node wrote before it restarted.
+    /// None of those CDRs may be closed until they have.
     #[must_use]
     pub fn knows_its_past(&self, nodes: impl IntoIterator<Item = placement::NodeId>) -> bool {
         nodes.into_iter().all(|node| self.outbox.has_asked(node))
@@ -201,7 +201,7 @@ impl Handle {
         self.outbox.state().orphans.keys().copied().take(limit).collect()
     }
 
-    /// The number of waiting calls.
+    /// The number of calls whose open CDR rows are waiting for a decision on which node closes them.
     #[must_use]
     pub fn waiting_len(&self) -> usize {
         self.outbox.state().orphans.len()
@@ -213,7 +213,8 @@ impl Handle {
         self.outbox.state().waiting_takeovers(call)
     }
 
-    /// Resolves a waiting call: another node closes its rows if `is_taken`, otherwise they are closed here.
+    /// Applies the decision on which node closes a call's waiting CDR rows: another node if `is_taken`; otherwise they
+    /// are closed here.
     ///
     /// # Errors
     /// [`Error::Storage`]; the rows then keep waiting.
@@ -240,8 +241,8 @@ impl Handle {
         self.outbox.state().has_just_passed_on(call, supervise::now().wall)
     }
 
-    /// Whether this process took the call over and still carries it. Only then are the call's rows from an earlier
-    /// incarnation of this node redundant. A node that took a call over and crashed must close those rows itself,
+    /// Whether this process took the call over and still carries it. Only then are the call's rows from before this
+    /// node restarted or rejoined redundant. A node that took a call over and crashed must close those rows itself,
     /// because other nodes rely on [`Self::has_taken`].
     #[must_use]
     pub fn has_retaken(&self, call: call::CallId) -> bool {
@@ -256,7 +257,7 @@ impl Handle {
         state.kept.is_in_limbo(replicated, call) || state.has_just_passed_on(call, supervise::now().wall)
     }
 
-    /// Whether all rows left here by earlier processes and removed nodes are posted to the ledger.
+    /// Whether the charges of all CDR rows left here by earlier processes and removed nodes are posted to the ledger.
     #[must_use]
     pub fn has_booked_its_past(&self) -> bool {
         self.outbox.state().has_booked_its_past()
@@ -306,7 +307,7 @@ impl Handle {
         self.outbox.folder()
     }
 
-    /// The time before which files have been removed, if any were. Reads the directory.
+    /// The time before which CSV files have been removed from the directory, if any were. Reads the directory.
     #[must_use]
     pub fn collected_before(&self) -> Option<String> {
         let has_written = self.outbox.state().passed_by_files() > 0;
@@ -352,7 +353,7 @@ enum Tick {
     Sync,
     Book,
     Export,
-    /// Pause export; acknowledged once no file is being written.
+    /// Pause the CSV export. The request is acknowledged once no file is being written.
     Hold(tokio::sync::oneshot::Sender<()>),
     /// An export finished or failed.
     Exported(Result<Result<u64, Error>, tokio::task::JoinError>),

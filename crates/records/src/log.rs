@@ -30,24 +30,26 @@ pub(crate) const HEADER: &[u8; 8] = b"tandemr\x01";
 const HEAD: usize = 8;
 /// Initial buffer capacity, enough for most entries.
 const TYPICAL: usize = 512;
-/// Maximum bytes of changes buffered while disk writes fail.
+/// The most bytes of CDR changes buffered in memory while disk writes fail.
 const RECENT: usize = 256 << 20;
-/// Above this many buffered bytes, new calls are rejected even without a disk error. The rest is reserved for ending
-/// established calls.
+/// Above this many buffered bytes, new calls are rejected even without a disk error. The rest of the buffer is reserved
+/// for ending established calls.
 #[cfg(not(test))]
 const WAITING: usize = RECENT / 2;
 #[cfg(test)]
 const WAITING: usize = 32 << 20;
-/// A segment is rotated at this length or at twice the table size, whichever is larger.
+/// A new log segment is started when the active one reaches this length or twice the size of the log's in-memory table,
+/// whichever is larger.
 #[cfg(not(test))]
 const SEGMENT: u64 = 32 << 20;
 #[cfg(test)]
 const SEGMENT: u64 = 16 << 10;
-/// Bytes of the table written per page.
+/// The bytes of the log's in-memory table that are rewritten into a new segment at a time.
 const PAGE: usize = 64 << 10;
-/// The reader name of the CSV export.
+/// The name under which the CSV export stores its cursor in the log.
 pub(crate) const FILES: &str = "files";
-/// Beyond this log size, only the CSV export retains segments. Other readers can get older rows from the files.
+/// Beyond this log size, a segment is kept only while the CSV export still needs it. Other readers can get older rows
+/// from the CSV files.
 #[cfg(not(test))]
 const LONGEST: u64 = 8 << 30;
 #[cfg(test)]
@@ -56,7 +58,7 @@ const LONGEST: u64 = 1 << 20;
 /// The CDR log and its in-memory table.
 #[derive(Default)]
 pub(crate) struct Log {
-    /// The current value of every key, except finished rows.
+    /// The log's in-memory table: the current value of every key, except finished CDR rows.
     table: BTreeMap<Vec<u8>, Box<[u8]>>,
     table_bytes: u64,
     /// Segments by number. The last is the active one.
@@ -79,9 +81,9 @@ pub(crate) struct Log {
     next_row: u64,
     /// Finished rows withdrawn before any reader consumed them.
     withdrawn: BTreeSet<u64>,
-    /// The key from which the table still has to be rewritten into the active segment.
+    /// The key from which the log's in-memory table still has to be rewritten into the active segment.
     carrying: Option<Vec<u8>>,
-    /// The segments from this one on contain the complete table.
+    /// The segments from this number on contain everything needed to rebuild the log's in-memory table.
     whole_from: u64,
 }
 
@@ -335,18 +337,19 @@ impl Log {
         }
     }
 
-    /// Whether the active segment is due for rotation.
+    /// Whether the active segment is long enough that a new one should be started.
     pub(crate) fn is_long(&self) -> bool {
         !self.is_behind() && self.last_segment().is_some_and(|(_, last)| last.bytes > SEGMENT.max(2 * self.table_bytes))
     }
 
-    /// An upper bound on the table bytes still to be rewritten into the active segment.
+    /// An upper bound on the bytes of the log's in-memory table that are still to be rewritten into the active segment.
     pub(crate) fn to_carry(&self) -> u64 {
         self.carrying.as_ref().map_or(0, |_| self.table_bytes)
     }
 
-    /// Rewrites one page of the table into the active segment, and returns whether more remain. The page also deletes
-    /// absent keys, so that data loss in earlier segments cannot resurrect the open row of an ended call.
+    /// Rewrites one page of the log's in-memory table into the active segment, and returns whether more remain. The
+    /// page also deletes absent keys, so that data loss in earlier segments cannot resurrect the open row of an ended
+    /// call.
     pub(crate) fn carry(&mut self) -> Result<bool, Error> {
         let Some(from) = self.carrying.clone().filter(|_| !self.is_behind()) else { return Ok(false) };
         let (mut page, mut bytes, mut next) = (Vec::new(), 0, None);
@@ -418,7 +421,7 @@ impl Log {
         self.next_row.saturating_sub(passed).saturating_sub(self.withdrawn.range(passed..).count() as u64)
     }
 
-    /// The withdrawn finished rows.
+    /// The numbers of the finished CDR rows that were withdrawn before any reader consumed them.
     pub(crate) const fn withdrawn(&self) -> &BTreeSet<u64> {
         &self.withdrawn
     }
@@ -427,13 +430,13 @@ impl Log {
         self.table.get(key).map(|value| &**value)
     }
 
-    /// Iterates over the table in order from `key`. Excludes finished rows.
+    /// Iterates over the log's in-memory table in order from `key`. Excludes finished rows.
     pub(crate) fn from<'l>(&'l self, key: &[u8]) -> impl Iterator<Item = (&'l [u8], &'l [u8])> + use<'l> {
         let there = self.table.range::<[u8], _>((Bound::Included(key), Bound::Unbounded));
         there.map(|(key, value)| (key.as_slice(), &**value))
     }
 
-    /// The last key before this one.
+    /// The last key in the log's in-memory table that sorts before `key`.
     pub(crate) fn last_before(&self, key: &[u8]) -> Option<&[u8]> {
         self.table.range::<[u8], _>((Bound::Unbounded, Bound::Excluded(key))).next_back().map(|(key, _)| key.as_slice())
     }

@@ -16,7 +16,7 @@
 use placement::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// One change. Row changes are also sent in this form to the replica holder.
+/// One change to the outbox's keys. Changes of CDR rows are also sent in this form to the node that holds the replica.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Op {
     Put(#[serde(with = "serde_bytes")] Vec<u8>, #[serde(with = "serde_bytes")] Vec<u8>),
@@ -27,7 +27,7 @@ pub(crate) enum Op {
 
 /// Open and finished rows have keys in `ROWS..ROWS_END`.
 pub(crate) const ROWS: &[u8] = b"o";
-/// See [`ROWS`].
+/// The exclusive end of the key range of open and finished rows; see [`ROWS`].
 pub(crate) const ROWS_END: &[u8] = b"s";
 /// The longest row key, plus one byte for the end of a range.
 const ROW_KEY: usize = 10;
@@ -99,7 +99,7 @@ pub(crate) fn open_number(key: &[u8]) -> Option<u64> {
     number(b'o', key)
 }
 
-/// The key of a node's replica.
+/// The key under which the metadata of another node's CDR replica is stored.
 pub(crate) fn copy_key(node: NodeId) -> [u8; 9] {
     let mut key = [b'k'; 9];
     key[1..].copy_from_slice(&node.to_be_bytes());

@@ -1,4 +1,4 @@
-//! The outbox: the lifecycle of CDR rows, under one lock.
+//! The outbox, a node's store of CDRs that are not yet exported. It manages the lifecycle of their rows under one lock.
 //!
 //! An open row is written before the call's 200 is sent, and is replaced atomically by a finished row. The mapping from
 //! calls to open row numbers exists only in memory.
@@ -39,7 +39,8 @@ use std::time::Duration;
 /// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds.
 const DRIFT: u64 = 1_000;
 const HEARTBEAT_KEY: &[u8] = b"h";
-/// Disk space reserved for one call's final CDR, and for all other writes while established calls end.
+/// The disk space reserved for each established call's final CDR. `REST_OF_ALL` covers all other writes while those
+/// calls end.
 const END: u64 = 1 << 10;
 const REST_OF_ALL: u64 = 1 << 20;
 
@@ -50,14 +51,14 @@ pub(crate) struct Outbox {
     state: Mutex<State>,
     /// Serialises syncs and segment creation. Never acquire it while holding `state`.
     pub(super) forcing: Mutex<()>,
-    /// Held while files are written.
+    /// The progress of the CSV export. This lock is held while files are written.
     pub(super) files: Mutex<Files>,
     /// Whether there is space for every established call's final CDR and for CSV files.
     pub(super) has_room: AtomicBool,
-    /// Whether some entries exist only in memory.
+    /// Whether some log entries exist only in memory because disk writes fail.
     refuses: Arc<AtomicBool>,
     opened: Now,
-    /// When the heartbeat was last written, in seconds.
+    /// When this process last wrote its heartbeat to the log, in seconds.
     pub(super) beaten: AtomicU64,
 }
 
@@ -66,9 +67,9 @@ pub(crate) struct State {
     pub(crate) log: Log,
     /// The replication backlog.
     pub(crate) lag: Lag,
-    /// The open rows.
+    /// The open CDR rows of the calls that this process carries.
     open: Open,
-    /// Final rows that are stored as open ones until their standbys confirm the end of the call.
+    /// The final CDR rows that are not finalised until the call's standbys confirm the end of the call.
     pub(crate) deferred: FxHashMap<CallId, Box<Row>>,
     /// Open rows of calls that this process does not carry.
     pub(crate) orphans: Orphans,
@@ -78,7 +79,7 @@ pub(crate) struct State {
     pub(crate) kept: Kept,
     /// The node and cluster that own the outbox.
     pub(crate) homes: Homes,
-    /// The progress of recovering CDRs from this node's earlier incarnations.
+    /// The progress of recovering the CDRs that this node wrote before it restarted.
     pub(crate) past: Past,
     /// Which finished rows are posted to the ledger.
     pub(crate) booked: Booked,
@@ -96,7 +97,7 @@ struct Open {
 /// Identifies an open row: the call, and [`FINAL`] for its last row or the attempt number for any other.
 pub(crate) type RowName = (CallId, u32);
 
-/// The row name of a call's final row. It cannot clash with attempt numbers, which start at 1.
+/// The value that identifies a call's final row in a `RowName`. It cannot clash with attempt numbers, which start at 1.
 const FINAL: u32 = 0;
 /// Maximum open legs of a call besides its last one; a call is not transferred more often than this.
 const MAX_OPEN: u32 = 64;
@@ -208,8 +209,8 @@ impl Outbox {
         state.write(batch)
     }
 
-    /// Stores a call's end time without closing its row, because this node may not be entitled to close it yet. The
-    /// time then applies whichever node closes it.
+    /// Stores a call's end time without closing its row, because this node may not be entitled to close it yet.
+    /// Whichever node closes the row then uses this end time.
     pub(crate) fn put_ended(&self, row: &Row) -> Result<(), Error> {
         let mut state = self.state();
         let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
@@ -218,12 +219,12 @@ impl Outbox {
         state.write(batch)
     }
 
-    /// See [`crate::Handle::hold`].
+    /// Stores a finished row provisionally, because another node may write the same row; see [`crate::Handle::hold`].
     pub(crate) fn put_held(&self, row: &Row) -> Result<(), Error> {
         self.state().hold(row)
     }
 
-    /// See [`crate::Handle::defer`].
+    /// Stores a call's final row without finalising it yet; see [`crate::Handle::defer`].
     pub(crate) fn defer(&self, row: Box<Row>) -> Result<(), Error> {
         let mut state = self.state();
         let held = state.hold(&row);
@@ -231,7 +232,7 @@ impl Outbox {
         held
     }
 
-    /// See [`crate::Handle::finalise`].
+    /// Closes a call's deferred final row; see [`crate::Handle::finalise`].
     pub(crate) fn finalise(&self, call: CallId) -> Result<(), Error> {
         let mut state = self.state();
         state.deferred.remove(&call).map_or(Ok(()), |row| state.close(&row))
@@ -315,7 +316,7 @@ impl State {
         }
     }
 
-    /// Writes a finished row as an open one.
+    /// Stores a finished CDR row as an open one, so that it is not exported yet.
     fn hold(&mut self, row: &Row) -> Result<(), Error> {
         let mut batch = Batch::default();
         let place = self.open.place(name_of(row));
@@ -348,8 +349,9 @@ impl State {
         Ok(())
     }
 
-    /// Records, together with a row, that this process has taken the call over, if it has. Older waiting rows of the
-    /// call are dropped now, because after a restart nothing would show that this row replaces them.
+    /// If this process has taken the row's call over, adds a record of that to the batch that writes the row. Older
+    /// waiting rows of the call are dropped now, because after a restart nothing would show that this row replaces
+    /// them.
     fn note_if_taken(&mut self, batch: &mut Batch, row: &Row) -> Result<(), Error> {
         if row.takeovers > 0 {
             let now = supervise::now().wall;
@@ -385,7 +387,7 @@ impl State {
         Ok(())
     }
 
-    /// Bytes that must stay writable even if the disk fills up.
+    /// The bytes of disk space that must stay reserved for the CDRs of established calls, even if the disk fills up.
     pub(crate) fn wanted_room(&self) -> u64 {
         REST_OF_ALL + self.open.rows.len() as u64 * END + self.log.to_carry()
     }
@@ -419,8 +421,8 @@ impl State {
         self.write(batch)
     }
 
-    /// Writes the heartbeat, and the time up to which this disk has all CDRs. The latter is later if the clock was set
-    /// back since the previous incarnation, whose times other nodes still hold.
+    /// Writes this process's heartbeat, and the time up to which this disk has all CDRs. That time is later than the
+    /// heartbeat if the clock was set back since the previous process, whose timestamps other nodes still hold.
     pub(crate) fn beat(&mut self, wall: Wall) -> Result<(), Error> {
         let known = if self.homes.is_settled() { wall } else { wall.max(self.past.until) };
         let mut batch = Batch::default();
@@ -428,7 +430,8 @@ impl State {
         self.write(batch)
     }
 
-    /// See [`Self::beat`]; earlier releases stored only the heartbeat.
+    /// The time up to which this disk has all CDRs, as written by [`Self::beat`]. Earlier releases stored only the
+    /// heartbeat, which is then used instead.
     fn known_until(&self) -> Result<Wall, Error> {
         let both = self.log.get(HEARTBEAT_KEY).and_then(|beat| postcard::from_bytes::<(u64, u64)>(beat).ok());
         both.map_or_else(|| self.last_beat(), |(_, known)| Ok(Wall(known)))
@@ -446,7 +449,7 @@ impl State {
     }
 }
 
-/// The reason for a call whose end was not observed.
+/// The CDR reason for a call whose end was not observed because its process died.
 const DIED: &str = "process_died";
 
 /// Finalises the open row of a call whose process died; returns `false` if it had already ended. An open row stores its

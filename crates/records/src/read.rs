@@ -12,7 +12,7 @@ use std::str::FromStr;
 
 /// Maximum rows scanned per response, so that a query for an idle trunk does not read a year of files.
 const SCANNED: usize = 500_000;
-/// Bytes that the column names add to each row.
+/// The approximate bytes that the column names add to each row of a response.
 const NAMES: usize = 800;
 /// Minimum digits for a suffix match on a number. Users omit the country code or add leading zeros.
 const DIGITS: usize = 6;
@@ -23,19 +23,19 @@ pub type Columns = BTreeMap<String, String>;
 /// A row filter. Unset fields match everything.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// Ended at or after this time: RFC 3339 in UTC with milliseconds, like the `ended` column.
+    /// Matches rows that ended at or after this time: RFC 3339 in UTC with milliseconds, like the `ended` column.
     pub since: Option<String>,
-    /// Ended before this time, in the same format.
+    /// Matches rows that ended before this time, in the same format as `since`.
     pub until: Option<String>,
     /// Matches the ingress or egress trunk.
     pub trunk: Option<String>,
-    /// Of this ingress, egress or paying account.
+    /// Matches rows with this ingress, egress or paying account.
     pub account: Option<String>,
-    /// Charged to this account.
+    /// Matches rows charged to this account.
     pub payer: Option<String>,
-    /// Sent to this trunk.
+    /// Matches rows of attempts sent to this trunk.
     pub carrier: Option<String>,
-    /// From or to this number, as received or as sent.
+    /// Matches rows with this calling or called number, as received or as sent.
     pub number: Option<String>,
     /// Only unanswered calls.
     pub failed: bool,
@@ -80,7 +80,7 @@ impl FromStr for Place {
 /// A page of rows and the cursor to continue from.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Part {
-    /// In write order, each with the cursor after it.
+    /// The rows in write order, each with the cursor after it.
     pub rows: Vec<(Columns, Place)>,
     /// The cursor after everything scanned.
     pub end: Place,
@@ -173,7 +173,7 @@ fn files(folder: &Path) -> io::Result<Vec<(String, PathBuf)>> {
     Ok(files)
 }
 
-/// The remaining budget of a response.
+/// How many more rows and bytes a response may contain, and how many rows have been scanned for it.
 struct Room {
     rows: usize,
     bytes: usize,

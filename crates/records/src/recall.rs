@@ -1,8 +1,8 @@
 //! Restores CDRs that exist in other nodes' replicas but not on this node's disk, because the disk was restored from an
 //! older image or was failing when the process died.
 //!
-//! Each other node is queried once per incarnation: before it is sent anything that would overwrite its replica, and
-//! before any CDR of an earlier incarnation is closed. The newest replica is authoritative.
+//! Each other node is queried once after each start: before it is sent anything that would overwrite its replica, and
+//! before any CDR from before that start is closed. The newest replica is authoritative.
 
 use super::apart;
 use super::op::ROWS;
@@ -16,15 +16,15 @@ use placement::NodeId;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The first protocol version that supports this query.
+/// The first inter-node protocol version in which a node can request its own CDRs back from a replica.
 const PROTOCOL: u32 = 4;
-/// The query timeout.
+/// The timeout for asking another node for its replica of this node's CDRs.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Tolerance in milliseconds. The local heartbeat and the replica's can each be a second old, so a smaller difference
-/// does not mean missing data.
+/// How many milliseconds newer a replica must be to count as newer than the local disk. The heartbeats of both can each
+/// be a second old, so a smaller difference does not mean missing data.
 const SLACK: u64 = 2_500;
 
-/// Queries the reachable nodes that have not been queried yet.
+/// Asks the reachable nodes that have not been asked yet for their replicas of this node's CDRs.
 ///
 /// Finished rows below `booked` are already posted to the ledger.
 pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: u64) {
@@ -50,7 +50,7 @@ pub(crate) async fn follow(outbox: &Arc<Outbox>, cluster: &dyn Cluster, booked: 
     }
 }
 
-/// Queries one node; returns `false` if it does not respond.
+/// Asks one node for its replica of this node's CDRs; returns `false` if it does not respond.
 async fn ask(
     outbox: &Arc<Outbox>,
     cluster: &dyn Cluster,

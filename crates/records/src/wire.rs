@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The version that this release writes. Increment it when a message gains or loses a field.
 const VERSION: u8 = 1;
 
-/// One message.
+/// An inter-node message about CDRs.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
     /// A replication batch for the replica holder. The response is the replica's position, an optional [`Mark`].
@@ -24,41 +24,41 @@ pub(crate) enum Message {
     /// Drop the sender's replica, which is now held elsewhere. The response is the position of any replica that
     /// remains.
     LetGo(Mark),
-    /// Queries the replica of a removed node. The response is an optional [`Mark`].
+    /// Asks for the position of the receiver's replica of a removed node's CDRs. The response is an optional [`Mark`].
     Whose {
-        /// The node.
+        /// The removed node.
         node: NodeId,
     },
     /// Asks which of a removed node's calls the receiver has taken over or may still take over. The response is
     /// [`Whereabouts`](crate::Whereabouts).
     Where {
-        /// The calls.
+        /// The removed node's calls that the sender asks about.
         calls: Vec<CallId>,
     },
-    /// Requests the sender's own replica if it is newer than the sender's disk. The response is an optional [`Page`].
-    /// Since protocol 4.
+    /// Requests the receiver's replica of the sender's own CDRs, if it is newer than the sender's disk. The response is
+    /// an optional [`Page`]. Since protocol 4.
     Mine {
-        /// The last incarnation that wrote to the sender's disk.
+        /// The sender's last incarnation (membership period) that wrote to its disk.
         life: u64,
-        /// The wall time of that write, in milliseconds.
+        /// The wall time of the last write to the sender's disk, in milliseconds.
         after: u64,
-        /// From this key on.
+        /// The key of the first row to return.
         #[serde(with = "serde_bytes")]
         from: Vec<u8>,
     },
     /// Like `Whose`, for a node of a previous cluster. Since protocol 5.
     WhoseFormer {
-        /// The node's former-cluster ID.
+        /// The ID that denotes the node as a member of a previous cluster.
         node: NodeId,
     },
 }
 
-/// The identity and position of a replica.
+/// Identifies a replica of a node's CDRs, and the last batch that it contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Mark {
-    /// The source node's incarnation when the replica was started.
+    /// The source node's incarnation (membership period) when the replica was started.
     pub(crate) incarnation: u64,
-    /// The replica's sequence number within that incarnation.
+    /// The replica's sequence number among those that the source node started in the same incarnation.
     pub(crate) term: u64,
     /// The batch number within the replica.
     pub(crate) number: u64,
@@ -67,7 +67,7 @@ pub(crate) struct Mark {
 }
 
 impl Mark {
-    /// Orders a node's replicas; later is higher.
+    /// A sort key that orders the replicas of one node by when they were started; later is higher.
     pub(crate) const fn age(self) -> (u64, u64) {
         (self.incarnation, self.term)
     }
@@ -96,11 +96,11 @@ impl Mark {
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Part {
     pub(crate) mark: Mark,
-    /// The wall time at which it was sent, in milliseconds.
+    /// The wall time at which the batch was sent, in milliseconds.
     pub(crate) alive: u64,
     /// The sender's total row count.
     pub(crate) rows: u64,
-    /// In log order.
+    /// The changes to the CDR rows, in log order.
     pub(crate) changes: Vec<Op>,
 }
 
@@ -172,7 +172,7 @@ impl Handle {
         true
     }
 
-    /// Stores a batch on a blocking thread. The sender retries if there is no response.
+    /// Stores a replication batch from another node on a blocking thread. The sender retries if there is no response.
     fn receive_part(
         &self,
         cluster: &dyn Cluster,

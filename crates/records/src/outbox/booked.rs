@@ -1,4 +1,4 @@
-//! The ledger's log reader, which sums the charges of finished rows.
+//! The reader of the CDR log that sums the charges of finished rows for posting to the ledger.
 //!
 //! The authoritative cursor is in the ledger, where it advances atomically with the sums. A crash before the local
 //! cursor is written therefore only causes some rows to be read again. The local cursor only retains segments and skips
@@ -22,34 +22,35 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-/// The name of the reader.
+/// The name under which the ledger's reader stores its cursor in the log.
 pub(crate) const LEDGER: &str = "ledger";
-/// Export waits for the ledger if it was up to date this recently, because an exported row is no longer replicated.
+/// If the ledger was up to date within this time, a row is not exported until its charge is posted, because an exported
+/// row is no longer replicated.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The delay before an earlier process's credit is released. Older releases do not confirm that they have reported
-/// taken-over calls to the ledger, but do report them within this time.
+/// The delay before the credit allocated to an earlier process of this node is released. Older releases do not confirm
+/// that they have reported taken-over calls to the ledger, but do report them within this time.
 const SETTLING: Duration = Duration::from_secs(5);
-/// A posting ends after the row with which it reaches this many account totals or rows.
+/// One posting to the ledger ends after the row with which it reaches this many per-account totals, or `ROWS` rows.
 const CHARGES: usize = 2_000;
 const ROWS: usize = 10_000;
 
-/// Calls its second argument with the account, day and amount of each of a row's charges.
+/// A function that computes a row's charges, and passes the account, day and amount of each to its second argument.
 pub type Scale = Box<dyn FnMut(&Row, &mut dyn FnMut(Name, Day, Money)) + Send>;
 
 /// Tracks which finished rows are posted to the ledger.
 #[derive(Debug, Default)]
 pub(crate) struct Booked {
-    /// Rows below this number are posted or being posted.
+    /// The charges of the rows below this number are posted to the ledger, or are being posted.
     place: u64,
-    /// The first row of this process.
+    /// The number of the first finished row that this process wrote.
     first: u64,
     /// Ordered ranges of rows that this process wrote for calls other than its own.
     others: Vec<Range<u64>>,
-    /// The number after that of the last priced row.
+    /// One more than the number of the last row that has a charge.
     priced: u64,
     /// When the ledger was last fully up to date.
     heard: Option<Instant>,
-    /// Since when no rows left by other processes have been pending.
+    /// Since when all rows left by earlier processes and removed nodes have been ready for posting.
     clean: Option<Instant>,
 }
 
@@ -57,9 +58,9 @@ pub(crate) struct Booked {
 #[derive(Debug, Default)]
 pub(crate) struct Sums {
     pub(crate) charges: Vec<Charge>,
-    /// The number after that of the last row.
+    /// One more than the number of the last row in the range.
     pub(crate) until: u64,
-    /// More rows remain.
+    /// More unposted rows follow the range.
     pub(crate) is_cut: bool,
     /// The range covers all remaining rows of this node's earlier processes and of removed nodes.
     pub(crate) settles: bool,
@@ -90,7 +91,7 @@ impl Booked {
         }
     }
 
-    /// Whether a row is posted and so can no longer be withdrawn.
+    /// Whether a row's charge is posted to the ledger, so that the row can no longer be withdrawn.
     pub(super) const fn has(&self, number: u64) -> bool {
         number < self.place
     }
@@ -102,14 +103,15 @@ impl Booked {
 }
 
 impl State {
-    /// Lowers the export bound to the ledger's cursor, if the ledger was recently up to date.
+    /// Limits the CSV export to rows whose charges are already posted, if the ledger was recently up to date. Returns
+    /// the lowered `bound`.
     pub(super) fn bound_by_ledger(&self, bound: u64, now: Instant) -> u64 {
         let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < PATIENCE);
         if is_near { bound.min(self.log.cursor(LEDGER)) } else { bound }
     }
 
-    /// Records that the rows below `place` are posted. An older disk image has fewer rows, so new rows are numbered
-    /// from `place` on.
+    /// Records that the charges of the rows below `place` are posted to the ledger. A disk restored from an older image
+    /// may have fewer rows than that, and new rows are then numbered from `place` on.
     pub(crate) fn note_booked(&mut self, place: u64) -> Result<(), Error> {
         self.booked.place = self.booked.place.max(place);
         if self.log.cursor(LEDGER) < place {
@@ -119,9 +121,10 @@ impl State {
         Ok(())
     }
 
-    /// Chooses the first row to post for an outbox unknown to the ledger: the cursor under the node's former identity,
-    /// or after all rows of earlier processes, or after all rows if some were written `before` the ledger existed. It
-    /// is stored first, so the next process starts there too after a crash.
+    /// Chooses the first row to post for an outbox that the ledger does not know yet. Posting resumes at a stored
+    /// cursor if there is one. Otherwise it starts after all rows of earlier processes, or after all existing rows if
+    /// some were written `before` the ledger existed. It never starts below `former`, the cursor under the node's
+    /// former identity. The choice is stored first, so that the next process starts there too after a crash.
     pub(crate) fn begin_booking(&mut self, former: u64, before: bool) -> Result<u64, Error> {
         let first = match self.log.get(&cursor_key(LEDGER)) {
             Some(_) => self.log.cursor(LEDGER),

@@ -11,7 +11,8 @@ use std::sync::atomic::Ordering;
 const LEAST_FREE: u64 = 8 << 20;
 /// Extra preallocation per segment, enough for a few seconds on a busy node.
 const EXTRA: u64 = 4 << 20;
-/// Chunk size for filling a new segment. The last chunk is written under the lock that all calls need.
+/// The size of the chunks in which unsynced entries are copied into a new segment. The last chunk is written under the
+/// lock that all calls need.
 const PIECE: usize = 256 << 10;
 
 impl Outbox {
@@ -38,7 +39,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Syncs everything written before this call. Syncs run one at a time, and each serves all waiting callers.
+    /// Syncs everything written so far. Syncs run one at a time, and each serves all waiting callers.
     ///
     /// A second concurrent sync would wait for the first while locking the file's last page, which the next change is
     /// written to. A call would then be blocked by a disk busy with other work.
@@ -173,7 +174,7 @@ impl Outbox {
         begun
     }
 
-    /// Rotates to a new segment.
+    /// Starts a new log segment and makes it the active one.
     fn begin_next(&self) -> Result<(), Error> {
         // This also bounds the history kept in the table.
         self.forget_taken(supervise::now().wall)?;

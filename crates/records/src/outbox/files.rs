@@ -32,7 +32,7 @@ impl Default for Files {
 
 impl Files {
     /// The timestamp for the next file name. It never goes backwards, even if the clock does, because a consumer
-    /// reading files in order would miss that file.
+    /// reading files in order would miss a file with an earlier timestamp.
     fn next_stamp(&mut self) -> &str {
         let now = csv_file::stamp(&csv_file::time_text(supervise::now().wall));
         if now > self.newest {
@@ -52,7 +52,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Advances the cursor past a file that was renamed just before a failure.
+    /// Advances the export's cursor past the rows of a file that was renamed just before a failure.
     fn pass_named(&self) -> Result<(), Error> {
         let intent = self.state().log.get(FILE_KEY).map(<[u8]>::to_vec);
         let Some(intent) = intent else { return Ok(()) };
@@ -172,13 +172,13 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// Unthrottled, for when there are no more calls.
+    /// A pace without pauses, for when the node has no more calls.
     pub(crate) fn hurried() -> Self {
         Self { rests: false, rows: 0, since: Instant::now() }
     }
 
-    /// Processes [`WORK`] rows, then sleeps [`REST`] times as long. This uses a tenth of a core, which a node at 80% of
-    /// peak load can spare.
+    /// The normal pace: the export processes [`WORK`] rows, then sleeps [`REST`] times as long. This uses a tenth of a
+    /// core, which a node at 80% of peak load can spare.
     pub(crate) fn steady() -> Self {
         Self { rests: true, ..Self::hurried() }
     }

@@ -1,7 +1,7 @@
 //! One-time migration of the outbox from releases before the log: a RocksDB plus a journal of recent changes.
 //!
-//! The old outbox is kept until all of it is in the log and synced, as recorded under `m`. An interrupted migration
-//! restarts and assigns the same row numbers, so duplicates in the log count once.
+//! The old outbox is kept until all of it is in the log and synced, which is recorded under the log's key `m`. An
+//! interrupted migration restarts and assigns the same row numbers, so duplicates in the log count once.
 //!
 //! A journal record is its length and CRC-32, four little-endian bytes each, then changes: 0 put, 1 delete, 2 delete
 //! range, with length-prefixed keys and values. A segment whose first change deletes [`ANEW`] supersedes all earlier
@@ -31,12 +31,12 @@ const FAMILIES: [(u8, &str); 2] = [(b'k', "kept"), (b'o', "open")];
 const TOGETHER: usize = 256 << 10;
 const MARK_KEY: &[u8] = b"m";
 
-/// Migration progress.
+/// The progress of migrating an earlier release's outbox into the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Mark {
     /// The number of the first migrated finished row.
     finished: u64,
-    /// The number preceding the first migrated open row.
+    /// The key number that precedes that of the first migrated open row.
     open: u64,
     /// Everything is in the log, so the old outbox can be deleted.
     is_done: bool,
@@ -129,7 +129,7 @@ impl Former {
         Ok(former)
     }
 
-    /// Every column family is opened with the database, so it exists.
+    /// A column family's handle. Every column family is opened with the database, so it always exists.
     fn family(&self, name: &str) -> &rocksdb::ColumnFamily {
         self.0.cf_handle(name).expect("a column family that was opened with the store")
     }

@@ -16,8 +16,8 @@ use std::time::Duration;
 const HOME_KEY: &[u8] = b"i";
 /// This bit marks the ID of a node of a previous cluster.
 const FORMER: NodeId = 1 << 63;
-/// The number of low bits that hold the node's former ID. The bits above come from the cluster's name, which earlier
-/// releases omitted.
+/// In the ID for a node of a previous cluster, the number of low bits that hold its ID in that cluster. The bits above
+/// come from the cluster's name, which earlier releases omitted.
 const NUMBER: u32 = 32;
 /// How long nodes of a previous cluster may still join with their own rows.
 const GRACE: Duration = Duration::from_hours(1);
@@ -29,9 +29,9 @@ const CLUSTERS: usize = 16;
 struct Home {
     cluster: String,
     node: NodeId,
-    /// The incarnation of the node.
+    /// The incarnation (membership period) of the node that last wrote to the outbox.
     life: u64,
-    /// Previous identities, oldest first.
+    /// The node's identities in previous clusters, oldest first.
     formers: Vec<Former>,
 }
 
@@ -68,7 +68,7 @@ const fn cluster_of(node: NodeId) -> u64 {
     (node & !FORMER) >> NUMBER
 }
 
-/// The owner as stored by an earlier process, and the current owner.
+/// The node and cluster that own the outbox: as stored by an earlier process, and as they are now.
 #[derive(Default)]
 pub(crate) struct Homes {
     found: Home,
@@ -82,12 +82,12 @@ impl Homes {
         Ok(Self { found, now: None })
     }
 
-    /// Whether this process has an incarnation in its cluster.
+    /// Whether this process has joined its cluster, so that the outbox's current owner is known.
     pub(crate) const fn is_settled(&self) -> bool {
         self.now.is_some()
     }
 
-    /// This node's last incarnation in `cluster` that wrote to the outbox; 0 if unknown.
+    /// This node's last incarnation (membership period) in `cluster` that wrote to the outbox; 0 if unknown.
     pub(crate) fn last_life(&self, cluster: &str) -> u64 {
         if self.found.cluster == cluster { self.found.life } else { 0 }
     }
@@ -157,8 +157,8 @@ impl State {
         Ok(())
     }
 
-    /// The position of this node's replica of `node`. If this node was `node`, it has the original rows, which outrank
-    /// any replica.
+    /// The position of the replica that this node holds of `node`'s CDRs. If this node itself was `node` in a previous
+    /// cluster, it has the original rows, which outrank any replica.
     pub(crate) fn mark_of(&self, node: NodeId) -> Option<Mark> {
         if self.homes.was(node) {
             return Some(Mark { incarnation: u64::MAX, term: u64::MAX, number: 0, is_whole: true });

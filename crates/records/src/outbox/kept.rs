@@ -1,8 +1,8 @@
 //! The replicas that this node holds of other nodes' CDRs.
 //!
-//! `k` + node holds a replica's identity, position and origin. `k` + node + key holds a row under its key in that
-//! node's outbox. Batches are applied strictly in order, so a replica always matches that outbox at some moment. This
-//! module decides neither whether a node is gone nor what then happens to its rows.
+//! The key `k` + node holds a replica's identity, position and origin. The key `k` + node + key holds a row under its
+//! key in that node's outbox. Batches are applied strictly in order, so a replica always matches that outbox at some
+//! moment. This module decides neither whether a node is gone nor what then happens to its rows.
 
 use super::home::is_former;
 use super::{Outbox, State};
@@ -18,8 +18,8 @@ use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// Maximum replicated rows for all nodes together; each takes about 400 bytes of memory. Beyond it, nodes with more
-/// than an equal share, which are those failing to export, get no replica.
+/// Maximum replicated rows for all nodes together; each takes about 400 bytes of memory. Beyond it, no replica is kept
+/// for nodes with more than an equal share of the rows, which are the nodes that fail to export.
 pub(crate) const ROWS_KEPT: u64 = 1_000_000;
 /// Rows deleted per batch.
 #[cfg(not(test))]
@@ -42,7 +42,7 @@ pub(crate) struct Copy {
     pub(crate) mark: Mark,
     /// The source node's last heartbeat, in milliseconds.
     pub(crate) alive: u64,
-    /// The source node's row count at that time.
+    /// The number of CDR rows that the source node had at its last heartbeat.
     pub(crate) rows: u64,
     pub(crate) origin: Origin,
     /// The source node was removed and this node adopted its rows. Only the replica's position is kept, to answer later
@@ -74,12 +74,12 @@ impl Kept {
         Ok(Self { copies, ..Self::default() })
     }
 
-    /// The replica of `node`.
+    /// The metadata of the replica that this node holds of `node`'s CDRs.
     pub(crate) fn copy(&self, node: NodeId) -> Option<&Copy> {
         self.copies.get(&node)
     }
 
-    /// The nodes with a replica here.
+    /// The nodes whose CDRs are replicated on this node.
     pub(crate) fn nodes(&self) -> Vec<NodeId> {
         self.copies.keys().copied().collect()
     }
@@ -127,7 +127,8 @@ impl Kept {
         self.limbo.insert(node, calls);
     }
 
-    /// Whether a batch changes only rows, and there is room for all of its node's rows.
+    /// Whether a replication batch can be accepted: it changes only CDR rows, and there is room for all of its node's
+    /// rows.
     fn takes(&self, node: NodeId, part: &Part) -> bool {
         let is_of_rows = part.changes.iter().all(Op::is_of_rows);
         let has_room = self.has_room_for(node, part.rows);
@@ -171,8 +172,8 @@ impl Outbox {
         Ok(mark)
     }
 
-    /// Deletes most of a range that the next change will delete, page by page, because deletion blocks all calls. Stops
-    /// if the replica changes meanwhile.
+    /// Deletes most of a replica's key range in small steps, ahead of a change that deletes the whole range, because
+    /// one large deletion would block all calls. Stops if the replica changes meanwhile.
     fn thin(&self, node: NodeId, known: Mark, from: &[u8], to: &[u8]) -> Result<(), Error> {
         loop {
             let mut state = self.state();
@@ -209,7 +210,7 @@ impl Outbox {
 }
 
 impl State {
-    /// Returns the replica's current position and whether the batch was new.
+    /// Applies a replication batch from `node`. Returns the replica's current position and whether the batch was new.
     fn keep(&mut self, node: NodeId, origin: Origin, part: Part) -> Result<(Option<Mark>, bool), Error> {
         let known = self.kept.copy(node).map(|copy| copy.mark);
         if !part.mark.follows(known) {

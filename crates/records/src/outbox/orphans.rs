@@ -1,4 +1,4 @@
-//! Orphaned rows, of calls that this process does not carry: open rows of an earlier incarnation or of calls that
+//! Orphaned rows, of calls that this process does not carry: open rows from before this node restarted or of calls that
 //! another node may have taken over, and rows closed just before a crash, which the standby may not know about. They
 //! wait until it is known which node closes them, so that every call gets exactly one final row.
 
@@ -22,14 +22,15 @@ pub(crate) const LAST_MOMENTS: Duration = Duration::from_secs(3);
 /// How long a call that another node took from this one is reported as undecided. A node querying all members in turn
 /// may have asked the new owner too early.
 const PASSED_ON: Duration = Duration::from_secs(5);
-/// Closed rows are exported after this timeout regardless, so that a long outage of another node does not block them.
+/// Rows closed just before a crash are exported after this timeout even if their calls are still undecided, so that a
+/// long outage of another node does not block them.
 const HELD_UP: Duration = Duration::from_secs(60);
 
 /// Rows processed per batch.
 const PAGE: usize = 1_024;
 
-/// An orphaned row. An open one already stores when its call was last active here, because a later process may close
-/// it.
+/// An orphaned CDR row: one of a call that this process does not carry. If it is open, it already stores when its call
+/// was last active here, because a later process may close it.
 pub(crate) struct Orphan {
     pub(crate) key: [u8; 9],
     pub(crate) why: Why,
@@ -38,7 +39,7 @@ pub(crate) struct Orphan {
 /// Why a row is orphaned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Why {
-    /// An earlier process left it open.
+    /// An earlier process left the row open.
     Left,
     /// This process abandoned the call.
     Abandoned,
@@ -54,8 +55,9 @@ pub(crate) type Orphans = FxHashMap<CallId, Vec<Orphan>>;
 pub(crate) struct Retaken(FxHashMap<CallId, Wall>);
 
 impl Retaken {
-    /// As many calls as a node carries. When full, entries older than an hour are evicted. If there are none, the new
-    /// call is not recorded, which matters only if this node also carried it in an earlier incarnation.
+    /// The most takeovers remembered: as many calls as a node carries. When the table is full, entries older than an
+    /// hour are evicted. If there are none, the new call is not recorded, which matters only if this node also carried
+    /// it before it last restarted or rejoined.
     const MOST: usize = 200_000;
 
     pub(crate) fn note(&mut self, call: CallId, now: Wall) {
@@ -110,7 +112,8 @@ impl Outbox {
         self.state().abandon(call, ended);
     }
 
-    /// Expires old takeover records page by page, because every call needs the state lock.
+    /// Deletes the expired records of calls that this node took over. It works in small batches, because every call
+    /// needs the lock that it holds.
     pub(crate) fn forget_taken(&self, now: Wall) -> Result<(), Error> {
         let oldest = now.0.saturating_sub(u64::try_from(REMEMBERED.as_millis()).unwrap_or(0));
         let mut from = b"t".to_vec();
@@ -156,12 +159,13 @@ impl State {
         Ok(found)
     }
 
-    /// Whether orphaned finished rows are blocking the export, given the process's age.
+    /// Whether the CSV export must wait for a decision on rows that were closed just before a crash. `age` is the time
+    /// since this process started.
     pub(crate) fn is_held_up(&self, age: Duration) -> bool {
         age < HELD_UP && self.orphans.values().flatten().any(|orphan| orphan.why == Why::Closed)
     }
 
-    /// See [`crate::Handle::waiting_takeovers`].
+    /// The call's takeover count when this node last carried it; see [`crate::Handle::waiting_takeovers`].
     pub(crate) fn waiting_takeovers(&self, call: CallId) -> Option<u32> {
         let open = self.orphans.get(&call)?.iter().filter_map(|orphan| row_of(self.log.get(&orphan.key)?).ok());
         open.map(|row| row.takeovers).max()
@@ -175,7 +179,8 @@ impl State {
         left.map(|_| ())
     }
 
-    /// See [`Outbox::abandon`].
+    /// Gives up a live call, whose open rows then wait for a decision on which node closes them; see
+    /// [`Outbox::abandon`].
     pub(crate) fn abandon(&mut self, call: CallId, ended: Wall) {
         if let Err(error) = self.doubt(call) {
             tracing::error!(%error, "cdr: failed to delete a call's open CDR from before this node was restarted or fenced; the call may get two CDRs");
@@ -218,8 +223,8 @@ impl State {
         Ok(count)
     }
 
-    /// Records that another node closes this call. This node must stop claiming any earlier takeover, or the current
-    /// owner would leave the CDR to it.
+    /// Records that another node closes this call. This node must stop claiming any earlier takeover, or the call's
+    /// current owner would leave the CDR to this node.
     fn pass_on(&mut self, call: CallId) -> Result<(), Error> {
         if self.retaken.has(call) {
             return Ok(());

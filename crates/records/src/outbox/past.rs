@@ -1,5 +1,5 @@
-//! Recovers the rows of this node's earlier incarnations from its own disk, or from other nodes' replicas where those
-//! are newer.
+//! Recovers the CDR rows that this node wrote before it restarted, from its own disk, or from other nodes' replicas
+//! where those are newer.
 
 use super::kept::Copy;
 use super::orphans::{Orphan, Why, note_taken};
@@ -17,10 +17,10 @@ use rustc_hash::FxHashSet;
 /// Bytes of rows per response.
 const PAGE: usize = 256 << 10;
 
-/// Recovery progress for earlier incarnations.
+/// The progress of recovering the CDRs that this node wrote before it restarted.
 #[derive(Default)]
 pub(crate) struct Past {
-    /// The time up to which the local state is complete.
+    /// The time up to which this node's disk has all of its CDRs.
     pub(crate) until: Wall,
     pub(crate) asked: FxHashSet<NodeId>,
 }
@@ -36,15 +36,16 @@ impl Past {
 }
 
 impl Outbox {
-    /// Whether `node` has been queried for replicas of this node's earlier incarnations.
+    /// Whether `node` has been asked for its replica of the CDRs that this node wrote before it restarted.
     pub(crate) fn has_asked(&self, node: NodeId) -> bool {
         self.state().past.has_asked(node)
     }
 
-    /// Restores the state at this node's last heartbeat from another node's replica. A call that is open only locally
-    /// had ended by then. Returns the number of open rows and of finished rows that were missing locally.
+    /// Restores this node's CDRs from another node's replica, as they were at its last heartbeat (`alive`). A call that
+    /// is open only on the local disk had ended by then. Returns the number of open rows and of finished rows that were
+    /// missing locally.
     ///
-    /// Finished rows below `booked` were posted by an earlier incarnation.
+    /// Finished rows below `booked` were already posted to the ledger by an earlier process.
     pub(crate) fn recall(&self, alive: Wall, rows: Vec<Op>, booked: u64) -> Result<(usize, usize), Error> {
         let here = self.finished_names()?;
         let counts = self.state().recall(alive, rows, (&here, booked))?;
@@ -64,8 +65,8 @@ impl Outbox {
 }
 
 impl State {
-    /// A page of `node`'s replica starting at `from`, if the replica is complete, is of incarnation `life` or later,
-    /// and has a heartbeat after `after`.
+    /// A page of `node`'s replica starting at `from`, if the replica is complete, is from that node's incarnation
+    /// (membership period) `life` or later, and has a heartbeat after `after`.
     pub(crate) fn kept_of(&self, node: NodeId, life: u64, after: u64, from: &[u8]) -> Option<Page> {
         let is_later = |copy: &&Copy| copy.mark.incarnation >= life && copy.alive > after;
         let copy = self.kept.copy(node).filter(|copy| copy.mark.is_whole && !copy.is_taken).filter(is_later)?;

@@ -22,7 +22,7 @@ const CHUNK: u64 = 1 << 10;
 pub(crate) struct Reader {
     /// The number of the next row.
     next: u64,
-    /// The earliest position at which that row can be.
+    /// The number of the earliest log segment that can contain the next row.
     segment: u64,
     byte: u64,
 }
@@ -67,8 +67,8 @@ impl State {
 }
 
 impl Outbox {
-    /// Finished rows below the returned number can no longer be withdrawn and may be exposed. They are synced and, if
-    /// `waits`, either replicated or past the replication timeout.
+    /// Returns the number below which finished rows may be shown to readers, because they can no longer be withdrawn.
+    /// They are synced and, if `waits`, either replicated or past the replication timeout.
     pub(crate) fn visible(&self, waits: bool) -> Result<u64, Error> {
         let bound = {
             let state = self.state();
