@@ -79,9 +79,9 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
     }
 }
 
-/// The most open transactions in a call. A transaction lasts for 32 s over UDP, so this allows about 25 requests per
+/// The most open transactions in a call. A transaction lasts for 32 s over UDP, so this allows about 100 requests per
 /// second.
-const MAX_TRANSACTIONS: usize = 1_024;
+const MAX_TRANSACTIONS: usize = 4_096;
 
 fn request(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> Option<Event> {
     let method = message.method();

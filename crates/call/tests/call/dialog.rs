@@ -210,10 +210,10 @@ fn session_timers_refresh_each_leg_and_find_a_dead_one() {
 #[test]
 fn a_flood_of_requests_is_bounded_and_the_call_can_still_be_ended() {
     let mut world = talking();
-    world.act(0, |agent, now| (0..700).for_each(|_| agent.request(now, "INFO", "text/plain", b"x")));
+    world.act(0, |agent, now| (0..2_200).for_each(|_| agent.request(now, "INFO", "text/plain", b"x")));
     world.run_for(Duration::from_millis(100));
     let replies = |world: &World, method| world.agents[0].seen.replies.iter().filter(|reply| reply.0 == method).count();
-    assert!((500..=512).contains(&replies(&world, Method::Info)), "{}", replies(&world, Method::Info));
+    assert!((2_030..=2_048).contains(&replies(&world, Method::Info)), "{}", replies(&world, Method::Info));
     world.act(0, |agent, now| agent.hang_up(now));
     world.run_for(Duration::from_millis(100));
     assert_eq!(replies(&world, Method::Bye), 1);
