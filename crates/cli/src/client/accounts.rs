@@ -76,7 +76,7 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Formats how long the balance lasts, in hours or days.
+/// Formats how long an account's balance is expected to last, in hours or days.
 fn with_span(row: &mut Value) {
     let Some(hours) = row.get("lasts_hours").and_then(Value::as_u64) else { return };
     row["lasts"] = match hours {

@@ -1,4 +1,4 @@
-//! `tandem bans`
+//! `tandem bans`: lists banned addresses and users, or lifts a ban.
 
 use super::lists::{Most, list};
 use super::{Client, escape};

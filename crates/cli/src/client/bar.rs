@@ -33,7 +33,7 @@ impl Bar {
         Self { terminal: std::io::stderr().is_terminal(), began: Instant::now(), stage: String::new(), said: None }
     }
 
-    /// Shows a step.
+    /// Displays a progress update.
     pub(super) fn draw(&mut self, step: &Step) {
         let text = line(step, self.began.elapsed());
         if self.terminal {

@@ -112,7 +112,7 @@ pub(crate) fn remove(client: &Client, name: &str) -> anyhow::Result<ExitCode> {
 /// `tandem cluster rescue NODE…`
 ///
 /// # Errors
-/// Fails if the node cannot be reached, is not alone, or not all others were named.
+/// Fails if the node cannot be reached, is not isolated from the other nodes, or not all of them were named.
 pub(crate) fn rescue(client: &Client, lost: &[String]) -> anyhow::Result<ExitCode> {
     let answer = client.send("POST", "cluster/rescue", &json!({ "lost": lost }))?;
     if client.json {

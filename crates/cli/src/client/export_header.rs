@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
-/// The text before the digest.
+/// The text before the tables' digest in the header line of an exported file.
 const BEGIN: &str = "# Exported from tables ";
 const REST: &str = ": by this line `tandem apply` sees what has changed since";
 const DIGITS: usize = 16;

@@ -13,14 +13,14 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// Sends requests to one node of a cluster, and to the next one when that fails.
 pub(super) struct Failover {
-    /// The node that the user named comes first.
+    /// The API clients for the cluster's nodes. The node that the user named comes first.
     nodes: Vec<Client>,
     current: usize,
     has_answered: bool,
 }
 
 impl Failover {
-    /// Asks `first` for the other nodes. A token that may not list them stays with `first`.
+    /// Asks the node `first` for the cluster's other nodes. If the token may not list them, only `first` is used.
     pub(super) fn new(first: &Client) -> Self {
         let cluster = first.get_within("cluster", Some(TIMEOUT)).ok();
         let cluster: api::Cluster = cluster.and_then(|json| serde_json::from_value(json).ok()).unwrap_or_default();
@@ -33,7 +33,8 @@ impl Failover {
     /// Reads a resource, retrying until a node answers.
     ///
     /// # Errors
-    /// The very first request fails, or the named node rejects one. Other nodes may just not know its token.
+    /// Fails if the very first request fails, or the node that the user named rejects a request. A rejection by another
+    /// node is retried, because that node may not know the token.
     pub(super) fn get(&mut self, path: &str) -> anyhow::Result<Value> {
         let mut failures = 0;
         loop {

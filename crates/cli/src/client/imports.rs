@@ -129,7 +129,8 @@ pub(crate) struct Ownership {
 }
 
 impl Ownership {
-    /// Omits the defaults, because older nodes do not know the parameters.
+    /// The URL query parameters for these options. Defaults are omitted, because older nodes do not know the
+    /// parameters.
     fn query(&self) -> String {
         let flags = [(self.moves, "move=true&"), (self.allow_foreign, "allow_foreign=true&")];
         flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, pair)| pair).collect()

@@ -221,7 +221,8 @@ pub(crate) fn export(client: &Client) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Converts by hand, because serde would write a TOML date as an object with a private key.
+/// Converts a TOML value to JSON. This is done by hand, because serde would write a TOML date as an object with a
+/// private key.
 fn json_of(value: toml::Value) -> Value {
     match value {
         toml::Value::Table(table) => table.into_iter().map(|(key, value)| (key, json_of(value))).collect(),

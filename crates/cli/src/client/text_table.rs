@@ -56,13 +56,13 @@ pub(super) fn table(columns: &[Column], rows: &[Value], most: usize) -> Vec<Stri
 struct Drawn {
     heading: &'static str,
     width: usize,
-    /// Right-aligned.
+    /// Whether the column holds numbers, which are right-aligned.
     numeric: bool,
     cells: Vec<Vec<String>>,
 }
 
 impl Drawn {
-    /// With `spread`, each item of a list gets its own line.
+    /// Builds a column from the rows. With `spread`, each item of a list gets its own line.
     fn new((heading, field): Column, rows: &[Value], spread: bool) -> Self {
         let lines = |row: &Value| match row.get(field) {
             Some(Value::Array(items)) if spread && !items.is_empty() => {

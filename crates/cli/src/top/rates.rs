@@ -4,17 +4,17 @@ use api::{Traffic, Trunk};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-/// The window for CPS.
+/// The time window over which calls per second are computed.
 const BRIEF: Duration = Duration::from_secs(10);
-/// The window for all other figures.
+/// The time window over which ASR, post-dial delay and MOS are computed.
 const LONG: Duration = Duration::from_secs(300);
 
-/// One direction of a trunk, over all nodes.
+/// The statistics of one direction of a trunk, over all nodes.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub(super) struct Figures {
     /// Answered calls that are up.
     pub(super) active: i64,
-    /// Calls or attempts per second; `None` after the first sample.
+    /// Calls or attempts per second; `None` until there are two samples.
     pub(super) cps: Option<f64>,
     /// ASR in percent.
     pub(super) asr: Option<f64>,
@@ -24,7 +24,7 @@ pub(super) struct Figures {
     pub(super) mos: Option<f64>,
 }
 
-/// The sums of one trunk at one node, ingress and egress.
+/// The traffic counters of one trunk on one node, for ingress and egress.
 type Sums = [Traffic; 2];
 
 /// One sample of all counters, by trunk and node.
@@ -52,7 +52,8 @@ impl Rates {
         }
     }
 
-    /// The window of the quality figures. `None` before the second sample, when they count from each node's start.
+    /// The time span that ASR, post-dial delay and MOS cover. `None` before the second sample, when they cover the time
+    /// since each node started.
     pub(super) fn window(&self) -> Option<Duration> {
         let (first, last) = (self.looks.front()?, self.looks.back()?);
         Some(last.at.duration_since(first.at)).filter(|window| !window.is_zero())
@@ -98,7 +99,8 @@ fn share(part: u64, whole: u64) -> Option<f64> {
     (whole > 0).then(|| part as f64 / whole as f64)
 }
 
-/// The increase since `then`. A restarted node counts from zero, so its whole value is the increase.
+/// The increase of the traffic counters since the sample `then`. A restarted node counts from zero, so its whole value
+/// is the increase.
 fn minus(now: &Traffic, then: Option<&Traffic>) -> Traffic {
     let then = then.filter(|then| then.attempts <= now.attempts && then.heard <= now.heard && then.rang <= now.rang);
     let Some(then) = then else { return now.clone() };

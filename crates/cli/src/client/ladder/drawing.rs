@@ -16,7 +16,7 @@ const MARGIN: usize = 9;
 /// Minimum gap between lifelines. If they do not fit, all attempts share one.
 const GAP_LEAST: usize = 17;
 
-/// One lifeline.
+/// One lifeline: the vertical line of one party in the ladder diagram.
 struct Lane {
     leg: String,
     name: String,
@@ -28,7 +28,7 @@ struct Lane {
 pub(crate) struct Drawing<'a> {
     call: &'a Call,
     width: usize,
-    /// The caller, the node, then the attempts.
+    /// The diagram's lifelines: the caller, the node, then one per attempt.
     lanes: Vec<Lane>,
     began_us: u64,
 }
@@ -117,7 +117,7 @@ impl<'a> Drawing<'a> {
         rows.push(self.lifelines("").into());
     }
 
-    /// Milliseconds since the call began.
+    /// Formats the time of a trace entry as milliseconds since the call began.
     fn time(&self, step: &Step) -> String {
         let us = step.unix_us.saturating_sub(self.began_us);
         let (ms, tenth) = (us / 1_000, us % 1_000 / 100);
@@ -165,7 +165,7 @@ impl<'a> Drawing<'a> {
         row.into_iter().collect::<String>().trim_end().to_owned()
     }
 
-    /// Draws a decision note.
+    /// Draws a note about a decision that the call made.
     fn note(&self, rows: &mut Vec<Row>, step: &Step) {
         let (sign, colour) = match step.kind.as_deref() {
             Some("attempt") => ("▸ ", Colour::Bold),
