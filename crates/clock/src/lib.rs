@@ -15,7 +15,7 @@ impl Instant {
     /// The origin of this process's clock.
     pub const ORIGIN: Self = Self(0);
 
-    /// From microseconds since the origin.
+    /// Creates an instant from microseconds since the clock's origin.
     #[must_use]
     pub const fn from_micros(micros: u64) -> Self {
         Self(micros)
@@ -63,9 +63,9 @@ pub struct Wall(pub u64);
 /// The current time on both clocks, read once per input by the I/O layer.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Now {
-    /// For timers and durations.
+    /// The monotonic time, for timers and durations.
     pub mono: Instant,
-    /// For records and calendars.
+    /// The wall-clock time, for records and calendars.
     pub wall: Wall,
 }
 
