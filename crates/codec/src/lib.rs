@@ -72,7 +72,7 @@ pub const NAMES: [&str; 65] = [
 /// The codec list entry that excludes DTMF events (RFC 4733), which are otherwise always allowed.
 pub const NO_DIGITS: &str = "no-telephone-event";
 
-/// Aliases, in lower case and without `.`, `-` and `_`.
+/// Codec name aliases, in lower case and without `.`, `-` and `_`, each with its registered name.
 const OTHERS: [(&str, &str); 38] = [
     ("alaw", "PCMA"),
     ("g711a", "PCMA"),
