@@ -71,7 +71,8 @@ pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Mone
     balance.into_iter().chain(of_day).min()
 }
 
-/// How many whole hours `left` lasts at today's spending rate. `age_ms` is the time since midnight.
+/// How many whole hours the remaining credit `left` lasts at today's spending rate. `age_ms` is the time since
+/// midnight.
 fn lasts(left: Money, spent: Money, age_ms: u64) -> Option<u64> {
     if spent <= Money::ZERO {
         return None;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tables::Handle;
 use tokio::time::Instant;
 
-/// Interval of the check for accounts to open.
+/// The interval for checking whether new accounts need their opening balance posted.
 const EVERY: Duration = Duration::from_secs(1);
 /// Interval of the low-balance check, which queries all nodes.
 const LOOK: Duration = Duration::from_secs(5);
@@ -23,12 +23,13 @@ const LOOK: Duration = Duration::from_secs(5);
 const SURE: Duration = Duration::from_secs(15);
 /// Timeout of a request to `warn_url`.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// Retry delay of a failed webhook.
+/// The delay before a failed low-balance alert is sent again.
 const AGAIN: Duration = Duration::from_secs(60);
-/// Maximum accounts with their own metrics. Those with credit control come first.
+/// The most accounts that get their own balance metrics. Accounts with credit control come first.
 pub(crate) const MEASURED: usize = 10_000;
 
-/// Runs until the node stops. Opening accounts is independent of webhooks, because calls wait for it.
+/// Posts opening balances and sends low-balance alerts until the node stops. Posting never waits for an alert's
+/// webhook, because calls wait for the opening balance.
 pub async fn watch(tables: Handle, control: Arc<Control>) {
     tokio::join!(open(&tables), warn(&tables, &control));
 }
@@ -68,10 +69,10 @@ struct Watched {
     account: Arc<Account>,
     /// The posted balance.
     balance: Money,
-    /// The sum of its payments.
+    /// The sum of the account's payments.
     paid: Money,
     threshold: Option<Money>,
-    /// The threshold of the active alert.
+    /// The balance threshold for which a low-balance alert is active, if any.
     told: Option<Money>,
 }
 
@@ -79,7 +80,7 @@ struct Watched {
 #[derive(Default)]
 struct Warnings {
     failed: BTreeMap<Name, Instant>,
-    /// The accounts whose event is stored, but whose alert is not yet in the ledger.
+    /// The accounts whose `balance.low` event is stored, but whose alert is not yet recorded in the ledger.
     published: BTreeSet<Name>,
     /// Since when each alerted account has been above its threshold.
     risen: BTreeMap<Name, Instant>,

@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 const RUNNING: usize = 2;
 /// How many imports are kept for status queries.
 const REMEMBERED: usize = 32;
-/// The capacity of the queue of unread chunks.
+/// The most chunks of an uploaded file that may wait to be parsed.
 const PIECES: usize = 16;
 
 /// What is imported.
@@ -57,7 +57,8 @@ impl ImportOf {
         if let Self::Rates { past, .. } = self { past.as_ref() } else { None }
     }
 
-    /// The exceptions to ownership that were requested, if the rows belong to accounts.
+    /// The requested exceptions to the ownership rules, such as moving rows between accounts. `None` if the imported
+    /// rows belong to no account.
     #[must_use]
     pub const fn permits(&self) -> Option<Permits> {
         if let Self::Numbers(_, permits) | Self::Users(_, permits) = self { Some(*permits) } else { None }
@@ -78,7 +79,7 @@ impl ImportOf {
 pub struct Import {
     /// The kind of rows.
     pub what: ImportOf,
-    /// Its name, for messages only.
+    /// The file's name, for messages only.
     pub file: String,
     /// The sheet to read, if the file is a workbook with several.
     pub sheet: Option<String>,

@@ -53,7 +53,7 @@ impl Control {
         Ok(Self { peers: Peers::new(Arc::clone(&parts)), parts, local, machine })
     }
 
-    /// Like `gather`, but with a separate query per node, and results keyed by node name.
+    /// Collects pages from all nodes like `gather`, but with a separate query per node, and results keyed by node name.
     async fn gather_by_name<T>(
         &self,
         limit: usize,
@@ -121,7 +121,7 @@ impl Control {
         }
     }
 
-    /// Pairs unresponsive nodes with their IDs.
+    /// Pairs each node that did not respond to a query with its node ID.
     fn numbered(&self, missing: Vec<api::Missing>) -> Vec<(NodeId, api::Missing)> {
         let replicated = self.parts.cluster.replicated();
         let number = |one: &api::Missing| replicated.member_named(&one.node).map(|member| member.id);
@@ -137,7 +137,7 @@ impl Control {
     }
 }
 
-/// "Not found" is certain only if every node that could have the call responded.
+/// Checks that a call is certainly not found. Fails if a node that could have the call did not respond.
 fn certain(id: &str, holders: &[NodeId], silent: Vec<(NodeId, api::Missing)>) -> Result<(), Problem> {
     match silent.into_iter().find(|(node, _)| holders.contains(node)) {
         Some((_, api::Missing { node, why, .. })) => {

@@ -10,7 +10,7 @@ use routing::{Origin, Quality, View};
 use std::sync::Arc;
 use trunk::translate;
 
-/// The number of CDRs per query, and the most queries.
+/// The number of CDRs read per query for a simulation. The next constant limits the number of queries.
 const PAGE: usize = 10_000;
 const PAGES: usize = 10;
 

@@ -45,7 +45,8 @@ pub fn parse(bytes: Vec<u8>, memory: u64) -> Result<Book, Unreadable> {
     })
 }
 
-/// The child reads all of its input before it writes, so one thread can do both.
+/// Sends the workbook to the child process and reads the parsed sheets. The child reads all of its input before it
+/// writes, so one thread can do both.
 fn exchange(child: &mut Child, bytes: Vec<u8>) -> io::Result<Result<Book, Unreadable>> {
     let (mut input, output) = child.stdin.take().zip(child.stdout.take()).ok_or(io::ErrorKind::BrokenPipe)?;
     input.write_all(&bytes)?;
@@ -53,7 +54,7 @@ fn exchange(child: &mut Child, bytes: Vec<u8>) -> io::Result<Result<Book, Unread
     Ok(serde_json::from_reader(BufReader::new(output))?)
 }
 
-/// Runs the child's side if the process was started as one.
+/// Runs the workbook parser, if this process was started as the child process for that.
 pub fn run_if_child() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
     arguments.next().filter(|command| command == COMMAND)?;

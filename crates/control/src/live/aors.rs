@@ -10,7 +10,8 @@ pub(super) fn account_of<'v>(view: &'v View, aor: &str) -> Option<&'v str> {
     }
 }
 
-/// The position of a name among the AoRs, by which nodes page: that of its user, which follows that of its trunk.
+/// Converts a name to a paging cursor among the AoRs. This is the AoR of the SIP user with that name, which sorts after
+/// that of a trunk with the same name.
 pub(super) fn last_aor(name: &str) -> String {
     format!("sip:{name}@user.invalid")
 }

@@ -18,7 +18,7 @@ pub(super) struct Glimpse {
     pub down: bool,
     /// Round-trip time.
     pub rtt_ms: Option<f64>,
-    /// The node that forwards to it.
+    /// The node that forwards inter-node messages to this one, if there is no direct connection.
     pub via: Option<NodeId>,
     /// The node's own report.
     pub node: Option<api::Node>,

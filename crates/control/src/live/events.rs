@@ -22,7 +22,8 @@ pub(super) fn open(node: &Node) -> Result<Arc<Events>, events::Error> {
     Events::open(node.options().data_dir.join("events"), is_recording, Box::new(members))
 }
 
-/// Whether this node reports the events that concern the whole cluster. The owner of the first shard does.
+/// Whether this node reports the events that concern the whole cluster. The node that owns the first shard has that
+/// role.
 fn reports_for_cluster(parts: &Parts) -> bool {
     parts.cluster.acts_for(0, supervise::now().mono)
 }
@@ -86,7 +87,7 @@ impl Control {
 }
 
 impl Local {
-    /// A page of this node's delivery attempts, the newest first.
+    /// A page of this node's webhook delivery attempts, the newest first.
     pub(super) fn deliveries(&self, filter: &DeliveryFilter) -> Page<Delivery> {
         let view = self.parts.tables.view();
         let account = |webhook: &str| view.tables().webhooks().get(webhook)?.account.as_deref();
@@ -108,7 +109,7 @@ impl Local {
     }
 }
 
-/// A key that sorts attempts by time.
+/// A key that sorts webhook delivery attempts by time.
 fn position(delivery: &Delivery) -> String {
     format!("{}_{}_{}", delivery.at, delivery.event, delivery.webhook)
 }

@@ -17,7 +17,7 @@ const MESSAGES: usize = 128 << 10;
 
 /// Renders a call's trace for the API.
 pub(super) struct Teller<'a> {
-    /// This node.
+    /// This node's name.
     pub(super) node: &'a str,
     /// Looks up a node's name.
     pub(super) name: &'a dyn Fn(NodeId) -> String,
@@ -234,7 +234,7 @@ fn name_of(note: &Note) -> Option<String> {
     }
 }
 
-/// Leg, kind and text of a decision.
+/// Describes a call's decision for the SIP trace: the leg, the kind of decision and its text.
 fn words(note: &Note) -> (String, &'static str, String) {
     match note {
         Note::Recognised { from, by } => {
@@ -283,7 +283,7 @@ fn words(note: &Note) -> (String, &'static str, String) {
     }
 }
 
-/// Leg, kind and text of the end of an attempt or of the call.
+/// Describes the end of an attempt or of the call for the SIP trace: the leg, the kind of entry and its text.
 fn ending(row: &Row) -> (String, &'static str, String) {
     let why = if row.reason.is_empty() { String::new() } else { format!(": {}", row.reason) };
     let q850 = if row.q850 == 0 { String::new() } else { format!(" (Q.850 {})", row.q850) };

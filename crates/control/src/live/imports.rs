@@ -163,13 +163,13 @@ struct Weigher<'a> {
     has_names: bool,
     /// Past calls for the simulation.
     past: Option<&'a Past>,
-    /// `None` if the rows belong to no account.
+    /// The requested exceptions to the ownership rules; `None` if the imported rows belong to no account.
     permits: Option<model::resource::Permits>,
 }
 
 impl Weigher<'_> {
-    /// Returns the rows to commit and their summary. `wholly` means that the tables can do the replacement from the
-    /// list alone.
+    /// Returns the rows to commit and their summary. `wholly` means that the tables can replace the existing rows from
+    /// the list alone, without an explicit list of deletions.
     fn weigh<L: List>(
         &self,
         list: Result<L, Vec<Error>>,

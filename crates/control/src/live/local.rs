@@ -23,9 +23,9 @@ use trunk::gateway::State;
 
 /// Maximum calls examined per page, since a filter may match few.
 const EXAMINED: usize = 20_000;
-/// Calls queried concurrently.
+/// How many calls are asked for their status at the same time.
 const ASKED: usize = 64;
-/// Maximum AoRs examined per page.
+/// The most addresses of record (AoRs) examined for one page of registrations.
 const ADDRESSES: usize = 2_000;
 /// Up to this many AoRs are recounted on every query. A larger count is cached for [`COUNTED`].
 const FEW: usize = 10_000;

@@ -11,10 +11,10 @@ use std::time::Duration;
 use switch::Parts;
 use tokio::time::Instant;
 
-/// Timeout per reply: several round trips around the world.
+/// The timeout for each reply from another node, which allows several round trips around the world.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Timeout for all of a node's pages.
+/// The timeout for fetching all pages of a listing from one node.
 const PATIENCE_ALL: Duration = Duration::from_secs(5);
 
 /// The other members.
@@ -133,7 +133,7 @@ impl Peers {
         others
     }
 
-    /// Whether the mesh considers a node dead, so that it need not be waited for.
+    /// Whether the inter-node transport (mesh) considers a node dead, so that queries need not wait for it.
     fn is_dead(&self, node: NodeId) -> bool {
         let peers = self.parts.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
         peers.iter().any(|peer| peer.id == node && peer.state == mesh::liveness::State::Dead)

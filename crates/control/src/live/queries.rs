@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 /// Maximum concurrent queries. Further ones are rejected, and the requester reports that to its operator.
 const ANSWERING: usize = 32;
 
-/// A source of answers.
+/// Answers other nodes' queries about this node's live state.
 pub(super) trait Knows: Send + Sync + 'static {
     fn answer(&self, question: Question) -> impl Future<Output = Answer> + Send;
 }

@@ -22,7 +22,7 @@ pub(super) const UNBILLED: u32 = 7;
 /// The first inter-node protocol version with [`Question::Events`] and [`Question::Deliveries`].
 pub(super) const EVENTS: u32 = 9;
 
-/// A query.
+/// A query to another node about its live state.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "snake_case")]
 pub(super) enum Question {
@@ -30,13 +30,13 @@ pub(super) enum Question {
     Node,
     /// The node's calls, ordered by ID.
     Calls {
-        /// From or to this trunk.
+        /// Only calls from or to this trunk.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         trunk: Option<String>,
-        /// Only of this account. A node before protocol 9 ignores it.
+        /// Only calls of this account. A node with an inter-node protocol version before 9 ignores this filter.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
-        /// Only those after this id.
+        /// Only calls whose ID sorts after this one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,
         /// Maximum number of rows.
@@ -44,7 +44,7 @@ pub(super) enum Question {
     },
     /// One call, live or ended, as far as the node knows it.
     Call {
-        /// Its id.
+        /// The call ID.
         id: String,
         /// Whether to include message text.
         #[serde(default)]
@@ -52,21 +52,21 @@ pub(super) enum Question {
     },
     /// Hang up a call.
     Hangup {
-        /// Its id.
+        /// The call ID.
         id: String,
     },
     /// The node's trunks, ordered by name.
     Trunks {
-        /// Only those after this name.
+        /// Only trunks whose name sorts after this one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,
     },
     /// The registrations in the node's shards, ordered by AoR.
     Registrations {
-        /// Only of this account. A node before protocol 9 ignores it.
+        /// Only registrations of this account. A node with an inter-node protocol version before 9 ignores this filter.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         account: Option<String>,
-        /// Only those after this address.
+        /// Only registrations whose address of record sorts after this one.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         after: Option<String>,
         /// Maximum number of rows.
@@ -82,21 +82,21 @@ pub(super) enum Question {
         /// Addresses of record, at most [`AORS`].
         aors: Vec<String>,
     },
-    /// Its CDRs from closed files, in write order.
+    /// The node's CDRs from closed files, in write order.
     Records {
         /// The filter.
         which: Records,
         /// Maximum number of rows.
         limit: usize,
     },
-    /// The cost so far of its active calls, for these accounts. Requires protocol [`UNBILLED`].
+    /// The cost so far of the node's active calls, for these accounts. Requires protocol [`UNBILLED`].
     Unbilled {
         /// The account names, at most [`AORS`].
         accounts: Vec<String>,
     },
     /// The events that the requester lacks. Requires protocol [`EVENTS`].
     Events {
-        /// What it has.
+        /// The requester's position in the event log.
         request: events::Request,
     },
     /// The node's webhook requests, the newest first. Requires protocol [`EVENTS`].
@@ -115,10 +115,10 @@ pub(super) struct Records {
     /// Start after this cursor. Without it, start at `since`, or else return the newest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
-    /// Ended at or after this time.
+    /// Only calls that ended at or after this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<String>,
-    /// Ended before this time.
+    /// Only calls that ended before this time.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
     /// Only CDRs of this trunk.
@@ -127,13 +127,13 @@ pub(super) struct Records {
     /// Only CDRs of this account.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub account: Option<String>,
-    /// Charged to this account. A node before protocol 8 ignores it.
+    /// Only calls charged to this account. A node with an inter-node protocol version before 8 ignores this filter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub payer: Option<String>,
-    /// Sent to this trunk. A node before protocol 8 ignores it.
+    /// Only calls sent to this trunk. A node with an inter-node protocol version before 8 ignores this filter.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub carrier: Option<String>,
-    /// From or to this number.
+    /// Only calls from or to this number.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub number: Option<String>,
     /// Only unanswered calls.
@@ -148,18 +148,18 @@ pub(super) struct Recorded {
     /// The CDR.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub row: Option<api::Cdr>,
-    /// Files from before this time have been collected. Set only on the last item.
+    /// CDR files from before this time have been moved off the node by a collector. Set only on the last item.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub collected: Option<String>,
 }
 
-/// A reply.
+/// A node's reply to a query about its live state.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 #[serde(tag = "tell", rename_all = "snake_case")]
 pub(super) enum Answer {
     /// The reply to [`Question::Node`].
     Node {
-        /// The node.
+        /// The node's status.
         node: Box<api::Node>,
     },
     /// The reply to [`Question::Calls`].
@@ -188,7 +188,7 @@ pub(super) enum Answer {
     Records(Page<Recorded>),
     /// The reply to [`Question::Registered`].
     Registered {
-        /// The registered ones.
+        /// The queried addresses of record that are registered.
         aors: Vec<String>,
     },
     /// The reply to [`Question::Unbilled`].
@@ -205,7 +205,7 @@ pub(super) enum Answer {
     Deliveries(Page<api::Delivery>),
     /// The reply to [`Question::Leave`].
     Leave {
-        /// Another node has all its CDRs.
+        /// Whether another node now holds all CDRs of the leaving node.
         ready: bool,
     },
     /// An error reply to any query.
@@ -242,6 +242,8 @@ impl Question {
         encode(self)
     }
 
+    /// Decodes a query from another node.
+    ///
     /// # Errors
     /// Returns the reason to send to the requester.
     pub(super) fn decode(bytes: &[u8]) -> Result<Self, &'static str> {

@@ -13,7 +13,7 @@ use std::str::FromStr;
 use switch::cdr::export;
 use switch::cdr::read::{Filter, Place};
 
-/// A reader's position.
+/// A reader's position in the CDRs of every node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Cursor {
     /// The start position for nodes not in `places`, which were absent or unresponsive when reading began.
@@ -85,7 +85,7 @@ impl Control {
     }
 }
 
-/// The pages by node name.
+/// Each node's name with its page of CDRs.
 type Told = Vec<(String, Page<Recorded>)>;
 
 /// Merges the oldest rows by end time, keeping each node's order. Also returns whether there are more.

@@ -91,7 +91,7 @@ impl Control {
         }
     }
 
-    /// Which of these are registered. Those whose node does not respond are omitted.
+    /// Which of these SIP users and trunks are registered. Those whose node does not respond are omitted.
     pub(super) async fn registrations_of(&self, whom: Vec<Destination>) -> HashMap<Destination, bool> {
         let (mut by_node, mut answer) = (BTreeMap::<NodeId, Vec<String>>::new(), HashMap::new());
         let aors: Vec<(Destination, Option<String>)> =

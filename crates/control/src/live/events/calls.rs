@@ -9,10 +9,11 @@ use serde_json::{Value, json};
 use switch::cdr::export;
 use switch::cdr::read::{Columns, Filter};
 
-/// How far a call has got in a row.
+/// The stage of the call that a CDR row describes.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
-    /// Sent to a destination. Only this row's `caller_out` is known to be empty for a withheld number.
+    /// The call was sent to a destination. Only at this stage is the row's `caller_out` known to be empty for a
+    /// withheld number.
     Offered,
     /// Answered and not ended.
     Answered,
@@ -23,14 +24,14 @@ pub(super) enum Stage {
 const STARTED: &[&str] = &["call_id", "started"];
 const ANSWERED: &[&str] = &["call_id", "started", "answered"];
 const ENDED: &[&str] = &["call_id", "started", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
-/// The caller's leg, which its account sees.
+/// The CDR columns of the caller's leg, which events show to the caller's account.
 const INGRESS: &[&str] = &["ingress_account", "ingress_trunk", "ingress_call_id", "caller_in", "called_in"];
-/// The callee's leg, which its account sees.
+/// The CDR columns of the callee's leg, which events show to the callee's account.
 const EGRESS: &[&str] = &["egress_account", "egress_trunk", "egress_call_id", "called_out"];
 const CALLER_OUT: &[&str] = &["caller_out"];
 const PLACE: &[&str] = &["node", "site"];
 
-/// The events that a row implies, in order.
+/// The call events that a CDR row implies, in order.
 pub(super) fn implied(row: &Columns, stage: Stage) -> Vec<Event> {
     let is_final = column(row, "final") == "true";
     let mut events = vec![of_call(row, stage, EventType::CallStarted, ("started", STARTED))];
@@ -59,7 +60,7 @@ fn of_call(row: &Columns, stage: Stage, kind: EventType, (time, common): (&str, 
     event.visible_to(caller, &data(&[INGRESS])).visible_to(callee, &data(&[EGRESS, caller_out]))
 }
 
-/// Each account that pays for the row sees it as in its own CDR export.
+/// The `cdr.written` event for a CDR row. Each paying account sees the row as in its own CDR export.
 fn written(row: &Columns) -> Event {
     let name = (column(row, "call_id"), column(row, "id"));
     let event = Event::new(EventType::CdrWritten, name, column(row, "ended").to_owned(), &json!(row));

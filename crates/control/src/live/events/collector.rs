@@ -1,6 +1,7 @@
 //! Collects this node's events from the call feed, the CDR log and the table history.
 //!
-//! The last two are stored, and their positions advance only after the events are, so a crash loses none of theirs.
+//! The CDR log and the table history are on disk. The collector's positions in them advance only after the events are
+//! stored, so a crash loses no event from these two sources.
 
 use super::calls::{self, Stage};
 use super::reports_for_cluster;
@@ -17,13 +18,13 @@ use switch::cdr::Consumer;
 use switch::feed::{BindingChange, Report};
 use tables::RevisionInfo;
 
-/// The interval between collections. Each takes one disk sync, if there is an event.
+/// The interval at which new events are collected. Each collection that finds an event takes one disk sync.
 const EVERY: Duration = Duration::from_millis(50);
-/// The interval while nothing is recorded.
+/// The polling interval while no events are recorded, because there is no subscriber.
 const IDLE: Duration = Duration::from_millis(200);
-/// The delay after a failure.
+/// The delay before collecting events again after a failure.
 const RETRY: Duration = Duration::from_secs(1);
-/// The most CDRs per collection.
+/// The most CDRs turned into events in one collection.
 const CDRS: usize = 2000;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
@@ -48,9 +49,10 @@ pub(super) async fn run(local: &Arc<Local>) {
 struct Collector {
     local: Arc<Local>,
     cdrs: Consumer,
-    /// The next CDR row when nothing was recorded yet. Recording starts there, so it misses nothing between two checks.
+    /// The position of the next CDR row, as of the last check at which events were not being recorded. Recording starts
+    /// there, so that it misses no row written between two checks.
     first_row: u64,
-    /// Likewise the table revision; `None` while recording.
+    /// The table revision as of the last check at which events were not being recorded; `None` while recording.
     idle_revision: Option<u64>,
 }
 
@@ -114,8 +116,8 @@ impl Collector {
         Event::new(kind, (aor, &format!("{} {contact}", at.0)), show_time(at), &data).visible_to(account, &data)
     }
 
-    /// One node reports the revisions after the last one that has an event. The others only follow that position, to
-    /// continue from it if that node fails.
+    /// Publishes an event for each table revision that has none yet. Only one node does so. The others only track its
+    /// position, to continue from there if that node fails.
     fn revisions(&self, current: u64) -> Result<(), events::Error> {
         let (parts, events) = (&self.local.parts, &self.local.events);
         let (mut reported, now) = (events.revision(), supervise::now().wall);
@@ -141,7 +143,8 @@ impl Collector {
     }
 }
 
-/// With the time, because a cluster that is restored from a backup uses revision numbers again.
+/// The text that makes a table revision's event unique. It includes the time, because a cluster that is restored from a
+/// backup reuses revision numbers.
 fn occurrence(info: &RevisionInfo) -> String {
     format!("{} {}", info.revision, info.at.0)
 }

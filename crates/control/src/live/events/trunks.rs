@@ -11,7 +11,7 @@ use std::time::Duration;
 use switch::trunks::Standing;
 use trunk::gateway::State;
 
-/// The interval between checks.
+/// The interval for checking whether a trunk has gone down or come back.
 const EVERY: Duration = Duration::from_secs(1);
 
 pub(super) async fn watch(control: &Control) {
@@ -29,7 +29,8 @@ pub(super) async fn watch(control: &Control) {
     }
 }
 
-/// Compares with the event log, not with memory, so that another node can continue.
+/// The events for trunks that have gone down or come back. The previous state is read from the event log rather than
+/// from memory, so that another node can continue the reporting.
 async fn changes(control: &Control) -> Vec<Event> {
     let reported = control.events().trunks_down();
     let is_down_here = |trunk: &Standing| {
