@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The node processes (runs) whose CDRs are all posted. Stores, per node, the first run number that is not.
+/// Records, for each node, which of its processes (runs) have all their CDRs posted to the ledger. It stores the number
+/// of the first run that does not.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Settled(BTreeMap<u64, u64>);
 
@@ -37,7 +38,7 @@ impl Settled {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Book {
-    /// The opening balance, once the account's row has had one.
+    /// The opening balance; `None` until the account's configuration has specified one.
     opening: Option<Money>,
     /// The sum of payments and corrections.
     paid: Money,
@@ -47,7 +48,7 @@ pub struct Book {
     charged: Money,
     /// The charges of the most recent days that had any, newest first.
     days: [(Day, Money); 2],
-    /// The day that daily allowances apply to.
+    /// The day to which the nodes' allocations under the daily spending limit apply.
     day: Day,
     /// A counter that increases when a node lacks credit, which makes the other nodes return their unused credit.
     recall: u64,
@@ -60,14 +61,14 @@ pub struct Book {
 struct Purse {
     run: Run,
     sequence: u64,
-    /// The total that the run's calls may cost.
+    /// The total that this node process's calls may cost, since it started.
     allowance: Money,
-    /// The part of the allowance that has been posted.
+    /// The part of the allowance that has been posted to the ledger as call charges.
     charged: Money,
     day: Day,
-    /// The total that the run's calls may cost on `day`.
+    /// The total that this node process's calls may cost on the account's current day.
     today: Money,
-    /// The last request to return unused credit (recall) that the run has responded to.
+    /// The last request to return unused credit (recall) that this node process has responded to.
     recall: u64,
 }
 
@@ -79,7 +80,7 @@ impl Purse {
 }
 
 impl Book {
-    /// The opening balance: the first one that the account's row had.
+    /// The account's opening balance: the first `balance` that its configuration specified.
     #[must_use]
     pub fn opening(&self) -> Money {
         self.opening.unwrap_or_default()
@@ -150,7 +151,7 @@ impl Book {
         self.is_paid = true;
     }
 
-    /// Posts the total of some CDRs. `run` is the run that carried the calls, if that is certain.
+    /// Posts the total charge of some CDRs. `run` is the node process that carried the calls, if that is certain.
     pub(crate) fn charge(&mut self, run: Option<Run>, day: Day, amount: Money, settled: &Settled) {
         self.charged += amount;
         if self.days[0].0 < day {

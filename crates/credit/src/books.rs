@@ -48,7 +48,7 @@ pub enum Entry {
     Settle {
         /// The node.
         node: u64,
-        /// The first run whose credit stays allocated.
+        /// The number of the node's first process (run) whose credit stays allocated.
         before: u64,
     },
     /// A node reports its credit usage for an account and requests more.
@@ -60,7 +60,7 @@ pub enum Entry {
     },
 }
 
-/// What an entry has changed.
+/// The parts of the balances that applying an operation has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Changed {
     /// The account whose balance or allocations changed.
@@ -74,7 +74,7 @@ pub struct Changed {
 pub struct Books {
     books: BTreeMap<Name, Book>,
     settled: Settled,
-    /// Counts the changes.
+    /// The number of changes applied so far.
     version: u64,
     /// The accounts of the most recent changes.
     last: VecDeque<Name>,

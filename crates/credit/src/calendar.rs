@@ -18,7 +18,7 @@ pub struct Day(pub i32);
 pub struct Calendar {
     zone: TimeZone,
     day: Day,
-    /// When that day begins and ends, in milliseconds since 1970.
+    /// When the cached day begins and ends, in milliseconds since 1970.
     span: Range<u64>,
 }
 

@@ -38,7 +38,7 @@ pub const MAX_WAITING: usize = 4096;
 pub const PATIENCE: Duration = Duration::from_secs(2);
 /// How long other nodes have to return unused credit after being asked to.
 pub const RECALL: Duration = Duration::from_millis(500);
-/// How long an exhausted account is not queried again, unless credit becomes available.
+/// How long a node sends no further credit request for an exhausted account, unless credit becomes available.
 pub const EMPTY: Duration = Duration::from_secs(1);
 /// The minimum interval between non-urgent credit requests.
 pub const PAUSE: Duration = Duration::from_secs(1);

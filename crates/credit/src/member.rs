@@ -17,14 +17,14 @@ use std::collections::VecDeque;
 /// A call may reserve at most this fraction (1/n) of the node's spare credit, unless its minimum is higher.
 const PARTS: i64 = 8;
 
-/// Identifies a waiting call. Unique within its member.
+/// Identifies a call that waits for credit, uniquely among the account's waiting calls on this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Ticket(u64);
 
 /// The amount that a call wants to reserve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Want {
-    /// The minimum that it needs to continue.
+    /// The least credit that the call needs to continue.
     pub least: Money,
     /// The amount to reserve if it is available.
     pub most: Money,
@@ -40,7 +40,7 @@ pub struct Stake {
 }
 
 impl Stake {
-    /// The part that counts against `day`.
+    /// The part of the reservation that counts against the daily limit of `day`.
     #[must_use]
     pub fn on(&self, day: Day) -> Money {
         if self.day == day { self.today } else { Money::ZERO }
@@ -55,10 +55,10 @@ impl Stake {
     }
 }
 
-/// Why nothing was reserved.
+/// Why no credit was reserved for a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Refusal {
-    /// The account has too little left.
+    /// The account has too little credit left.
     Empty,
     /// This node has too little credit, and the ledger is unreachable.
     Unreachable,
@@ -78,7 +78,7 @@ pub enum Reserve {
     Ask(Ticket),
 }
 
-/// An action for a member's driver.
+/// An action that the code hosting a `Member` must perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
     /// Propose this credit request to the ledger. Report the resulting state with [`Member::read`], or a possible
@@ -113,12 +113,13 @@ pub struct Member {
     tickets: u64,
     sequence: u64,
     open: Option<Open>,
-    /// The account is over its balance, or over its daily limit: this node's spare credit is no longer covered.
+    /// Whether the account is over its balance, so that this node's spare credit is no longer covered. The next field
+    /// says the same of the daily limit.
     is_over_balance: bool,
     is_over_daily: bool,
     /// The ledger is unreachable.
     is_lost: bool,
-    /// After a failure, no request is sent before this time.
+    /// After a failed credit request, no further one is sent before this time.
     retry_at: Instant,
     /// The last request to return unused credit that this node has responded to, and the last one seen.
     recall: [u64; 2],

@@ -9,21 +9,21 @@ use serde::{Deserialize, Serialize};
 pub struct Run {
     /// The node.
     pub node: u64,
-    /// Increases with each process of that node.
+    /// The process's number, which increases with each start of the node.
     pub number: u64,
 }
 
 /// A pair of amounts: one against the balance and one against the daily limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Funds {
-    /// The amount against the balance.
+    /// The amount that counts against the account's balance.
     pub balance: Money,
-    /// The amount against the daily limit.
+    /// The amount that counts against the account's daily limit.
     pub today: Money,
 }
 
 impl Funds {
-    /// The same amount for both.
+    /// The same amount against the balance and against the daily limit.
     #[must_use]
     pub const fn both(amount: Money) -> Self {
         Self { balance: amount, today: amount }
@@ -55,18 +55,18 @@ pub struct Wish {
     pub stocks: bool,
     /// Whether other nodes should return unused credit (a recall) if there is too little.
     pub recalls: bool,
-    /// The last recall that the node has responded to.
+    /// The last request to return unused credit (recall) that the node has responded to.
     pub recall: u64,
 }
 
 /// An account's ledger state as seen by one node process (run).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Standing {
-    /// The run's last applied request; 0 if there is none.
+    /// The sequence number of this node process's last applied credit request; 0 if there is none.
     pub sequence: u64,
     /// The day that the daily amounts refer to.
     pub day: Day,
-    /// The total that its calls may cost, since the run began and on that day.
+    /// The total that this node process's calls may cost, since it started and on `day`.
     pub allowance: Funds,
     /// The unallocated credit.
     pub free: Money,
@@ -76,8 +76,8 @@ pub struct Standing {
     pub is_over_daily: bool,
     /// The number of the last request to return unused credit (recall).
     pub recall: u64,
-    /// The last recall that this process has responded to.
+    /// The last request to return unused credit (recall) that this process has responded to.
     pub followed: u64,
-    /// All other nodes that may have unused credit have responded to the last recall.
+    /// Whether all other nodes that may have unused credit have responded to the last request to return it (recall).
     pub is_followed: bool,
 }

@@ -10,7 +10,7 @@ use clock::Instant;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Open {
     since: Instant,
-    /// The last waiting call that the request covers.
+    /// The last of the waiting calls for which this request asks for credit.
     through: Option<Ticket>,
 }
 
@@ -55,7 +55,8 @@ impl Member {
         self.settle(now);
     }
 
-    /// Handles a failed request. It may not have been committed, or may still be.
+    /// Handles a failed credit request. The request may not have been committed to the ledger, or may still be
+    /// committed later.
     pub fn failed(&mut self, now: Instant, sequence: u64) {
         if self.sequence == sequence && self.open.take().is_some() {
             self.is_lost = true;
@@ -64,7 +65,7 @@ impl Member {
         }
     }
 
-    /// Whether a request is needed, to update the ledger or to probe whether it is reachable.
+    /// Whether a credit request is needed, to update the ledger or to probe whether it is reachable.
     pub(super) fn wants(&self) -> bool {
         self.owes() || self.is_lost || self.must_return_spare() || self.has_hope && !self.waiting.is_empty()
     }
@@ -83,7 +84,7 @@ impl Member {
             && self.stocked_at.is_none_or(|at| now.since(at) >= PAUSE)
     }
 
-    /// Sends a request with the member's complete state. It supersedes all earlier ones.
+    /// Sends a credit request with this node's complete usage for the account. It supersedes all earlier requests.
     pub(super) fn ask(&mut self, now: Instant) {
         let follows = self.must_return_spare();
         self.recall[0] = self.recall[1];
