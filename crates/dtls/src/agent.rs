@@ -23,7 +23,7 @@ const UNDERSTOOD: [AttributeType; 6] =
 
 /// The most addresses kept per peer. The oldest is evicted.
 const MAX_ADDRESSES: usize = 16;
-/// A peer that sends no check, keepalive or media for this long is gone. Browsers check every 2 to 5 s (RFC 7675
+/// A peer that sends no ICE check, keepalive or media for this long is gone. Browsers check every 2 to 5 s (RFC 7675
 /// §5.1); other agents only send media, or a Binding Indication every 15 s (RFC 8445 §11).
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -48,7 +48,7 @@ pub(crate) struct Agent {
     /// The source addresses of authenticated checks, most recent last.
     heard: Vec<SocketAddr>,
     selected: Option<SocketAddr>,
-    /// The last check or keepalive.
+    /// When the peer last sent an ICE check or keepalive.
     last_heard: Option<Instant>,
     was_refused: bool,
 }
@@ -80,7 +80,7 @@ impl Agent {
         self.heard.contains(&address)
     }
 
-    /// Whether checks have failed authentication and none has passed yet.
+    /// Whether ICE checks have failed authentication and none has passed yet.
     pub(crate) fn was_only_refused(&self) -> bool {
         self.was_refused && self.heard.is_empty()
     }

@@ -20,8 +20,8 @@ pub(crate) enum Association {
 }
 
 impl Association {
-    /// Creates an association for a peer that sent the datagram `begun` or, without one, waits for our ClientHello.
-    /// Sends nothing yet.
+    /// Creates a DTLS association. `begun` is the peer's first datagram if the peer started the handshake; otherwise it
+    /// waits for our ClientHello. Sends nothing yet.
     pub(crate) fn new(now: Instant, identity: &Identity, terms: &Terms, begun: Option<&[u8]>) -> Self {
         if begun.is_some_and(hello::requires_dtls_1_3) {
             Self::Modern(Box::new(Modern::new(now, identity, terms)))

@@ -21,7 +21,7 @@ pub(crate) struct Classic {
 }
 
 impl Classic {
-    /// Sends nothing yet. In the active role, the handshake starts on the first `drive`.
+    /// Creates a DTLS 1.2 handshake without sending anything. In the active role, it starts on the first `drive`.
     pub(crate) fn new(identity: &Identity, terms: &Terms) -> Self {
         let waits = (!terms.active).then(|| Arc::clone(&identity.classic().waits));
         let endpoint = Endpoint::new(party(), Default::default(), waits);

@@ -32,15 +32,15 @@ pub enum Output {
     Send {
         /// The destination.
         to: SocketAddr,
-        /// At most 1,200 bytes.
+        /// The datagram, at most 1,200 bytes.
         bytes: Vec<u8>,
     },
     /// The peer has nominated this address for its media (RFC 8445 §8.1.1).
     Selected(SocketAddr),
     /// The handshake is complete. After a repeated handshake, these keys replace the previous ones.
     Keys(Keys),
-    /// A peer whose keys were negotiated by another node starts a new handshake. It expects that node's certificate, so
-    /// the handshake cannot succeed until it is sent our fingerprint.
+    /// The peer starts a new handshake, although its current keys were negotiated by another node. It expects that
+    /// node's certificate, so the handshake cannot succeed until it is sent our fingerprint.
     Renews,
     /// Keys cannot be established, or the peer is gone. No further output follows until the terms change.
     Failed(Failure),
@@ -70,7 +70,7 @@ struct Talk {
 /// ClientHello is unauthenticated. A rate-limited peer retransmits within a second.
 #[derive(Default)]
 struct Allowance {
-    /// When the bucket will be full again.
+    /// When the rate limiter's token bucket will be full again.
     paid: Instant,
 }
 
@@ -93,11 +93,12 @@ pub struct Endpoint {
     remote: Option<SocketAddr>,
     /// The peer's SIP source address.
     host: Option<IpAddr>,
-    /// One rate limiter for the peer's hosts and one for all others, so that strangers cannot use up the peer's.
+    /// Two limiters for new handshakes: one for the peer's hosts and one for all others, so that strangers cannot
+    /// exhaust the peer's allowance.
     allowances: [Allowance; 2],
     agent: Option<Agent>,
-    /// Without ICE anyone can send to the port, so each sender gets its own handshake until one presents the right
-    /// certificate. Empty after a takeover, because another node made the handshake.
+    /// The DTLS handshakes by sender. Without ICE anyone can send to the port, so each sender gets its own handshake
+    /// until one presents the right certificate. Empty after a takeover, because another node made the handshake.
     talks: Vec<Talk>,
     /// The keys were negotiated by another node, with its own certificate.
     is_foreign: bool,
@@ -304,7 +305,7 @@ impl Endpoint {
         self.output.pop_front()
     }
 
-    /// When an ICE peer that has had keys `since` this time counts as gone if it stays silent.
+    /// When an ICE peer counts as gone if it stays silent. `since` is when its keys were established.
     fn expires(&self, since: Instant) -> Option<Instant> {
         let since = self.last_media.map_or(since, |last| last.max(since));
         self.agent.as_ref().map(|agent| agent.expires(since))
@@ -376,8 +377,8 @@ impl Endpoint {
         self.drive(now, at, Some(datagram));
     }
 
-    /// Whether a datagram starts a different handshake: the initiating peer has abandoned its handshake or keys, or the
-    /// earlier one was another sender's.
+    /// Whether a datagram starts a handshake other than the one at index `at`. Either the initiating peer has abandoned
+    /// its earlier handshake or keys, or that handshake was another sender's.
     fn begins_anew(&self, at: usize, datagram: &[u8]) -> bool {
         let begun = hello::random(datagram).filter(|_| !self.terms.active);
         begun.is_some() && self.talks.get(at).is_some_and(|talk| talk.begun.is_some() && talk.begun != begun)

@@ -15,7 +15,8 @@ pub enum Failure {
     /// A handshake started but did not complete.
     #[error("the DTLS handshake did not complete")]
     Stalled,
-    /// Another host responded, or the SDP was altered in transit.
+    /// The peer's certificate does not match its SDP fingerprint: another host responded, or the SDP was altered in
+    /// transit.
     #[error("the DTLS certificate does not match the fingerprint in the SDP")]
     WrongCertificate,
     /// The peer uses DTLS without SRTP (RFC 5764 §4.1), or supports none of our suites.

@@ -59,7 +59,7 @@ impl Fingerprint {
         Self { hash, digest: hash.digest(certificate) }
     }
 
-    /// The hash that it was made with.
+    /// The hash function of this fingerprint.
     #[must_use]
     pub const fn hash(&self) -> Hash {
         self.hash

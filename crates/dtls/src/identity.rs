@@ -94,7 +94,8 @@ impl Identity {
         self.epoch + Duration::from_micros(at.as_micros())
     }
 
-    /// Rounds up, because a timer polled a nanosecond early would fire again at once.
+    /// Converts a DTLS library's time to our clock. Rounds up, because a timer polled a nanosecond early would fire
+    /// again at once.
     pub(crate) fn our_time(&self, at: std::time::Instant) -> Instant {
         Instant::ORIGIN + at.saturating_duration_since(self.epoch) + Duration::from_micros(1)
     }

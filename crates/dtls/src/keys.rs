@@ -14,7 +14,7 @@ pub enum Suite {
 }
 
 impl Suite {
-    /// Its name in `a=crypto` (RFC 4568 §6.2, RFC 7714 §14.2).
+    /// The suite's name in `a=crypto` (RFC 4568 §6.2, RFC 7714 §14.2).
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
@@ -40,9 +40,9 @@ impl Suite {
 pub struct Keys {
     /// The suite that the keys are for.
     pub suite: Suite,
-    /// For packets that we send.
+    /// The master key and salt for packets that we send.
     pub ours: Vec<u8>,
-    /// For packets that the peer sends.
+    /// The master key and salt for packets that the peer sends.
     pub theirs: Vec<u8>,
 }
 

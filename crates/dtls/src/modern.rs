@@ -23,7 +23,7 @@ pub(crate) struct Modern {
 }
 
 impl Modern {
-    /// Sends nothing yet. In the active role, the handshake starts on the first `drive`.
+    /// Creates a DTLS 1.3 handshake without sending anything. In the active role, it starts on the first `drive`.
     pub(crate) fn new(now: Instant, identity: &Identity, terms: &Terms) -> Self {
         let dtls = identity.begin(now, terms.active, terms.ice.is_some());
         Self { dtls, active: terms.active, is_known: false, is_secured: false, timer: None }

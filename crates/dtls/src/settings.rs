@@ -18,6 +18,8 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
+    /// Builds the DTLS configurations for both roles from our certificate and key.
+    ///
     /// # Errors
     ///
     /// Returns the library's error about the certificate or the system.
