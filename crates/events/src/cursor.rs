@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// The most origins in a cursor that a client sends.
+/// The most origins (per-node event logs) in a cursor that a client sends.
 const ORIGINS: usize = 1024;
-/// The text of a cursor without positions.
+/// The text form of an empty cursor, which has no position in any node's event log.
 const START: &str = "0";
 
-/// The sequence number of the last event read, per origin.
+/// A reader's position: for each origin (one node's event log), the sequence number of the last event read.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Cursor(pub(crate) BTreeMap<String, u64>);
 
@@ -19,7 +19,7 @@ impl Cursor {
         self.0.get(origin).copied()
     }
 
-    /// Moves forward to `sequence`, never back.
+    /// Advances the position in one node's event log to `sequence`. It never moves back.
     pub(crate) fn advance(&mut self, origin: &str, sequence: u64) {
         match self.0.get_mut(origin) {
             Some(known) => *known = sequence.max(*known),
@@ -27,7 +27,7 @@ impl Cursor {
         }
     }
 
-    /// Moves forward to wherever `other` is further.
+    /// Advances the position in each node's event log to that of `other`, where that is further.
     pub(crate) fn merge(&mut self, other: &Self) {
         other.0.iter().for_each(|(origin, sequence)| self.advance(origin, *sequence));
     }

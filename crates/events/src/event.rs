@@ -10,13 +10,13 @@ use std::collections::BTreeMap;
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Event {
     pub(crate) id: String,
-    /// Text rather than [`EventType`], so that the types of a newer release pass through this one.
+    /// The event type. It is text rather than [`EventType`], so that this release can pass on the types of a newer one.
     pub(crate) kind: String,
     pub(crate) subject: String,
     timestamp: String,
-    /// The operator's view, as JSON text, so that delivering it needs no parsing.
+    /// The event's data as operators see it. It is JSON text, so that delivering it needs no parsing.
     data: String,
-    /// The view of each account that may see the event.
+    /// The event's data as each account sees it, for the accounts that may see the event.
     views: BTreeMap<String, String>,
 }
 
@@ -48,7 +48,8 @@ impl Event {
     }
 }
 
-/// A hash, because the signature scheme reserves `.` and IDs must reveal nothing.
+/// Derives an event ID from text. It is a hash, because the webhook signature scheme reserves `.` and IDs must reveal
+/// nothing.
 fn id(text: &str) -> String {
     format!("evt_{}", secret::hex(&ring::digest::digest(&ring::digest::SHA256, text.as_bytes()).as_ref()[..16]))
 }
@@ -56,16 +57,16 @@ fn id(text: &str) -> String {
 /// Which events a subscriber gets.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
-    /// The types; empty for all.
+    /// The event types to deliver; empty for all.
     pub types: Vec<EventType>,
     /// Only the events that this account may see.
     pub account: Option<String>,
-    /// Whether the subscriber gets the operator's view even with `account`.
+    /// Whether the subscriber gets the data that operators see, even if `account` is set.
     pub is_operator: bool,
 }
 
 impl Filter {
-    /// The event as this subscriber gets it; `None` if it does not.
+    /// The event as this subscriber receives it; `None` if the filter excludes it.
     pub(crate) fn message(&self, event: &Event) -> Option<Message> {
         if !self.types.is_empty() && !self.types.iter().any(|kind| kind.as_str() == event.kind) {
             return None;
@@ -81,7 +82,7 @@ impl Filter {
 /// An event as a subscriber gets it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
-    /// The same in every delivery of the event.
+    /// The event's ID, which is the same in every delivery of the event.
     pub id: String,
     /// The event type, or `gap`.
     pub kind: String,
@@ -96,7 +97,7 @@ impl Message {
         Self { id, kind: kind.to_owned(), body }
     }
 
-    /// Tells a subscriber that it has missed events up to this time.
+    /// The `gap` message, which tells a subscriber that it has missed events up to this time.
     pub(crate) fn gap(until: Wall) -> Self {
         let time = i64::try_from(until.0).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
         let time = format!("{:.3}", time.unwrap_or_default());

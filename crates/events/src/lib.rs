@@ -37,9 +37,11 @@ use tokio::time::Instant;
 pub const RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// The most bytes of events that a node keeps.
 const LOG_BYTES: u64 = 2 << 30;
-/// How long recording continues after the last stream has closed, so that it can resume.
+/// How long events are still recorded after the last event stream has closed, so that its client can resume without a
+/// gap.
 const LINGER: Duration = Duration::from_secs(3600);
-/// How long a restarted node keeps recording in any case, since it has yet to hear of other nodes' streams.
+/// How long a restarted node records events unconditionally, because it does not yet know whether other nodes have open
+/// event streams.
 const STARTUP: Duration = Duration::from_secs(10);
 /// The interval for deleting old events and storing the webhooks' positions.
 const SWEEP: Duration = Duration::from_secs(1);
@@ -65,7 +67,7 @@ pub enum Error {
 
 /// What the event log needs from the cluster.
 pub trait Cluster: Send + Sync + 'static {
-    /// The IDs of the other members that have an event log.
+    /// The IDs of the other cluster members that have an event log.
     fn peers(&self) -> Vec<u64>;
 
     /// Has another node run [`Events::answer`]; `None` if it does not respond within about a second.
@@ -80,9 +82,9 @@ pub struct Events {
     log: Log,
     is_recording: Arc<AtomicBool>,
     cluster: Box<dyn Cluster>,
-    /// The origin of each peer whose last response arrived.
+    /// For each node that answered the last poll, the name of its own event log (its origin).
     reachable: Mutex<BTreeMap<u64, String>>,
-    /// The highest sequence number of this node that another node has copied.
+    /// The highest sequence number of this node's events that another node has copied.
     copied: AtomicU64,
     webhooks: Mutex<Vec<Arc<Webhook>>>,
     attempts: webhook::attempts::Attempts,
@@ -141,7 +143,7 @@ impl Events {
         }
     }
 
-    /// Whether the cluster has a subscriber.
+    /// Whether events are being recorded, which is the case while the cluster has a subscriber.
     #[must_use]
     pub fn is_recording(&self) -> bool {
         self.is_recording.load(Ordering::Relaxed)
@@ -229,7 +231,7 @@ impl Events {
     /// Runs `work` on a blocking thread.
     ///
     /// # Errors
-    /// That of `work`, or [`Error::Stopped`].
+    /// Returns the error of `work`, or [`Error::Stopped`].
     pub async fn blocking<T: Send + 'static>(
         self: &Arc<Self>,
         work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
@@ -238,7 +240,7 @@ impl Events {
         tokio::task::spawn_blocking(move || work(&events)).await?
     }
 
-    /// Records until this time in Unix milliseconds, but for no more than [`LINGER`] from now.
+    /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`LINGER`] from now.
     fn want(&self, until: u64) {
         let now = supervise::now().wall.0;
         // Whole minutes, so that an open stream does not cause a disk write every second.

@@ -26,21 +26,21 @@ use tokio::sync::watch;
 
 /// The version of the store's layout.
 const FORMAT: u32 = 1;
-/// The most events of one origin that one sweep deletes.
+/// The most events deleted in one cleanup pass from one node's event log (origin).
 const SWEPT: usize = 20_000;
 
-/// The part of one origin that this node holds.
+/// The range of one node's event log (origin) that this node has stored.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
 struct Span {
-    /// The last sequence number.
+    /// The sequence number of the last stored event.
     head: u64,
-    /// Events up to this number are no longer available. A reader before it has a gap.
+    /// Events up to this sequence number are no longer available. A reader at an earlier position has missed events.
     trimmed: u64,
     /// Events up to this number are deleted from the disk.
     swept: u64,
 }
 
-/// What the stored events add up to. It changes only together with them.
+/// The state derived from the stored events. It is only written together with them.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 struct Index {
     origins: BTreeMap<String, Span>,
@@ -53,7 +53,7 @@ struct Index {
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Subscriptions {
     pub(crate) is_recording: bool,
-    /// Until when a stream may resume, in Unix milliseconds.
+    /// Until when an event stream may resume, and so events must be recorded, in Unix milliseconds.
     pub(crate) wanted_until: u64,
     /// Per webhook, the position up to which all events are delivered.
     pub(crate) delivered: BTreeMap<String, Cursor>,
@@ -86,7 +86,7 @@ pub(crate) enum Read {
     Gap(Cursor),
 }
 
-/// Consecutive events of one origin, for another node.
+/// Consecutive events from one node's event log (origin), to be sent to another node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) struct Run {
     origin: String,
@@ -98,14 +98,15 @@ pub(crate) struct Run {
 pub(crate) struct Log {
     folder: PathBuf,
     pub(crate) origin: String,
-    /// `None` until the first write, so that a node without subscribers has no store, and after a failed write, since
-    /// RocksDB then accepts no more until it is reopened.
+    /// The RocksDB store. `None` until the first write, so that a node without subscribers has no store. Also `None`
+    /// after a failed write, since RocksDB then accepts no more until it is reopened.
     db: Mutex<Option<Arc<DB>>>,
-    /// What the disk has. Its lock serialises writes, and is the only one held while waiting for the disk.
+    /// The log's metadata as it is on disk. Its lock serialises writes, and is the only one held while waiting for the
+    /// disk.
     written: Mutex<Meta>,
     index: Mutex<Index>,
     subscriptions: Mutex<Subscriptions>,
-    /// Signals every write.
+    /// Notifies readers after every write to the log.
     pub(crate) changed: watch::Sender<()>,
 }
 
@@ -170,7 +171,7 @@ impl Log {
         Ok(self.db()?.get_pinned(id_key(id))?.is_some())
     }
 
-    /// Appends the events that are not yet known to this node's origin.
+    /// Appends events to this node's own event log, skipping those whose ID is already stored.
     pub(crate) fn append(&self, events: &[Event], now: Wall) -> Result<(), Error> {
         let mut added = Vec::new();
         self.write(|index, batch| {
@@ -188,7 +189,7 @@ impl Log {
         Ok(())
     }
 
-    /// Stores what another node returned for a position at or before this node's.
+    /// Stores events copied from another node. They must start at or before this node's position in each log.
     pub(crate) fn copy(&self, runs: &[Run]) -> Result<(), Error> {
         self.write(|index, batch| {
             for Run { origin, trimmed, events } in runs {
@@ -205,7 +206,7 @@ impl Log {
         })
     }
 
-    /// Records that this node stops recording, so that every earlier cursor has a gap.
+    /// Records that this node stops recording events, so that a reader with any earlier cursor is told of a gap.
     pub(crate) fn interrupt(&self, now: Wall) -> Result<(), Error> {
         self.write(|index, _| {
             let mark = index.next(&self.origin, now);
@@ -258,7 +259,8 @@ impl Log {
         self.write(|_, _| Ok(()))
     }
 
-    /// Up to `limit` events after `cursor`. Origins that the cursor lacks are skipped.
+    /// Up to `limit` events after `cursor`. Nodes' event logs (origins) in which the cursor has no position are
+    /// skipped.
     pub(crate) fn read(&self, cursor: &Cursor, limit: usize) -> Result<Read, Error> {
         let mut found = Vec::new();
         for (origin, head) in self.heads().0 {
@@ -286,8 +288,8 @@ impl Log {
         found.into_iter().take(limit).map(entry).collect::<Result<_, _>>().map(Read::Entries)
     }
 
-    /// The events that a node at `heads` lacks, without the origins in `skip`, up to about `bytes` in all. Also returns
-    /// whether there are more.
+    /// The events that a node at position `heads` lacks, except those of the event logs (origins) in `skip`, up to
+    /// about `bytes` in all. Also returns whether there are more.
     pub(crate) fn runs(&self, heads: &Cursor, skip: &[String], mut bytes: usize) -> Result<(Vec<Run>, bool), Error> {
         let mut runs = Vec::new();
         for (origin, head) in self.heads().0 {

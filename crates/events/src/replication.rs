@@ -13,9 +13,9 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-/// The polling interval while events are recorded.
+/// The interval for polling other nodes for events while events are recorded.
 pub(crate) const BUSY: Duration = Duration::from_millis(100);
-/// The polling interval otherwise.
+/// The interval for polling other nodes while no events are recorded.
 const IDLE: Duration = Duration::from_secs(5);
 /// The bytes of events per reply, which must stay well below the mesh's message limit.
 const REPLY_BYTES: usize = 256 << 10;
@@ -23,18 +23,19 @@ const REPLY_BYTES: usize = 256 << 10;
 /// A request for another node's events.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// What the requester has.
+    /// The requester's position in each node's event log.
     heads: Cursor,
-    /// The origins that the requester gets from their own nodes.
+    /// The event logs (origins) to leave out, because the requester copies them directly from the nodes that write
+    /// them.
     skip: Vec<String>,
-    /// Until when a stream may resume, in Unix milliseconds.
+    /// Until when an event stream may resume, and so events must be recorded, in Unix milliseconds.
     wanted_until: u64,
 }
 
 /// The reply to a [`Request`].
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Reply {
-    /// The replying node's own origin.
+    /// The name of the replying node's own event log (its origin).
     origin: String,
     runs: Vec<Run>,
     more: bool,
@@ -44,7 +45,7 @@ pub struct Reply {
 }
 
 impl Events {
-    /// Answers another node.
+    /// Answers another node's request for events.
     ///
     /// # Errors
     /// The log cannot be read.
@@ -63,7 +64,7 @@ impl Events {
         join_all(self.cluster.peers().into_iter().map(|node| self.poll(node))).await;
     }
 
-    /// Polls one node, and returns whether it has more.
+    /// Polls one node for events, and returns whether it has more.
     async fn poll(self: &Arc<Self>, node: u64) -> bool {
         let others = self.reachable.lock().clone().into_iter().filter(|(other, _)| *other != node);
         let skip = others.map(|(_, origin)| origin).collect();

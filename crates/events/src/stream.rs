@@ -21,7 +21,8 @@ pub struct Subscription {
 }
 
 impl Events {
-    /// Opens a stream after `cursor`, or else at the present. All reachable nodes record once this returns.
+    /// Opens an event stream after `cursor`, or else at the present. All reachable nodes are recording events once this
+    /// returns.
     ///
     /// # Errors
     /// The log cannot be written.

@@ -22,14 +22,15 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use window::{Pending, Window};
 
-/// The most requests in progress on a node. Each occupies a blocking thread.
+/// The most webhook requests in progress on a node. Each occupies a blocking thread.
 const REQUESTS: usize = 128;
-/// The interval for noticing due retries, changed webhooks and moved responsibility.
+/// The interval for checking whether a retry is due, a webhook has changed, or its delivery has moved to another node.
 const CHECK: Duration = Duration::from_millis(200);
 /// The most events read at a time.
 const PAGE: usize = 250;
 
-/// Starts and stops the tasks. A changed webhook gets a new task, which retries at once with the new settings.
+/// Starts and stops the delivery tasks, one per webhook. A changed webhook gets a new task, which retries at once with
+/// the new settings.
 pub(crate) async fn supervise(events: &Arc<Events>) {
     let (mut tasks, slots) = (JoinSet::new(), Arc::new(Semaphore::new(REQUESTS)));
     let mut running = BTreeMap::<String, (Arc<Webhook>, AbortHandle)>::new();
@@ -57,7 +58,7 @@ struct Sender {
     webhook: Arc<Webhook>,
     filter: Filter,
     slots: Arc<Semaphore>,
-    /// The position after the events that are delivered or in the window.
+    /// The event log position after the events that are delivered or are in memory awaiting delivery.
     read: Cursor,
     window: Window,
     requests: JoinSet<(u64, Attempt)>,
@@ -98,7 +99,7 @@ impl Sender {
         }
     }
 
-    /// Reads further events into the window if it has room, and returns whether there may be more.
+    /// Reads further events into the set awaiting delivery, if it has room, and returns whether there may be more.
     async fn fill(&mut self) -> Result<bool, Error> {
         if let Some(delivered) = self.events.log.subscriptions().delivered.get(&*self.webhook.name) {
             self.read.merge(delivered);
@@ -157,7 +158,8 @@ impl Sender {
         self.events.attempts.add(attempt);
     }
 
-    /// Publishes the position and the lag.
+    /// Publishes the position up to which the webhook's events are delivered, and the age of its oldest undelivered
+    /// event.
     fn report(&self) {
         let (name, position) = (&*self.webhook.name, self.window.delivered(&self.read));
         if let Some(delivered) = self.events.log.subscriptions().delivered.get_mut(name) {

@@ -19,9 +19,9 @@ pub struct Attempt {
     pub kind: String,
     /// When the request began.
     pub at: Wall,
-    /// Counts this node's attempts for the event, from 1.
+    /// The number of this attempt among this node's attempts to deliver the event, counted from 1.
     pub attempt: u32,
-    /// Until the response or the failure.
+    /// The time from the start of the request to its response or failure.
     pub duration: Duration,
     /// The HTTP status, if there was a response.
     pub status: Option<u16>,

@@ -41,12 +41,13 @@ impl Client {
     /// Posts an unsigned body.
     ///
     /// # Errors
-    /// Why there was no 2xx response.
+    /// Returns the reason if there was no 2xx response.
     pub async fn post(&self, body: String) -> Result<(), String> {
         accepted(self.post_holding((), Vec::new(), body).await)
     }
 
-    /// Returns the response's status. `slot` is held until the thread is free, even if the caller has gone.
+    /// Posts a body and returns the response's status. The concurrency permit `slot` is held until the blocking thread
+    /// is free, even if the caller has gone.
     pub(super) async fn post_holding(
         &self,
         slot: impl Send + 'static,

@@ -22,13 +22,14 @@ const FAILING: u32 = 5;
 
 /// An undelivered event.
 pub(super) struct Pending {
-    /// The webhook's position must not pass this one until the event is delivered.
+    /// The event log position before this event. The webhook's stored position must not pass it until the event is
+    /// delivered.
     before: Cursor,
     subject: String,
     stored: Wall,
     message: Message,
     attempts: u32,
-    /// When to send it next; `None` while a request is in progress.
+    /// When to send the event next; `None` while a request is in progress.
     due: Option<Instant>,
 }
 
