@@ -18,22 +18,22 @@ const KEYS_HEADER: &str = "| key | type | default | meaning |";
 /// The keys whose values are never returned.
 const SECRETS: [&str; 4] = ["password", "ha1", "ha1_sha256", "secret"];
 
-/// The beginnings of the type cells that mean a whole number.
+/// The prefixes by which the type column of `docs/reference/tables.md` denotes a whole number.
 const INTEGERS: [&str; 5] = ["number", "seconds", "calls per second", "SIP codes", "0 to "];
 
 /// The keys of a table, or of a table nested in a row.
 #[derive(Debug)]
 pub(crate) struct Section {
-    /// As in Markdown, such as `` `[trunk.ingress]` ``.
+    /// The section's heading as written in Markdown, such as `` `[trunk.ingress]` ``.
     heading: &'static str,
     columns: Vec<Column>,
 }
 
-/// One key.
+/// One key of a configuration table, as the reference page documents it.
 #[derive(Debug)]
 struct Column {
     key: &'static str,
-    /// The type cell, without a leading "list of".
+    /// The key's type as written on the reference page, without a leading "list of".
     written: &'static str,
     is_list: bool,
     is_required: bool,
@@ -75,7 +75,7 @@ impl Section {
         self.columns.iter().filter(|column| column.is_required).count() == 1
     }
 
-    /// The dotted paths of its lists of strings.
+    /// The dotted paths of this section's keys that hold lists of strings.
     pub(crate) fn lists(&self) -> Vec<String> {
         let of_column = |column: &Column| match (column.kind(), column.is_list) {
             (Type::Text, true) => vec![column.key.to_owned()],

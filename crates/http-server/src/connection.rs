@@ -61,7 +61,7 @@ impl Door {
         Self { listener, places, guests: Mutex::default(), spare: Mutex::default(), opened: Instant::now(), idle }
     }
 
-    /// Refills the [`SPARE`] descriptors, as far as any are available.
+    /// Reopens the [`SPARE`] file descriptors that are held in reserve, as far as any are available.
     fn save(&self) {
         let mut spare = self.spare.lock();
         let missing = SPARE - spare.len();

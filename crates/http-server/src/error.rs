@@ -23,7 +23,7 @@ pub enum Error {
     /// A token without scopes, or with an unknown one.
     #[error("token {at} of [http]: {what}; scopes are {known}")]
     Scope {
-        /// Which token, counted from 1.
+        /// The position of the token in `[http] tokens`, counted from 1.
         at: usize,
         /// What is wrong.
         what: String,

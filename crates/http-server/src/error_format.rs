@@ -12,7 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 /// The most bytes that are read of a plain-text error of the framework.
 const TEXT_MAX: usize = 64 << 10;
 
-/// Options that take a value.
+/// The command-line options that take a value, which hints in API errors reword as query parameters.
 const OPTIONS: [&str; 16] = [
     "account",
     "column",

@@ -17,7 +17,7 @@ use tokio_rustls::server::TlsStream;
 pub struct Tls {
     /// The certificate, with its intermediates.
     pub cert: PathBuf,
-    /// Its key.
+    /// The certificate's private key.
     pub key: PathBuf,
 }
 

@@ -23,13 +23,14 @@ const UNITS: [(&str, &str); 6] = [
     ("bytes", "bytes"),
 ];
 
-/// A field with a default is optional in a request but always present in a response, so each has its own generator.
+/// The schema generators for requests and for responses. They are separate because a field with a default is optional
+/// in a request but always present in a response.
 struct Generators {
     requests: SchemaGenerator,
     responses: SchemaGenerator,
 }
 
-/// OpenAPI 3.1.
+/// Builds the OpenAPI 3.1 document for these routes.
 pub(crate) fn document<S>(routes: &[Route<S>]) -> Value {
     let mut generators = Generators {
         requests: settings().for_deserialize().into_generator(),
@@ -76,7 +77,8 @@ fn tidy(schema: &mut Schema) {
     }
 }
 
-/// Responses and query strings omit an optional field instead of writing `null`.
+/// Removes `null` from a schema's types, because responses and query strings omit an optional field instead of writing
+/// `null`.
 fn never_null(schema: &mut Schema) {
     let required = schema.get("required").and_then(Value::as_array).cloned().unwrap_or_default();
     for (_, property) in properties(schema).filter(|(name, _)| !required.iter().any(|other| other == *name)) {

@@ -243,7 +243,7 @@ fn begin() {
     }
 }
 
-/// Unlabelled counters for which a single increment matters.
+/// Unlabelled counters that are initialised to 0 at startup, because a single increment matters.
 const BEGUN: &[&str] = &[
     "tandem_calls_abandoned_total",
     "tandem_calls_resumed_total",
@@ -258,8 +258,8 @@ const BEGUN: &[&str] = &[
     "tandem_relay_refused_total",
 ];
 
-/// Like [`BEGUN`], with a label's name and all its values. Other values for `tandem_actor_restarts_total` are
-/// initialised by their supervisors.
+/// Labelled counters that are initialised to 0 at startup like those in [`BEGUN`], each with its label's name and all
+/// its values. Other values for `tandem_actor_restarts_total` are initialised by their supervisors.
 const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
     (
         "tandem_queue_full_total",

@@ -74,7 +74,8 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
     }
 }
 
-/// `path` is that of the value in which the error occurred, or `.` for the whole body.
+/// Converts a JSON parse error to an API error. `path` is that of the value in which the error occurred, or `.` for the
+/// whole body.
 fn invalid_body(error: &serde_json::Error, path: &str) -> Problem {
     let (what, place) = (error.to_string(), format!("the body, line {} column {}", error.line(), error.column()));
     let field = match (path, named_field(&what, "missing")) {

@@ -61,7 +61,7 @@ pub(crate) struct Route<S> {
     /// Optional request headers.
     pub(crate) headers: Vec<Header>,
     pub(crate) body: Vec<Content>,
-    /// The statuses of success.
+    /// The HTTP status codes of a successful response.
     pub(crate) statuses: Vec<StatusCode>,
     pub(crate) response: Vec<Content>,
     pub(crate) response_headers: Vec<Header>,

@@ -143,7 +143,7 @@ impl Listener {
     }
 }
 
-/// The handle that enables the full API on an early server.
+/// The handle that enables the full API on a server that so far answers only liveness checks.
 pub struct PendingServer {
     opened: watch::Sender<Option<Router>>,
     recorder: Recorder,

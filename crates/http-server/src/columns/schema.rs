@@ -4,7 +4,7 @@ use super::{Column, SECRETS, Section, Type};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
-/// The format that the beginning of a type cell implies.
+/// Maps the start of a key's type on the reference page to its JSON Schema format.
 const FORMATS: [(&str, &str); 9] = [
     ("amount", "decimal"),
     ("positive decimal", "decimal"),
@@ -17,7 +17,7 @@ const FORMATS: [(&str, &str); 9] = [
     ("host name", "hostname"),
 ];
 
-/// The unit that the beginning of a type cell implies.
+/// Maps the start of a key's type on the reference page to its unit.
 const UNITS: [(&str, &str); 4] = [
     ("seconds", "seconds"),
     ("calls per second", "calls per second"),

@@ -49,7 +49,8 @@ async fn calls(
     Ok(Json(Calls { calls: selected.filter_map(|call| visible(&principal, call)).collect(), ..page }))
 }
 
-/// Keeps an account's token from finding its calls' carriers by filtering for them.
+/// Checks a request's `trunk` filter, so that a token limited to an account cannot discover its calls' carriers by
+/// filtering for them.
 fn check_trunk(state: &AppState, principal: &Principal, trunk: Option<&str>) -> Result<(), Problem> {
     let view = state.tables.view();
     if trunk.is_none_or(|name| principal.sees(view.trunk(name).and_then(|trunk| trunk.account.as_deref()))) {
@@ -146,7 +147,8 @@ async fn cdrs(
     Ok(Json(page))
 }
 
-/// Whether the number is in a visible column. A match in a hidden one would confirm a withheld caller ID.
+/// Whether the number is in a CDR column that the client may see. A match in a hidden column would confirm a withheld
+/// caller ID.
 fn shows_number(cdr: &Cdr, number: &str) -> bool {
     let digits = |text: &str| text.chars().filter(char::is_ascii_digit).collect::<String>();
     let wanted = digits(number);

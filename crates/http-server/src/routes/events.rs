@@ -25,9 +25,9 @@ const MEDIA_TYPE: &str = "text/event-stream";
 const KEEP_ALIVE: Duration = Duration::from_secs(15);
 /// How often the token of a silent stream is checked.
 const RECHECK: Duration = Duration::from_secs(1);
-/// The most streams of one account's tokens.
+/// The most event streams that one account's tokens may have open.
 const ACCOUNT_STREAMS: usize = 4;
-/// The streams that accounts' tokens cannot take from the provider.
+/// The number of event streams reserved for the provider, which tokens limited to an account cannot use.
 const RESERVED: usize = 8;
 
 pub(super) fn routes() -> Vec<Route> {
@@ -127,7 +127,7 @@ impl Open {
     }
 }
 
-/// The open streams, each by the account of its token.
+/// The open event streams, each recorded with the account of its token.
 #[derive(Clone, Default)]
 pub(crate) struct Streams(Arc<Mutex<Vec<Option<String>>>>);
 

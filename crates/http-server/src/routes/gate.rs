@@ -17,7 +17,8 @@ use tokio::time::timeout;
 
 /// How long a request with an unknown token waits for this node to catch up with the leader.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// Limits the requests that wait so, because a client needs no valid token to cause one.
+/// Limits how many requests with an unknown token wait for this node to catch up with the Raft leader, because a client
+/// needs no valid token to cause such a wait.
 static CATCHING_UP: Semaphore = Semaphore::const_new(4);
 
 /// The middleware's state for one route.
@@ -26,7 +27,8 @@ pub(super) struct Gate {
     scope: Option<Scope>,
     for_accounts: bool,
     for_customers: bool,
-    /// `None` outside the API: probes and scrapers add parameters, and a failed liveness probe would kill the node.
+    /// The query parameters that the route accepts. `None` disables the check outside the API, because probes and
+    /// scrapers add parameters, and a failed liveness probe would kill the node.
     parameters: Option<Declared>,
     body_max: usize,
     timeout: Duration,

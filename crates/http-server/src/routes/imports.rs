@@ -33,7 +33,7 @@ use tokio::sync::{Semaphore, mpsc};
 const OF_A_BACKUP: &str = "application/x-tandem-backup";
 /// Limits concurrent backups, because each keeps its revision of the tables in memory.
 static BACKUPS: Semaphore = Semaphore::const_new(2);
-/// The capacity of the queue of unsent backup chunks.
+/// The most chunks of a backup that may wait to be sent to the client.
 const PIECES: usize = 4;
 
 pub(super) fn routes() -> Vec<Route> {

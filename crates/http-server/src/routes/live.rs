@@ -152,7 +152,8 @@ fn by_reason(row: &model::Number, reason: fn(&model::ByReason) -> &Option<Destin
     row.by_reason.as_deref().and_then(|by| reason(by).as_ref())
 }
 
-/// A destination that is not visible is shown as `other`, because its name may be a carrier's or another customer's.
+/// Converts DIDs to their API form. A destination that the client may not see is shown as `other`, because its name may
+/// be a carrier's or another customer's.
 fn numbers_of(
     rows: &NumberRows,
     trunks: &States,

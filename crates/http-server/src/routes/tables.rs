@@ -207,6 +207,8 @@ struct Advice {
 }
 
 impl Advice {
+    /// Collects the notes and warnings for applying a document.
+    ///
     /// # Errors
     /// Fails if the document is invalid against these tables.
     fn on(view: &View, document: &Document, prune: bool, handle: &::tables::Handle) -> Result<Self, Vec<model::Error>> {

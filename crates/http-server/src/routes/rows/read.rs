@@ -85,7 +85,8 @@ pub(super) async fn list(
     .await
 }
 
-/// A customer cannot see `external_id`, so it must not probe it either.
+/// Checks that the client may filter by `external_id`. A customer cannot see that field, so it must not probe it
+/// either.
 fn may_filter(principal: &Principal, external_id: Option<&str>) -> Result<(), Problem> {
     external_id
         .map_or(Ok(()), |_| principal.require_staff("`external_id`").map_err(|problem| problem.field("external_id")))

@@ -55,7 +55,7 @@ pub(super) struct Cascade {
     cascade: bool,
 }
 
-/// What every writing request has besides its rows.
+/// The parts of a request that changes rows, other than the rows themselves.
 pub(super) struct Writer {
     principal: Principal,
     options: Options,
@@ -76,7 +76,8 @@ impl FromRequestParts<AppState> for Writer {
     }
 }
 
-/// The request's idempotency key. Keys of different tokens are unrelated. `request` is what a repetition must match.
+/// The request's idempotency key. Keys of different tokens are unrelated. A repeated request with the same key must
+/// have the same `request` value.
 pub(in crate::routes) fn idempotency_key(
     headers: &HeaderMap,
     principal: &Principal,
