@@ -27,17 +27,17 @@ pub enum Change {
     Restore(Vec<Payment>),
 }
 
-/// The summed charges of one outbox's CDRs between two offsets. The offset advances atomically with the sums, so no row
-/// counts twice.
+/// The summed charges of the CDRs between two offsets of one node's CDR log (outbox). The offset advances atomically
+/// with the sums, so no row counts twice.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Booking {
     /// The posting node. It must be a member, because a removed node's CDRs belong to another node.
     pub node: NodeId,
-    /// The outbox's permanent ID.
+    /// The permanent ID of the node's CDR log (outbox).
     pub outbox: u64,
-    /// The first row not posted before this change; `None` if none was ever posted.
+    /// The offset of the first CDR row that was not yet posted before this change; `None` if none was ever posted.
     pub after: Option<u64>,
-    /// The first row not posted after this change.
+    /// The offset of the first CDR row that is still not posted after this change.
     pub until: u64,
     /// The charges.
     pub charges: Vec<Charge>,
@@ -54,7 +54,7 @@ pub struct Charge {
     /// The node process that carried the calls; absent if that is uncertain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub run: Option<Run>,
-    /// The day on which they ended, in the account's time zone.
+    /// The day on which the calls ended, in the account's time zone.
     pub day: Day,
     /// The cost, in the account's currency.
     pub amount: Money,
@@ -69,7 +69,7 @@ pub enum Outcome {
     Known(Payment),
     /// There is no such account.
     NoAccount,
-    /// The posting does not start at the outbox's current offset. Nothing changed.
+    /// The CDR charges do not start at the offset up to which that CDR log is posted. Nothing changed.
     Elsewhere(Option<u64>),
     /// The posting node is no longer a member. Nothing changed.
     Stranger,

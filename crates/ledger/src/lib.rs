@@ -26,7 +26,7 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug, Default)]
 pub struct Ledger {
     books: Books,
-    /// For each outbox, the first row not yet posted.
+    /// For each node's CDR log (outbox), the offset of the first row not yet posted.
     places: BTreeMap<u64, u64>,
     /// The accounts with an active low-balance warning, and its threshold.
     warned: BTreeMap<Name, Money>,
@@ -37,20 +37,20 @@ pub struct Ledger {
 pub struct Around<'a> {
     /// The tables at that point in the log.
     pub tables: &'a Tables,
-    /// The members.
+    /// The cluster's members at that point in the log.
     pub cluster: &'a Cluster,
 }
 
 /// Identifies a part of the ledger that is stored as one value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Key {
-    /// [`Kept::Book`]
+    /// The key of an account's balance and credit allocations, [`Kept::Book`].
     Book(Name),
-    /// [`Kept::Settled`]
+    /// The key of the record of node processes whose CDRs are all posted, [`Kept::Settled`].
     Settled,
-    /// [`Kept::Place`]
+    /// The key of a CDR log's posting offset, [`Kept::Place`].
     Place(u64),
-    /// [`Kept::Warned`]
+    /// The key of an account's low-balance warning, [`Kept::Warned`].
     Warned(Name),
 }
 
@@ -61,7 +61,7 @@ pub enum Kept {
     Book(Name, Box<Book>),
     /// The node processes whose CDRs are all posted.
     Settled(Settled),
-    /// An outbox and its posting offset.
+    /// The ID of a node's CDR log (outbox), and the offset up to which it is posted.
     Place(u64, u64),
     /// An account and the threshold of its low-balance warning.
     Warned(Name, Money),
@@ -74,7 +74,7 @@ impl Ledger {
         &self.books
     }
 
-    /// The first row of an outbox that is not posted; `None` if none ever was.
+    /// The offset of the first unposted row in a node's CDR log (outbox); `None` if no row was ever posted.
     #[must_use]
     pub fn place(&self, outbox: u64) -> Option<u64> {
         self.places.get(&outbox).copied()

@@ -45,14 +45,14 @@ pub struct Payment {
     pub account: Name,
     /// Identifies the payment within its account.
     pub reference: String,
-    /// In the account's currency. Negative only in a correction.
+    /// The amount, in the account's currency. Negative only in a correction.
     pub amount: Money,
-    /// When it was posted, in milliseconds since 1970.
+    /// When the payment was posted, in milliseconds since 1970.
     pub at: u64,
-    /// The operator who posted it, as stated by the client.
+    /// The operator who posted the payment, as stated by the client.
     #[serde(default)]
     pub who: String,
-    /// The name of the API token that authorised it; empty if there was none.
+    /// The name of the API token that authorised the payment; empty if there was none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub token: String,
     /// Why the balance was corrected; empty for a payment.
@@ -66,7 +66,7 @@ pub struct Payment {
 /// Why a payment is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BadPayment {
-    /// Not an amount at all.
+    /// The text is not an amount.
     #[error("`{0}` is not a valid amount; write it with a decimal point and without spaces, such as 250.00")]
     Amount(String),
     /// The amount is zero.
@@ -79,7 +79,7 @@ pub enum BadPayment {
     Places {
         /// The amount as it was written.
         amount: Decimal,
-        /// Its decimal places.
+        /// The number of decimal places in the amount.
         places: u32,
         /// The account's currency.
         currency: String,
