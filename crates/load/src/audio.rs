@@ -43,7 +43,7 @@ pub struct Audio {
     free: Vec<usize>,
     /// Which legs send in which tick of the period.
     slots: Vec<Vec<usize>>,
-    /// The last tick whose packets were sent.
+    /// The last tick of the send schedule whose packets were sent.
     sent_until: u64,
     next_port: u16,
     poller: Poller,

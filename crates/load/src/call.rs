@@ -53,7 +53,8 @@ pub(crate) struct Retry {
 }
 
 impl Retry {
-    /// Starts at T1 and doubles up to `most` times T1, for 64 times T1.
+    /// Starts a retransmission timer. The interval begins at T1 and doubles up to `most` times T1; it times out after
+    /// 64 times T1.
     pub(crate) fn new(cx: &Context<'_>, most: u64) -> Self {
         let t1 = caller::micros(cx.options.t1);
         Self { at: cx.now + t1, every: t1, most: most.saturating_mul(t1), until: cx.now + 64 * t1 }
@@ -82,7 +83,7 @@ pub(crate) struct Call {
     pub(crate) heard_cseq: u32,
     pub(crate) started: u64,
     pub(crate) rang: bool,
-    /// The branch prefix of the INVITE that rang.
+    /// The branch prefix of the INVITE that got a ringing response, which identifies its failover attempt.
     pub(crate) rang_at: Option<Box<str>>,
     /// The To tag of an additional 2xx that was ended with ACK and BYE.
     pub(crate) dismissed: Option<Box<str>>,
@@ -286,7 +287,8 @@ impl Call {
     }
 }
 
-/// `None`: not due. `Some(false)`: retransmit. `Some(true)`: timed out.
+/// Checks a retransmission timer. Returns `None` if it is not due, `Some(false)` to retransmit, and `Some(true)` on
+/// timeout.
 fn expired(retry: &mut Option<Retry>, cx: &mut Context<'_>) -> Option<bool> {
     let running = retry.as_mut().filter(|retry| retry.at <= cx.now)?;
     if cx.now >= running.until {

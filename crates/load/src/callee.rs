@@ -82,7 +82,7 @@ fn ring(call: &mut Call, cx: &mut Context<'_>, offer: &str) {
     }
 }
 
-/// The scenario's next step before the call is established.
+/// Performs the callee's next planned step before the call is established.
 pub(crate) fn on_due(call: &mut Call, cx: &mut Context<'_>) {
     match (call.state, call.scenario) {
         (State::Ringing, Scenario::Answered) => accept(call, cx),

@@ -73,7 +73,7 @@ pub(crate) fn send_cancel(call: &Call, cx: &mut Context<'_>) {
     call.send(cx, Line { method: "CANCEL", cseq: call.invite_cseq, suffix: "", extra: "", body: "" });
 }
 
-/// The scenario's next step before an answer.
+/// Performs the caller's next planned step before the call is answered.
 pub(crate) fn on_due(call: &mut Call, cx: &mut Context<'_>) {
     if call.state == State::Proceeding {
         call.state = State::Cancelling;
@@ -243,8 +243,8 @@ fn acknowledge(call: &Call, cx: &mut Context<'_>) {
     call.send(cx, Line { method: "ACK", cseq: call.invite_cseq, suffix: "a", extra: "", body: "" });
 }
 
-/// The ACK of a failure response belongs to the INVITE's transaction: same branch, To from the response (RFC 3261
-/// §17.1.1.3).
+/// Sends the ACK of a failure response. It belongs to the INVITE's transaction, so it has the same branch, and takes To
+/// from the response (RFC 3261 §17.1.1.3).
 fn acknowledge_refusal(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>) {
     let line = Line { method: "ACK", cseq: message.cseq, suffix: "", extra: "", body: "" };
     let remote = std::mem::replace(&mut call.dialog.remote, message.to.into());

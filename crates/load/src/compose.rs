@@ -46,7 +46,8 @@ pub(crate) struct Echo {
 }
 
 impl Echo {
-    /// `tag` is added to To where the request has none (RFC 3261 §8.2.6.2).
+    /// Copies the headers that a response needs from `request`. `tag` is added to To if the request has none (RFC 3261
+    /// §8.2.6.2).
     pub(crate) fn of(request: &Message<'_>, tag: &str, reply_to: SocketAddr) -> Self {
         let mut lines = String::with_capacity(400);
         let mut line = |name: &str, value: &str| {

@@ -35,7 +35,7 @@ impl Dialog {
         self.next_hop = host(first).unwrap_or(self.next_hop);
     }
 
-    /// A new target from a target refresh (RFC 3261 §12.2.2).
+    /// Updates the remote target from a target refresh (RFC 3261 §12.2.2).
     pub(crate) fn refresh(&mut self, message: &Message<'_>) {
         if let Some(contact) = message.contact {
             self.target = uri(contact).into();

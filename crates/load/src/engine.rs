@@ -29,7 +29,7 @@ const NAP: Duration = Duration::from_micros(200);
 /// The sleep per iteration with audio. It is short so that packets are sent in small groups.
 const AUDIO_NAP: Duration = Duration::from_micros(100);
 
-/// One socket and its calls.
+/// The calling or the answering side of the load generator: one SIP socket and its calls.
 struct Side {
     socket: UdpSocket,
     own: SocketAddr,
@@ -38,7 +38,7 @@ struct Side {
     wheel: Wheel<u64>,
 }
 
-/// A run.
+/// The state of one run of the load generator.
 pub(crate) struct Engine<'a> {
     options: &'a Options,
     caller: Option<Side>,

@@ -157,7 +157,7 @@ pub enum Hangup {
 /// The planned outcome of a call. Both sides derive it from the called number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scenario {
-    /// Rings, is answered, held and ended.
+    /// The call rings, is answered, lasts for the configured time and is hung up.
     Answered,
     /// The callee answers 486 at once.
     Busy,
@@ -167,7 +167,7 @@ pub enum Scenario {
     NoAnswer,
 }
 
-/// The shares of the scenarios; only their proportion counts.
+/// The shares of the call outcomes (answered, busy, cancelled, unanswered); only their proportion counts.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub struct Mix {
     /// Share of [`Scenario::Answered`].

@@ -37,7 +37,7 @@ pub struct Snapshot {
     pub refused: u64,
     /// Calls that did not end as planned.
     pub failed: u64,
-    /// Calls open at the caller (or at the callee where only that runs).
+    /// The calls currently open on the calling side, or on the answering side if only that runs.
     pub in_flight: u64,
     /// Messages that we retransmitted.
     pub retransmissions: u64,

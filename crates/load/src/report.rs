@@ -58,16 +58,17 @@ pub struct Report {
     /// Failed calls that had been answered.
     #[serde(default)]
     pub failed_answered: u64,
-    /// When the first and the last call that failed before it rang were placed, in milliseconds since the start.
+    /// Of the calls that failed before ringing, the start times of the first and the last, in milliseconds since the
+    /// run began.
     #[serde(default)]
     pub failed_between_ms: Option<(u64, u64)>,
     /// Datagrams that were not SIP or belonged to no call.
     pub stray: u64,
     /// The most calls open at once.
     pub max_in_flight: u64,
-    /// From INVITE to 200, in microseconds, ringing included.
+    /// The call setup time from INVITE to 200, in microseconds, ringing included.
     pub setup_us: Quantiles,
-    /// From INVITE to the first 18x, in microseconds.
+    /// The post-dial delay from INVITE to the first 18x, in microseconds.
     pub post_dial_delay_us: Quantiles,
     /// The calls per ingress node.
     #[serde(default)]

@@ -9,11 +9,11 @@ use crate::Codec;
 /// The relevant parts of the far end's SDP.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Far {
-    /// Its RTP address.
+    /// The far end's RTP address.
     pub(crate) rtp: SocketAddr,
-    /// The first of its codecs that we support.
+    /// The first of the far end's codecs that we support.
     pub(crate) codec: Codec,
-    /// Its SRTP keys, if any.
+    /// The far end's SRTP keys, if any.
     pub(crate) keys: Option<Keys>,
 }
 

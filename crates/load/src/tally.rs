@@ -8,7 +8,7 @@ use crate::{Options, Report};
 
 /// How a call ended.
 pub(crate) enum End {
-    /// Answered, held, and ended as planned.
+    /// The call was answered, lasted for the configured time, and ended as planned.
     Completed,
     /// 486, as planned.
     Busy,
@@ -16,7 +16,7 @@ pub(crate) enum End {
     Cancelled,
     /// 480 after ringing, as planned.
     NotAnswered,
-    /// Anything else.
+    /// The call did not end as planned, for this reason.
     Failed(String),
 }
 

@@ -14,7 +14,7 @@ pub(super) struct Receiver {
     longest_gap: u64,
 }
 
-/// One SSRC.
+/// The receive state of one RTP source (SSRC).
 struct Source {
     ssrc: u32,
     first_timestamp: u32,

@@ -28,7 +28,7 @@ impl Tone {
         Self { frequency: number % FREQUENCIES, start }
     }
 
-    /// Where in its loop the tone starts, in samples.
+    /// The offset at which the tone starts within its one-second loop, in samples.
     pub(super) fn start(self) -> usize {
         self.start
     }
