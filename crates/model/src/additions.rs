@@ -18,13 +18,15 @@ use secret::Algorithm;
 struct Addition {
     /// The column, as operators write it.
     column: &'static str,
-    /// The first inter-node protocol version that stores it. Additions of one release share its version.
+    /// The first inter-node protocol version that stores the column or value. Additions of one release share its
+    /// version.
     since: u32,
-    /// Whether a row sets it to a non-default value, which would be lost.
+    /// Whether a row sets the column to a non-default value, which an older member would lose.
     is_used: fn(&Row) -> bool,
 }
 
-/// Add every new column here, in the commit that introduces it.
+/// All columns and values added after the first protocol version. Add every new column here, in the commit that
+/// introduces it.
 const ADDITIONS: &[Addition] = &[
     Addition { column: "digest", since: 4, is_used: wants_digest },
     Addition { column: "progress_seconds", since: 4, is_used: sets_progress },
@@ -93,7 +95,7 @@ const ADDITIONS: &[Addition] = &[
     Addition { column: "webhook", since: 9, is_used: |row| matches!(row, Row::Webhook(_)) },
 ];
 
-/// Whether a row sets `numbering`. Losing it would route calls to the wrong country.
+/// Whether a row sets `numbering`. Losing that column would route calls to the wrong country.
 fn has_numbering(row: &Row) -> bool {
     match row {
         Row::Account(account) => account.numbering.is_some(),
@@ -113,7 +115,8 @@ fn has_national_emergency(row: &Row) -> bool {
     matches!(row, Row::Screen(screen) if screen.emergency.iter().any(|emergency| emergency.country.is_some()))
 }
 
-/// Whether a trunk sets `certificate`. Losing it would reject the trunk's calls, or admit anyone with its address.
+/// Whether a trunk sets `certificate`. Losing that column would reject the trunk's calls, or admit anyone with its
+/// address.
 fn has_certificate(row: &Row) -> bool {
     let ingress = if let Row::Trunk(trunk) = row { trunk.ingress.as_ref() } else { None };
     ingress.is_some_and(|ingress| ingress.certificate.is_some())
@@ -129,7 +132,7 @@ fn wants_encryption(row: &Row) -> bool {
     }
 }
 
-/// Whether a row sets the digest algorithm. Losing it would allow authentication with a weaker one.
+/// Whether a row sets the digest algorithm. Losing that column would allow authentication with a weaker one.
 fn wants_digest(row: &Row) -> bool {
     let digest = match row {
         Row::User(user) => Some(user.digest),
@@ -174,7 +177,7 @@ impl Withheld {
         self.0.is_empty()
     }
 
-    /// Whether some member does not support a column.
+    /// Whether some cluster member does not support a column yet.
     #[must_use]
     pub fn has(&self, column: &str) -> bool {
         self.0.iter().any(|(addition, _)| addition.column == column)

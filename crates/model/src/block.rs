@@ -18,12 +18,13 @@ use wire::{Reader, Writer};
 /// The most rows of a block.
 pub const MAX_ROWS: usize = 4096;
 
-/// The first byte. The letters are the same as in row keys.
+/// The first byte of a block, which marks it as a block of rates. The letters are the same as in row keys.
 const RATES: u8 = b'E';
 const PORTED: u8 = b'O';
-/// The second byte. A version's row format never changes; a new format needs a new version.
+/// The second byte of a block: its format version. A version's row format never changes; a new format needs a new
+/// version.
 const VERSION: u8 = 1;
-/// The version for rates that are blocked (`closed`) or have a destination name.
+/// The block format version for rates that are blocked (`closed`) or have a destination name.
 const NAMED: u8 = 2;
 
 /// Why bytes cannot be decoded as a block.
@@ -32,7 +33,7 @@ pub enum BadBlock {
     /// The bytes are a block of another kind, or not a block.
     #[error("a block of rates or of ported numbers was expected, not one that begins with byte {0:#04x}")]
     Kind(u8),
-    /// Written by a later version.
+    /// The block was written in a later format version than this release supports.
     #[error("the block has version {0}, and this program reads up to version {NAMED}")]
     Version(u8),
     /// The block is truncated or contains invalid data.
@@ -146,7 +147,7 @@ mod differs {
     pub(super) const NEXT: u8 = 8;
     pub(super) const FROM: u8 = 16;
     pub(super) const TO: u8 = 32;
-    /// All flags of the first version.
+    /// All field flags that the first version of the block format defines.
     pub(super) const FIRST: u8 = 63;
     pub(super) const CLOSED: u8 = 64;
     pub(super) const DESTINATION: u8 = 128;
@@ -187,7 +188,8 @@ fn put_rate(writer: &mut Writer, before: &Price, rate: &Price) {
     }
 }
 
-/// Decodes one rate. `known` has the flags that the block's version supports.
+/// Decodes one rate, which is stored as its differences from the rate `before`. `known` has the field flags that the
+/// block's format version supports.
 fn take_rate(reader: &mut Reader<'_>, before: &Price, known: u8) -> Result<Price, BadBlock> {
     let mut rate = Price { prefix: reader.digits(before.prefix)?, ..*before };
     let bits = reader.byte()?;

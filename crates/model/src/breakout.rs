@@ -21,13 +21,13 @@ struct Known {
     numbers: FxHashMap<&'static str, u32>,
 }
 
-/// The most names per process, about 130 MB. Imports add no names beyond it.
+/// The most destination names that a process interns, which take about 130 MB. Imports add no names beyond this limit.
 const MAX_NAMES: usize = 1_000_000;
 
 static KNOWN: RwLock<Known> = RwLock::new(Known { texts: Vec::new(), numbers: FxHashMap::with_hasher(FxBuildHasher) });
 
 impl Breakout {
-    /// No name.
+    /// The value for a rate without a destination name.
     pub const NONE: Self = Self(0);
 
     /// The maximum length of a name in bytes. Longer ones are truncated.
@@ -70,7 +70,7 @@ impl Breakout {
         has_room.then(|| Self::named(text))
     }
 
-    /// Its name.
+    /// The destination name as text.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         let Some(place) = self.0.checked_sub(1) else { return "" };

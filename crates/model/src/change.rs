@@ -28,7 +28,7 @@ impl Change {
         self.put.is_empty() && self.delete.is_empty()
     }
 
-    /// The change that leads back to `before`, the tables that this one is about to be applied to.
+    /// The change that undoes this one. `before` are the tables that this change is about to be applied to.
     #[must_use]
     pub fn inverse(&self, before: &Tables) -> Self {
         let mut after = before.clone();
@@ -54,7 +54,7 @@ impl Tables {
         Err(faults.into_iter().map(|fault| fault.into_error(Some(document))).collect())
     }
 
-    /// Exports omit a webhook's secret, so a webhook without one keeps the one that it has.
+    /// Returns the row, with the stored secret filled in if it is a webhook without one. Exports omit webhook secrets.
     fn with_stored_secret(&self, row: &Row) -> Row {
         if let Row::Webhook(new) = row
             && let (None, Some(stored)) = (&new.secret, self.webhooks().get(&new.name))

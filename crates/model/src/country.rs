@@ -28,7 +28,8 @@ struct Plan {
     trunk: &'static str,
     /// A bit set: bit n is set if national numbers may have n digits.
     lengths: u16,
-    /// A bit set: bit n is set if digit n may follow the country code in a ten-digit number.
+    /// The digits that may follow the country code in a number of ten digits in total, as a bit set: bit n stands for
+    /// digit n.
     ten: u16,
 }
 
@@ -60,7 +61,7 @@ impl Country {
         self.plan().letters
     }
 
-    /// Its country code, without `+`. Several countries may share one.
+    /// The country's E.164 calling code, without `+`. Several countries may share one.
     #[must_use]
     pub fn code(self) -> &'static str {
         self.plan().code

@@ -20,7 +20,7 @@ pub struct CowMap<K, V> {
 struct Chunk<K, V> {
     /// A copy of the first key, so that a search reads only one chunk.
     first: K,
-    /// Never empty.
+    /// The chunk's entries, sorted by key. Never empty.
     entries: Arc<Vec<(K, V)>>,
 }
 

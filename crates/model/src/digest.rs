@@ -26,7 +26,7 @@ impl Row {
         mix.0
     }
 
-    /// The row in its stored form. A row that cannot be serialised is rejected before it gets here.
+    /// The row serialised as it is stored. A row that cannot be serialised is rejected before this is called.
     fn written(&self) -> Vec<u8> {
         serde_json::to_vec(&*self.plain()).unwrap_or_default()
     }

@@ -48,13 +48,13 @@ impl Prefix {
         prefix
     }
 
-    /// How many symbols it has.
+    /// The number of digits, counting `*` and `#`.
     #[must_use]
     pub const fn len(self) -> usize {
         (self.0 & 15) as usize
     }
 
-    /// Whether it is the prefix of every number.
+    /// Whether the prefix is empty, and so matches every number.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         self.len() == 0
@@ -66,7 +66,7 @@ impl Prefix {
         self.len() <= number.len() && (self.0 ^ number.0) & mask(self.len()) == 0
     }
 
-    /// Its first `len` symbols.
+    /// The prefix shortened to its first `len` digits.
     #[must_use]
     pub const fn first(self, len: usize) -> Self {
         if len >= self.len() { self } else { Self((self.0 & mask(len)) | len as u64) }
@@ -80,7 +80,7 @@ impl Prefix {
         if alike < shorter.len() { alike } else { shorter.len() }
     }
 
-    /// The packed word, which sorts like the digits.
+    /// The 64-bit word into which the digits are packed. Words sort in the same order as their digits.
     #[must_use]
     pub const fn word(self) -> u64 {
         self.0
@@ -216,7 +216,8 @@ impl fmt::Debug for E164 {
     }
 }
 
-/// Implements serde by the text form, so that every format holds what an operator wrote.
+/// Implements `Serialize` and `Deserialize` through a type's text form, so that every format holds what an operator
+/// wrote.
 macro_rules! serde_by_text {
     ($type:ty, $what:literal) => {
         impl Serialize for $type {

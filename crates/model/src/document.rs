@@ -135,7 +135,7 @@ impl Document {
         source.tell(found);
     }
 
-    /// The rows listed, by key.
+    /// The rows that the document lists, in key order.
     pub fn rows(&self) -> impl Iterator<Item = &Row> {
         self.rows.iter()
     }
@@ -152,7 +152,7 @@ impl Document {
         self.kinds.contains(&kind)
     }
 
-    /// Whether a deck is written without its rates.
+    /// Whether the document lists the deck without any rates, in which case the deck keeps its existing rates.
     pub(crate) fn keeps_rates_of(&self, deck: &Name) -> bool {
         self.decks_kept.contains(deck)
     }

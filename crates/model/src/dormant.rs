@@ -3,7 +3,7 @@
 use crate::document::Document;
 use crate::row::Row;
 
-/// A column without effect, or some of its values.
+/// A column, or some of its values, that is stored but has no effect yet.
 struct Dormant {
     column: &'static str,
     is_used: fn(&Row) -> bool,
@@ -11,7 +11,7 @@ struct Dormant {
     meanwhile: &'static str,
 }
 
-/// When implementing a column, remove it here and from `docs/reference/tables.md`.
+/// The columns that have no effect yet. When implementing a column, remove it here and from `docs/reference/tables.md`.
 const DORMANT: &[Dormant] = &[Dormant {
     column: "emergency_address",
     is_used: |row| matches!(row, Row::Number(number) if number.emergency_address.is_some()),

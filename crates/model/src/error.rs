@@ -51,7 +51,7 @@ pub enum Error {
     /// A row that conflicts with others and is in none of the given files.
     #[error("{key}: {what}; {mend}")]
     Row {
-        /// Which row.
+        /// The key of the conflicting row.
         key: RowKey,
         /// What is wrong.
         what: String,

@@ -59,7 +59,7 @@ pub(crate) struct Entry {
     pub(crate) masked: String,
 }
 
-/// The one key that is never exported.
+/// The key of a webhook's secret, which is the only key that is never exported.
 const WEBHOOK_SECRET: &str = "secret";
 const MASK: &str = "\"***\"";
 

@@ -41,13 +41,13 @@ pub enum BadHours {
     /// No such zone.
     #[error("`{0}` is not a known time zone; write one of the IANA names, for example Europe/Berlin")]
     Zone(String),
-    /// Two ranges in two zones.
+    /// The time ranges name different time zones.
     #[error("the ranges name two time zones; give each its own route")]
     Zones,
 }
 
 impl Hours {
-    /// Whether it is open at `at`.
+    /// Whether the time `at` is within these opening hours.
     #[must_use]
     pub fn open_at(&self, at: Wall) -> bool {
         let Some(time) = i64::try_from(at.0).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()) else {
@@ -66,7 +66,7 @@ impl Hours {
         &self.text
     }
 
-    /// Whether both can be open at one moment, or might be because their zones differ.
+    /// Whether these opening hours overlap with `other`, or might because their time zones differ.
     #[must_use]
     pub fn may_overlap(&self, other: &Self) -> bool {
         self.zone != other.zone
@@ -115,7 +115,8 @@ pub(crate) fn is_zone(name: &str) -> bool {
     zone_of(name).is_some()
 }
 
-/// A range that passes midnight belongs to the day on which it begins; Sunday's runs on into Monday.
+/// Adds a time range on one day of the week to `open`. A range that passes midnight belongs to the day on which it
+/// begins; Sunday's runs on into Monday.
 fn add_range(open: &mut Vec<Range<u16>>, day: u16, from: u16, to: u16) {
     let start = day * DAY + from;
     let end = day * DAY + if to > from { to } else { to + DAY };

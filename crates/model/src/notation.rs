@@ -27,7 +27,7 @@ pub struct Notation {
     pub request_uri: RequestUri,
     /// Caller names are not sent to the peer.
     pub is_nameless: bool,
-    /// Bit sets of dialling formats and of identity headers. Zero means the defaults.
+    /// The accepted dialling formats and the identity headers to send, each as a bit set. Zero means the defaults.
     dials: u8,
     identity: u8,
 }

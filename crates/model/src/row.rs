@@ -132,9 +132,9 @@ pub enum RowKey {
     Deck(Name),
     /// A rate, by deck, prefix and effective date.
     Rate {
-        /// The deck.
+        /// The name of the rate deck.
         deck: Name,
-        /// The destination.
+        /// The destination prefix.
         prefix: Prefix,
         /// The effective date.
         from: Option<Wall>,
@@ -143,9 +143,9 @@ pub enum RowKey {
     Plan(Name),
     /// A route, by plan, prefix and opening hours.
     Route {
-        /// The plan.
+        /// The name of the routing plan.
         plan: Name,
-        /// The destination.
+        /// The destination prefix.
         prefix: Prefix,
         /// Opening hours as written.
         hours: Option<Name>,
@@ -169,7 +169,7 @@ pub enum RowKey {
         /// The effective date.
         since: Option<Wall>,
     },
-    /// By name.
+    /// A webhook, by name.
     Webhook(Name),
 }
 

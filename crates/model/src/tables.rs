@@ -27,7 +27,7 @@ use std::sync::Arc;
 /// An exchange rate's currency pair and effective date.
 pub(crate) type ExchangeKey = (Currency, Currency, Option<Wall>);
 
-/// All rows.
+/// All rows of all configuration tables at one revision.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tables {
     accounts: Table<Name, Account>,

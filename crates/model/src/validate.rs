@@ -115,7 +115,7 @@ struct Rules<'t> {
 type Rows<'t, R> = Box<dyn Iterator<Item = &'t Arc<R>> + 't>;
 
 impl<'t> Rules<'t> {
-    /// The rows of a large table that are in focus.
+    /// The rows of a large table that need checking: those that the change may have made invalid, or all.
     fn rows<K: Ord + Clone, R>(&self, table: &'t Table<K, R>, keys: fn(&Focus) -> &BTreeSet<K>) -> Rows<'t, R> {
         match self.focus {
             Some(focus) => Box::new(keys(focus).iter().filter_map(|key| table.get(key))),

@@ -137,7 +137,7 @@ impl<'b> Reader<'b> {
         Ok(Decimal::from_parts(part(0), part(32), part(64), negative, scale))
     }
 
-    /// At most 96 bits: fourteen bytes.
+    /// Reads the coefficient of a decimal amount, a varint of at most 96 bits (fourteen bytes).
     fn coefficient(&mut self) -> Read<u128> {
         let mut number = 0;
         for shift in (0..98).step_by(7) {

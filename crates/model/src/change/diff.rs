@@ -10,7 +10,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// One row in which two states of the tables differ.
+/// One row that differs between two revisions of the tables.
 #[derive(Clone, PartialEq, Debug)]
 pub enum Step {
     /// A new row.
@@ -32,7 +32,7 @@ impl Step {
     }
 }
 
-/// A callback that receives the steps one by one.
+/// A callback that receives the differing rows one by one.
 type Take<'t> = &'t mut dyn FnMut(Step);
 
 impl Tables {

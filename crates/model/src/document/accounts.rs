@@ -77,7 +77,7 @@ fn domain(value: &Value<'_>) -> Read<Name> {
     Err(Problem { span: value.span(), what: format!("{text:?} is not a valid SIP domain"), mend })
 }
 
-/// A realm is sent in a quoted string, where many phones do not handle escapes.
+/// Reads a digest realm. A realm is sent in a quoted string, where many phones do not handle escapes.
 fn realm(value: &Value<'_>) -> Read<Name> {
     let text = words(value)?;
     if !text.contains(['"', '\\']) {

@@ -33,7 +33,7 @@ impl<'t, 'i> Fields<'t, 'i> {
         Some(Self { source, owner, table, span, asked: Vec::new(), marks: Vec::new() })
     }
 
-    /// Where the table begins.
+    /// The byte range in the source text at which the TOML table begins.
     pub(super) fn span(&self) -> Range<usize> {
         self.span.clone()
     }
@@ -80,7 +80,7 @@ impl<'t, 'i> Fields<'t, 'i> {
         self.get(key, read)
     }
 
-    /// Whether a key is written.
+    /// Whether the TOML table contains this key.
     pub(super) fn has(&self, key: &str) -> bool {
         self.table.get(key).is_some()
     }
@@ -123,7 +123,8 @@ impl<'t, 'i> Fields<'t, 'i> {
         Self::of_value(self.source, owner, value)
     }
 
-    /// Attributes the next error to `key`, which is not written. JSON has no lines, so its errors name a field.
+    /// Attributes the next error to `key`, which is missing from the table. JSON has no lines, so its errors name a
+    /// field.
     pub(super) fn misses(&self, key: &str) {
         self.source.misses(self.span.start, key);
     }
@@ -143,7 +144,7 @@ impl<'t, 'i> Fields<'t, 'i> {
         self.marks.extend(marks);
     }
 
-    /// Rejects unrequested keys and returns the line numbers of the others.
+    /// Reports the keys that no reader asked for as unknown, and returns the line numbers of the other keys.
     pub(super) fn finish(self) -> super::Marks {
         for (key, _) in self.table.iter().filter(|(key, _)| !self.asked.contains(&&**key.get_ref())) {
             self.source.unknown(key, &format!("`{}`", self.owner), &self.asked);

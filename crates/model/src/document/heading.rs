@@ -20,6 +20,8 @@ pub(super) enum Heading {
 }
 
 impl Heading {
+    /// Classifies a line by its TOML header.
+    ///
     /// # Errors
     /// Fails if the line starts like a header but is not valid in a tables file.
     pub(super) fn of(line: &str) -> Result<Self, Fault> {

@@ -6,7 +6,7 @@ use crate::hours::Hours;
 
 const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
-/// Days, times and a time zone.
+/// Reads opening hours: days, times and a time zone.
 pub(super) fn hours(value: &Value<'_>) -> Read<Hours> {
     let written = text(value)?;
     let plain = || written.split(';').map(plain).collect::<Vec<_>>().join("; ").parse().ok();

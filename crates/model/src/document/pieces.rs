@@ -28,7 +28,7 @@ const KEY: usize = 256;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Piece<'t> {
     pub(super) text: &'t str,
-    /// Its first line number, counted from 1.
+    /// The line of the file on which the chunk starts, counted from 1.
     pub(super) line: u32,
     /// Set if the chunk continues an earlier row: `deck` if it starts with a rate, `plan` if with a route.
     pub(super) within: Option<&'static str>,
@@ -74,7 +74,7 @@ impl<'t> Pieces<'t> {
         (!self.rest.trim_ascii().is_empty()).then_some(self.line)
     }
 
-    /// The line of the next chunk, or an earlier one.
+    /// The line on which the next chunk starts, or an earlier line.
     pub(super) const fn line(&self) -> u32 {
         self.line
     }
@@ -162,9 +162,9 @@ impl<'t> Iterator for Pieces<'t> {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Quote {
-    /// `"` or `'`, which end on their line.
+    /// A string in `"` or `'`, which must end on the same line.
     Short(u8),
-    /// Triple quotes.
+    /// A multi-line string in triple quotes.
     Long(u8),
 }
 

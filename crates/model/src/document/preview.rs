@@ -18,7 +18,7 @@ pub struct Preview {
     /// Text received but not yet validated, because its row may continue. `line` is its first line.
     rest: String,
     line: u32,
-    /// The length of `rest` that triggers the next pass.
+    /// The length that `rest` must reach before it is validated again.
     next: usize,
     shapes: Shapes,
     /// The errors so far. `rows` holds the first invalid rows.
@@ -34,12 +34,12 @@ pub struct Wrong {
     /// The first invalid rows as a document of their own, because a later release may accept them. `None` if the text
     /// is not a tables file at all.
     pub rows: Option<String>,
-    /// The offset from those rows' line numbers to their lines in the file.
+    /// The offset to add to a line number in `rows` to get the line number in the original file.
     pub above: u32,
 }
 
 impl Preview {
-    /// `file` is for messages.
+    /// Creates a validator. `file` is the path shown in error messages.
     #[must_use]
     pub fn of(file: &Path) -> Self {
         let (shapes, found) = (Shapes::default(), Found::default());
@@ -131,7 +131,7 @@ impl Preview {
         Ok(0)
     }
 
-    /// Builds the result. `left` is the first line that was not read.
+    /// Builds the rejection from the errors found so far. `left` is the first line that was not read.
     fn wrong(&mut self, left: Option<u32>) -> Wrong {
         let (rows, above) = self.rows.take().unzip();
         Wrong { errors: std::mem::take(&mut self.found).into_errors(&self.file, left), rows, above: above.unwrap_or(0) }

@@ -7,13 +7,15 @@
 
 use rustc_hash::FxHashSet;
 
-/// The most shapes kept. A file with more is parsed row by row.
+/// The most row shapes (rows without their names and long digit runs) that are cached. A file with more is parsed row
+/// by row.
 const MOST: usize = 1 << 17;
 
-/// Digit runs up to this length are part of the shape, because they may be a day, an hour or a country code.
+/// Digit runs up to this length are kept when rows are compared by shape, because they may be a day, an hour or a
+/// country code.
 const FEW: usize = 2;
 
-/// The hashes of row shapes known to be valid.
+/// The hashes of row shapes known to be valid. A shape is a row's text without its names and long digit runs.
 #[derive(Debug, Default)]
 pub(super) struct Shapes {
     right: FxHashSet<u64>,

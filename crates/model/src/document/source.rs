@@ -26,7 +26,7 @@ impl Found {
         self.errors.is_empty()
     }
 
-    /// Whether the rest need not be read.
+    /// Whether so many errors were found that the rest of the file need not be read.
     pub(super) const fn is_full(&self) -> bool {
         self.errors.len() >= MAX_ERRORS
     }
@@ -71,7 +71,7 @@ pub(super) struct Source {
     /// The number of lines in the file before this chunk.
     above: u32,
     found: RefCell<Found>,
-    /// The errors about a key that is not written, by their position in `found`, with the line of its table.
+    /// The errors about missing keys: each error's index in `found`, the line of the TOML table, and the key.
     missing: RefCell<Vec<(usize, u32, String)>>,
 }
 
@@ -83,7 +83,7 @@ impl Source {
         Self { file: file.clone(), lines, above: line - 1, found: RefCell::default(), missing: RefCell::default() }
     }
 
-    /// The line of a byte.
+    /// The number of the line that contains a byte offset.
     pub(super) fn line(&self, offset: usize) -> u32 {
         let line = u32::try_from(self.lines.partition_point(|begin| *begin <= offset)).unwrap_or(u32::MAX);
         line.saturating_add(self.above)

@@ -1,6 +1,6 @@
 //! Suggestions for unknown keys: a similar spelling, or the equivalent of another switch's term.
 
-/// Our keys, each with the names that users know from other software.
+/// Tandem's configuration keys, each with the names that other software uses for the same setting.
 const ALIKE: [(&str, &[&str]); 22] = [
     ("udp", &["listen", "bind", "address", "host", "ip", "port"]),
     ("listen", &["bind", "address", "host", "ip", "port"]),

@@ -6,7 +6,7 @@
 use super::secrets::masked;
 use toml::de::Error;
 
-/// The most errors examined. A file of the wrong kind has one on every line.
+/// The most TOML parser errors examined. A file of the wrong kind has one on every line.
 const MOST: usize = 100;
 
 /// The most characters quoted from a file.
@@ -87,7 +87,7 @@ impl<'t> Line<'t> {
         })
     }
 
-    /// Whether a quote on it is not closed.
+    /// Whether the line has an unclosed quote.
     fn has_open_quote(self) -> bool {
         let mut quote = None;
         for sign in self.text.chars() {

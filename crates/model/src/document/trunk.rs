@@ -72,7 +72,7 @@ fn inner<'t, 'i, T>(
     row
 }
 
-/// No session interval may be shorter than 90 seconds (RFC 4028 §4).
+/// Reads a session interval in seconds. No session interval may be shorter than 90 seconds (RFC 4028 §4).
 fn session_expires(value: &Value<'_>) -> Read<u32> {
     if let Ok(0) = whole(value, 0..=u32::MAX) { Ok(0) } else { whole(value, 90..=86_400) }
 }
@@ -125,7 +125,8 @@ fn ingress(fields: &mut Fields<'_, '_>) -> Option<Ingress> {
     Some(row)
 }
 
-/// Reads a full host name. A wildcard would admit anyone with a name under that domain.
+/// Reads the certificate name that identifies a trunk, which must be a full host name. A wildcard would admit anyone
+/// with a name under that domain.
 fn certificate(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));

@@ -44,7 +44,7 @@ pub(super) const fn kind_of(value: &DeValue<'_>) -> &'static str {
     }
 }
 
-/// A string.
+/// Reads a string.
 pub(super) fn text<'v>(value: &'v Value<'_>) -> Read<&'v str> {
     let mend = match value.get_ref() {
         DeValue::String(text) => return Ok(text),
@@ -56,7 +56,7 @@ pub(super) fn text<'v>(value: &'v Value<'_>) -> Read<&'v str> {
     problem(value, format!("it is {}, not a string", kind_of(value.get_ref())), mend)
 }
 
-/// A string that is not empty and holds no control character.
+/// Reads a string that is not empty and holds no control character.
 pub(super) fn words(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     match check_words(text) {
@@ -65,7 +65,7 @@ pub(super) fn words(value: &Value<'_>) -> Read<Name> {
     }
 }
 
-/// The name of a row.
+/// Reads the name of a row.
 pub(super) fn name(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     if is_name(text) {
@@ -93,7 +93,7 @@ pub(super) fn username(value: &Value<'_>) -> Read<Name> {
     problem(value, format!("{text:?} is not a valid user name"), "use visible ASCII without `:`, `\"` and `\\`")
 }
 
-/// A host with or without a port.
+/// Reads a host with or without a port.
 pub(super) fn host(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
     if let Some((host, _)) = split_host_port(text) {
@@ -183,12 +183,12 @@ pub(super) fn prefix(value: &Value<'_>) -> Read<Prefix> {
     })
 }
 
-/// Digits to add or to strip.
+/// Reads a tech prefix: digits that are added to or stripped from called numbers.
 pub(super) fn tech_prefix(value: &Value<'_>) -> Read<String> {
     prefix(value).map(|prefix| prefix.to_string())
 }
 
-/// One keyword of an enumeration, in any case.
+/// Reads one keyword of an enumeration, ignoring case.
 pub(super) fn word<T>(value: &Value<'_>, of_word: fn(&str) -> Option<T>, known: &[&str]) -> Read<T> {
     let Some(text) = value.get_ref().as_str() else {
         let mend = format!("write one in quotes: {}", known.join(", "));

@@ -19,7 +19,7 @@ pub(super) fn webhook(fields: &mut Fields<'_, '_>) -> Option<Row> {
     Some(Row::Webhook(row.into()))
 }
 
-/// The error never quotes the value.
+/// Reads a webhook's signing secret. The error message never quotes the value.
 fn secret(value: &Value<'_>) -> Read<WebhookSecret> {
     WebhookSecret::parse(text(value)?).ok_or_else(|| Problem {
         span: value.span(),

@@ -8,13 +8,13 @@ use std::borrow::Cow;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The most names interned.
+/// The most row names that are interned while a document is read.
 const NAMES: usize = 1_000;
 
 /// The most duplicate rows reported.
 const TWICE: usize = 100;
 
-/// The keys of one row, each with its line.
+/// The TOML keys of one row, each with its line number.
 pub(super) type Marks = Vec<(Cow<'static, str>, u32)>;
 
 /// A row and its source location.

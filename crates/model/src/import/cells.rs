@@ -1,4 +1,4 @@
-//! The cells of a record, by field.
+//! Access to the cells of one CSV record by field, with error reporting.
 
 use super::columns::Layout;
 use super::mistakes::Mistakes;
@@ -99,7 +99,7 @@ impl Cells<'_> {
         self.wrong(column, mistakes, what, "remove one of the lines");
     }
 
-    /// Reports an error that involves other cells too.
+    /// Reports an error in this column's cell that results from its combination with other cells.
     pub(super) fn wrong(&self, column: usize, mistakes: &mut Mistakes, what: impl Display, mend: &str) {
         match self.layout.place(column) {
             Some(place) => {

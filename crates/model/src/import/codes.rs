@@ -124,7 +124,8 @@ fn part_of(part: &str, country: &str, codes: &mut Codes) -> Read<()> {
     Ok(())
 }
 
-/// Whether two long codes can be the ends of a range. `1876-2100` is Jamaica and an exchange, not 225 prefixes.
+/// Whether two long prefixes are in one country, and so can be the ends of a range. `1876-2100` is Jamaica and an
+/// exchange, not 225 prefixes.
 fn is_one_country(first: &str, last: &str) -> bool {
     let [first, last] = [first, last].map(|code| Prefix::leading(abroad(code)));
     first.len() > 3 && code_of(first).unwrap_or(first.first(3)).begins(last)

@@ -12,13 +12,13 @@ const MAX_COLUMNS: usize = 1_024;
 /// A field that a column can hold.
 #[derive(Debug)]
 pub(super) struct Column {
-    /// Its name in the manual and in `--column`.
+    /// The field's name in the manual and in `--column`.
     pub(super) name: &'static str,
     /// Alternative headers for the field, normalised by [`plain`].
     pub(super) spellings: &'static [&'static str],
     /// Whether the column is required.
     pub(super) needed: bool,
-    /// Whether several columns may hold it.
+    /// Whether several columns of one file may hold this field.
     repeats: bool,
 }
 
@@ -58,7 +58,7 @@ pub(super) struct Schema {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Found {
-    /// An index into the fields.
+    /// The header names the field with this index.
     Column(usize),
     Ignored,
     Nothing,
@@ -93,7 +93,8 @@ impl Schema {
         format!("the fields are {}", self.columns.iter().map(|column| column.name).collect::<Vec<_>>().join(", "))
     }
 
-    /// The highest column number in the mapping, if it gives a required field by number: the file then needs no header.
+    /// The highest column number in the operator's column mapping, if that mapping gives a required field by number.
+    /// The file then needs no header.
     pub(super) fn numbered_width(&self) -> Option<usize> {
         let numbered = || self.mapped.iter().filter_map(|(key, found)| Some((key.parse::<usize>().ok()?, *found)));
         let is_needed = |found: Found| matches!(found, Found::Column(at) if self.columns[at].needed);
@@ -122,7 +123,7 @@ impl Schema {
         field(plain(text)).or_else(|| field(plain(&bare))).map_or(Found::Nothing, Found::Column)
     }
 
-    /// The fields that a record would name if it were the header.
+    /// The fields that a CSV record's cells would name if the record were the header line.
     pub(super) fn named(&self, record: &Record) -> Vec<usize> {
         let field = |text: &str| match self.by_header(text).unwrap_or_else(|| self.by_spelling(text)) {
             Found::Column(at) => Some(at),
@@ -205,7 +206,8 @@ impl Layout {
         self.places[column] = Some(place);
     }
 
-    /// How options refer to a column: by its header if that is short and unique, else by its number.
+    /// The text by which command-line options refer to a column: its header if that is short and unique, else its
+    /// number.
     fn key(&self, place: usize) -> String {
         let header = &self.headers[place];
         let is_unique = self.headers.iter().filter(|other| other.eq_ignore_ascii_case(header)).count() == 1;
@@ -214,12 +216,12 @@ impl Layout {
         if is_unique && is_plain { header.clone() } else { (place + 1).to_string() }
     }
 
-    /// The option that maps a column to `field`.
+    /// The command-line option that maps a column to `field`.
     pub(super) fn map_option(&self, place: usize, field: &str) -> String {
         format!("--column{}", quoted(&format!("{}={field}", self.key(place))))
     }
 
-    /// The option that ignores a column.
+    /// The command-line option that ignores a column.
     pub(super) fn ignore_option(&self, place: usize) -> String {
         format!("--ignore-column{}", quoted(&self.key(place)))
     }

@@ -11,7 +11,7 @@ const CODES: &str = "\
      RON RSD RUB RWF SAR SBD SCR SDG SEK SGD SHP SLE SRD SSP STN SYP SZL THB TJS TMT TND TRY TTD TWD TZS UAH UGX \
      USD UYU UZS VES VND VUV WST XAF XCD XDR XOF XPF YER ZAR ZMW ZWG";
 
-/// Symbols, in lower case. One that contains another comes first.
+/// Currency symbols, in lower case. A symbol that contains another is listed first.
 #[rustfmt::skip]
 const SYMBOLS: [(&str, &str); 22] = [
     ("us$", "USD"), ("ca$", "CAD"), ("au$", "AUD"), ("nz$", "NZD"), ("hk$", "HKD"), ("r$", "BRL"), ("c$", "CAD"),
@@ -19,7 +19,7 @@ const SYMBOLS: [(&str, &str); 22] = [
     ("₺", "TRY"), ("₩", "KRW"), ("₪", "ILS"), ("₦", "NGN"), ("₱", "PHP"), ("₴", "UAH"), ("฿", "THB"),
 ];
 
-/// Names, and the codes that are also written in lower case. A final `s` is ignored.
+/// Currency names, and the currency codes that are also written in lower case. A final `s` is ignored.
 #[rustfmt::skip]
 const NAMES: [(&str, &str); 22] = [
     ("eur", "EUR"), ("euro", "EUR"), ("eurocent", "EUR"), ("usd", "USD"), ("dollar", "$"), ("dólare", "$"),

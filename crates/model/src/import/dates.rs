@@ -42,7 +42,7 @@ pub(super) struct Stamp {
     is_utc: bool,
 }
 
-/// A day, or a moment with its offset.
+/// A parsed date: a whole day, or an exact time with its UTC offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Day {
     /// Midnight UTC of a day.
@@ -211,7 +211,7 @@ pub(super) fn in_zone(local: Wall, zone: Option<&TimeZone>) -> Option<Wall> {
 }
 
 impl Stamp {
-    /// Whether it depends on the order of day and month.
+    /// Whether the date's meaning depends on the order of day and month.
     pub(super) const fn is_ambiguous(self) -> bool {
         matches!(self.day, Day::Either { .. })
     }

@@ -25,7 +25,7 @@ pub(super) trait Keyed: PartialEq + Sized {
 
     fn row_key(key: Self::Key) -> RowKey;
 
-    /// Extracts the key, if it belongs to this row type.
+    /// Extracts this row type's key from a `RowKey`; `None` if it is the key of another table.
     fn key_of(key: &RowKey) -> Option<&Self::Key>;
 }
 
@@ -91,7 +91,7 @@ impl<T: Keyed> ByKey<T> {
         T::there(tables).keys().filter(|key| self.replace && !self.rows.contains_key(*key))
     }
 
-    /// Counts what would change.
+    /// Counts the rows that the import would add, change, remove or leave unchanged.
     pub(super) fn count(&self, tables: &Tables, summary: &mut Summary) {
         for (key, row) in &self.rows {
             let was = T::there(tables).get(key);

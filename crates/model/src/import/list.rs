@@ -11,7 +11,7 @@ use crate::time::show_short;
 use clock::Wall;
 use std::fmt;
 
-/// The rows of one file, each key once.
+/// The rows imported from one file. No two have the same key.
 pub trait List {
     /// Every row in order.
     fn rows(&self) -> impl Iterator<Item = Row> + '_;
@@ -19,13 +19,14 @@ pub trait List {
     /// The row count, the range covered, and the changes that the list would make to these tables.
     fn summary(&self, tables: &Tables) -> Summary;
 
-    /// How the file was read.
+    /// The report of how the file's columns and lines were interpreted.
     fn report(&self) -> &Report;
 
     /// A few rows as they were understood, for the operator to compare with the file.
     fn samples(&self) -> Vec<Sample>;
 
-    /// Fills in columns that the file lacks from the tables, so that they stay unchanged.
+    /// Copies the values of columns that the file lacks from the existing rows, so that the import leaves those values
+    /// unchanged.
     fn complete(&mut self, _tables: &Tables) {}
 
     /// The deck whose rates the list changes, if any.
@@ -33,10 +34,10 @@ pub trait List {
         None
     }
 
-    /// Quickly checks that the list applies to these tables. `change` would detect the same.
+    /// Quickly checks that the list applies to these tables. `change` finds the same errors.
     ///
     /// # Errors
-    /// Fails if it does not.
+    /// Fails if the list cannot be applied.
     fn check(&self, _tables: &Tables) -> Result<(), Vec<Error>> {
         Ok(())
     }
@@ -80,7 +81,7 @@ pub struct Report {
     pub warnings: Vec<String>,
 }
 
-/// One row: the name and value of each field.
+/// One imported row shown as an example: the name and value of each field.
 pub type Sample = Vec<(&'static str, String)>;
 
 /// The first and the last of `count` rows, and three evenly between them.
@@ -166,7 +167,7 @@ impl fmt::Display for Summary {
     }
 }
 
-/// The line of each key seen so far in a file.
+/// The line number of each prefix or number seen so far in a file, for detecting duplicates.
 #[derive(Debug, Default)]
 pub(super) struct Seen {
     lines: Runs<Line>,

@@ -48,7 +48,7 @@ impl Mistakes {
         Place { file: self.file.clone(), line }
     }
 
-    /// Attributes the following errors to a sheet.
+    /// Attributes the following errors to `file`, which names a sheet of a workbook.
     pub(super) fn stand_in(&mut self, file: Arc<Path>) {
         self.file = file;
     }
@@ -76,7 +76,7 @@ impl Mistakes {
         self.stop();
     }
 
-    /// Stops reading.
+    /// Marks the file as failed, so that the rest of it is not read.
     pub(super) const fn stop(&mut self) {
         self.fatal = true;
     }

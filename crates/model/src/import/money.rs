@@ -75,7 +75,7 @@ impl Unit {
     }
 }
 
-/// Splits a cell in lower case into its figure and its unit.
+/// Splits a lower-case price cell into its amount and its unit.
 fn without_unit(text: &str) -> Option<(&str, Unit)> {
     let per_minute =
         ["/min", "/ min", "/minute", "per min", "per minute"].iter().find_map(|unit| text.strip_suffix(unit));
@@ -133,7 +133,7 @@ fn may_part_thousands(text: &str, sign: Option<DecimalSign>) -> bool {
         && is_grouped(text, |sign| sign == '.')
 }
 
-/// Digits and at most one point.
+/// Parses an amount that consists only of digits and at most one decimal point.
 fn plain(text: &str) -> Option<Decimal> {
     let is_plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
     if is_plain { Decimal::from_str_exact(text).ok() } else { None }

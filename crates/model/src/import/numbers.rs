@@ -39,7 +39,7 @@ pub struct NumberOptions {
 }
 
 impl Numbers {
-    /// `file` is for messages.
+    /// Creates a reader for a file of DIDs. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path, options: NumberOptions) -> Self {
         let NumberOptions { replace, account, to, country } = options;
@@ -52,7 +52,7 @@ impl Numbers {
 #[derive(Debug)]
 pub struct NumberList {
     numbers: ByKey<Number>,
-    /// The file that it was read from.
+    /// The file that the list was read from.
     file: Option<Arc<Path>>,
     seen: Seen,
     report: Report,

@@ -14,20 +14,20 @@ pub(super) struct Opening {
     pub(super) separator: u8,
     /// The lines above the header that are not empty.
     pub(super) titles: Vec<Record>,
-    /// All its fields are empty if the file has no header and the operator mapped columns by number.
+    /// The header line. All its fields are empty if the file has no header and the operator mapped columns by number.
     pub(super) header: Record,
     /// The offset and line at which the rows begin.
     pub(super) end: usize,
     pub(super) next_line: u32,
-    /// Whether the header names every required field, and how many fields it names.
+    /// How well the line fits as a header: whether it names every required field, and how many fields it names.
     score: (bool, usize),
 }
 
-/// Why there is no header.
+/// Why no header line was found in a file.
 #[derive(Debug)]
 pub(super) enum Closed {
     Empty,
-    /// Two separators fit equally well.
+    /// Two CSV separators fit the header line equally well.
     Unclear(u32),
     /// No line names a field. Holds the first line that is not empty.
     Nameless(Record),

@@ -37,7 +37,7 @@ pub struct PortedList {
 }
 
 impl PortedList {
-    /// Creates an empty list, to be filled from blocks.
+    /// Creates an empty list, to be filled from encoded blocks of ported numbers.
     #[must_use]
     pub fn new(replace: bool) -> Self {
         Self { replace, ported: PortedRows::default(), report: Report::default() }

@@ -16,13 +16,13 @@ const MAX_ENTRIES: usize = 256;
 pub(super) enum Status {
     /// The remark does not affect the rate.
     Open,
-    /// Withdrawn from the list. [`Deleted`](super::Deleted) decides whether it can still be called.
+    /// The carrier has withdrawn the prefix. [`Deleted`](super::Deleted) decides whether it can still be called.
     Deleted,
     /// Calls are blocked.
     Closed,
 }
 
-/// How to read a file. Empty by default.
+/// An import profile: the operator's options for interpreting one sender's files. Empty by default.
 #[derive(Clone, Debug, Default)]
 pub struct Profile {
     /// A header or column number, and its field; `None` if the column is ignored.
@@ -31,7 +31,7 @@ pub struct Profile {
     remarks: Vec<(String, Status)>,
     /// Normalized parts of notes, or sheet names.
     ignored_notes: Vec<String>,
-    /// Initial and next seconds for rows without an increment.
+    /// The initial and subsequent billing increments, in seconds, for rows that specify none.
     pub(super) increment: Option<(u32, u32)>,
     /// The time zone of dates and times without an offset.
     pub(super) timezone: Option<TimeZone>,

@@ -76,7 +76,7 @@ reader! {
 }
 
 impl Rates {
-    /// `file` is used in error messages.
+    /// Creates a reader for a file of rates. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path, options: RateOptions) -> Self {
         Self { sheet: Sheet::new(file, RateForm::new(options)) }
@@ -97,7 +97,7 @@ pub struct RateList {
     /// Existing rates that are deleted although the list does not replace the whole deck.
     superseded: Body,
     report: Report,
-    /// The rates of the file alone, once rates of the deck have been merged into `rates`.
+    /// Only the rates that the file lists. Set once the deck's existing rates have been merged into `rates`.
     listed: Option<Body>,
     /// Fields missing from the file, which keep their existing values.
     silent: Silent,
@@ -108,9 +108,9 @@ pub struct RateList {
 #[derive(Clone, Debug)]
 struct Denomination {
     currency: String,
-    /// Where the file names it, for messages.
+    /// Where the file names the currency, for messages.
     place: String,
-    /// The option that ignores it, if it is only in a note.
+    /// The command-line option that ignores this mention of the currency, if it is only in a note.
     ignore: Option<String>,
 }
 
@@ -123,7 +123,7 @@ struct Silent {
 }
 
 impl RateList {
-    /// Creates an empty list, to be filled from blocks.
+    /// Creates an empty list, to be filled from encoded blocks of rates.
     #[must_use]
     pub fn new(deck: Name, replace: bool) -> Self {
         Self {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 
 /// An import format: turns the records of one kind of file into rows.
 pub(super) trait Form {
-    /// Its fields. [`Cells`] refers to them by index.
+    /// The fields of the import format. [`Cells`] refers to them by index.
     const COLUMNS: &'static [Column];
 
     /// The most rows per file, after ranges are expanded.
@@ -38,7 +38,7 @@ pub(super) trait Form {
     /// Applies the operator's import profile, before the file is read.
     fn configure(&mut self, _profile: &Profile) {}
 
-    /// Required fields that options supply.
+    /// The required fields whose values come from import options, so that the file needs no column for them.
     fn given(&self) -> Vec<usize> {
         Vec::new()
     }
@@ -49,7 +49,7 @@ pub(super) trait Form {
     /// Processes one data row.
     fn row(&mut self, cells: &Cells<'_>, mistakes: &mut Mistakes);
 
-    /// Rows so far, after ranges are expanded.
+    /// The number of rows read so far, after ranges are expanded.
     fn rows(&self) -> usize;
 
     /// Sets the workbook and sheet name, for messages.
@@ -61,7 +61,7 @@ pub(super) trait Form {
     /// Handles text that is not a row.
     fn note(&mut self, _note: &Note<'_>, _mistakes: &mut Mistakes) {}
 
-    /// Ends the file.
+    /// Completes the import after the last line of the file.
     fn finish(&mut self, report: Report, mistakes: &mut Mistakes);
 }
 
@@ -69,9 +69,9 @@ pub(super) trait Form {
 pub(super) struct Note<'n> {
     pub(super) place: Place,
     pub(super) text: &'n str,
-    /// The sheet that it is on, unless that is the imported one.
+    /// The workbook sheet that the note is on; `None` for the imported sheet.
     pub(super) sheet: Option<&'n str>,
-    /// Whether it has several cells and is outside the table, like `Currency | USD`.
+    /// Whether the note has several cells and is outside the table, like `Currency | USD`.
     pub(super) is_pair: bool,
 }
 
@@ -81,7 +81,7 @@ pub type ReadWorkbook = Box<dyn FnOnce(Vec<u8>) -> Result<Book, Unreadable> + Se
 /// Options for reading a file that apply to every import format.
 #[derive(Default)]
 pub struct Reading {
-    /// The sheet of a workbook. Without it, exactly one sheet must have a complete table.
+    /// The workbook sheet to import. If `None`, exactly one sheet must have all required columns.
     pub sheet: Option<String>,
     /// The operator's import profile.
     pub profile: Profile,
@@ -102,7 +102,7 @@ pub(super) struct Sheet<F> {
     mistakes: Mistakes,
     schema: Schema,
     reading: Reading,
-    /// `None` after an error.
+    /// The decoder of the uploaded file; `None` after an error.
     file: Option<File>,
     /// The start of the text, until the header is found.
     head: Vec<u8>,
@@ -127,7 +127,7 @@ struct Skipped {
 /// Why decoding stopped.
 enum Stop {
     Unreadable(Unreadable),
-    /// The errors are already recorded.
+    /// The import has failed, and its errors are already recorded.
     Hopeless,
 }
 
@@ -217,7 +217,7 @@ impl<F: Form> Sheet<F> {
         }
     }
 
-    /// Ends the file.
+    /// Processes the rest of the input after the last bytes, and returns the filled import format or the errors.
     pub(super) fn finish(mut self) -> Result<F, Vec<Error>> {
         if let Some(file) = self.file.take().filter(|_| !self.is_hopeless())
             && let Err(stop) = self.end_file(file)
@@ -367,7 +367,7 @@ fn report_broken(broken: Broken, line: u32, mistakes: &mut Mistakes) {
     }
 }
 
-/// Passes a record to the form. Returns whether it is a row.
+/// Passes a CSV record to the import format. Returns whether it is a data row rather than a heading or note.
 fn take<F: Form>(form: &mut F, schema: &Schema, layout: &mut Layout, record: &Record, mistakes: &mut Mistakes) -> bool {
     let cells = Cells { layout, record };
     if is_total::<F>(&cells) {
@@ -433,7 +433,7 @@ const TOTALS: [&str; 16] = [
     "итого",
 ];
 
-/// Words that may accompany those.
+/// Words that may accompany those of `TOTALS` in a line of sums.
 const COUNTED: [&str; 12] =
     ["grand", "sub", "of", "all", "number", "rows", "lines", "records", "codes", "prefixes", "rates", "destinations"];
 
@@ -508,7 +508,7 @@ macro_rules! reader {
                 self.sheet.is_hopeless()
             }
 
-            /// Ends the file.
+            /// Completes the import after the last bytes of the file, and returns its rows.
             ///
             /// # Errors
             /// Returns up to a hundred errors, each with its line.

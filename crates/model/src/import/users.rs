@@ -37,7 +37,7 @@ pub struct UserOptions {
 }
 
 impl Users {
-    /// `file` is used in error messages.
+    /// Creates a reader for a file of SIP users. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path, options: UserOptions) -> Self {
         let UserOptions { replace, account, country } = options;
@@ -51,7 +51,7 @@ impl Users {
 #[derive(Clone, Copy, Debug)]
 struct Written {
     line: u32,
-    /// If false, the user keeps its existing password.
+    /// Whether the row has a password. If not, the user keeps its existing password.
     has_secret: bool,
 }
 

@@ -14,7 +14,7 @@ pub(super) struct Problem {
 /// The result of parsing a cell.
 pub(super) type Read<T> = Result<T, Problem>;
 
-/// A [`Problem`].
+/// Returns a [`Problem`] with this message and suggested fix.
 pub(super) fn problem<T>(what: impl Display, mend: impl Display) -> Read<T> {
     Err(Problem { what: what.to_string(), mend: mend.to_string() })
 }
@@ -52,10 +52,10 @@ pub(super) fn seconds(text: &str, least: u32, most: u32) -> Read<u32> {
     }
 }
 
-/// The longest billing increment.
+/// The longest billing increment, in seconds.
 pub(super) const DAY: u32 = 86_400;
 
-/// The name of a row.
+/// Parses the name of a row.
 pub(super) fn name(text: &str) -> Read<Name> {
     match is_name(text) {
         true => Ok(text.into()),
@@ -72,7 +72,7 @@ pub(super) fn on_one_line(text: &str) -> Cow<'_, str> {
     Cow::Owned(text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
-/// Free text.
+/// Parses a cell of free text.
 pub(super) fn words(text: &str) -> Read<String> {
     let text = &*on_one_line(text);
     match check_words(text) {

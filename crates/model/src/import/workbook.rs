@@ -25,7 +25,7 @@ pub(super) struct Chosen<'b> {
 /// A sheet whose text is not imported as rows.
 pub(super) struct Other<'b> {
     pub(super) sheet: &'b Sheet,
-    /// The line of its header, if its table was joined to the chosen one.
+    /// The line of this sheet's header, if its table was joined to the imported sheet.
     joined_at: Option<u32>,
 }
 
@@ -45,11 +45,11 @@ struct Found<'b> {
     sheet: &'b Sheet,
     opening: Opening,
     layout: Layout,
-    /// Required fields that it lacks.
+    /// The required fields for which the sheet has no column.
     lacks: Vec<usize>,
 }
 
-/// The only sheet with a complete table, or the one that is `wanted`.
+/// Chooses the sheet to import: the one named `wanted`, or else the only one that has all required columns.
 pub(super) fn choose<'b>(
     schema: &Schema,
     settle: fn(&mut Layout),
@@ -105,7 +105,7 @@ fn find<'b>(schema: &Schema, settle: fn(&mut Layout), given: &[usize], sheet: &'
     Some(Found { sheet, opening, lacks: layout.lacks(&needed), layout })
 }
 
-/// The rows of `left`, extended by the other columns of the matching rows of `right`.
+/// A join of two sheets: the rows of `left`, extended by the other columns of the matching rows of `right`.
 struct Join<'j, 'b> {
     left: &'j Found<'b>,
     right: &'j Found<'b>,
@@ -150,8 +150,8 @@ impl<'j, 'b> Join<'j, 'b> {
         if result.is_ok() && text.len() <= MAX_TEXT { Ok(text) } else { Err(too_large()) }
     }
 
-    /// The taken cells of `right` by key. Different values of one key are listed with semicolons: that is valid for
-    /// prefixes, and an error for a price, date or increment.
+    /// The cells that the right sheet adds, indexed by the values of the shared columns. Different values of one key
+    /// are listed with semicolons: that is valid for prefixes, and an error for a price, date or increment.
     fn values(&self) -> Option<HashMap<String, Vec<String>>> {
         let (mut values, mut bytes) = (HashMap::<String, Vec<String>>::new(), 0);
         let result = each(&self.right.sheet.text[self.right.opening.end..], 1, |record, _| {

@@ -1,4 +1,4 @@
-//! Row identifiers in URLs, and listing a table from one of them on.
+//! Row identifiers as used in URLs, and paginated listing of a table from a given identifier.
 
 use crate::digits::Prefix;
 use crate::row::{Kind, Row, RowKey, tag};

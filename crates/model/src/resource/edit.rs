@@ -22,11 +22,11 @@ type Refused<T> = Result<T, Vec<Refusal>>;
 pub enum Action {
     /// Adds a row whose key is not in use.
     Create {
-        /// Its table.
+        /// The table to add the row to.
         kind: Kind,
         /// The deck of a rate, or the plan of a route.
         parent: Option<Name>,
-        /// Its fields.
+        /// The new row's fields, as JSON.
         row: Value,
     },
     /// Applies a JSON Merge Patch (RFC 7396).
@@ -51,7 +51,7 @@ pub enum Action {
     },
 }
 
-/// Omits the fields, which may include passwords.
+/// Omits the row's fields from the debug output, because they may include passwords.
 impl fmt::Debug for Action {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -74,11 +74,11 @@ pub struct Edit {
 /// The edits of one request.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Edits {
-    /// In the order in which they are applied. References are checked after the last one.
+    /// The edits, in the order in which they are applied. References between rows are checked after the last one.
     pub edits: Vec<Edit>,
-    /// On whose behalf.
+    /// The party on whose behalf the edits are made: the provider or a customer.
     pub audience: Audience,
-    /// What the request explicitly allows.
+    /// The risky changes that the request explicitly allows, such as removing a limit.
     pub permits: Permits,
 }
 
@@ -89,12 +89,13 @@ pub struct Edited {
     pub change: Change,
     /// The tables with the change applied.
     pub after: Tables,
-    /// The limits and prices that it removes, one per line.
+    /// The limits and prices that the change removes, one per line.
     pub losses: Vec<String>,
 }
 
 impl Edits {
-    /// Applies the edits to a copy of `before`. Whether the losses are confirmed is left to the caller.
+    /// Applies the edits to a copy of `before`. The caller must check that any removal of limits or prices was
+    /// confirmed.
     ///
     /// # Errors
     /// Returns the reasons for refusing the first wrong edit, or the resulting tables.
@@ -254,7 +255,7 @@ impl Edits {
         Ok(())
     }
 
-    /// Rewords a validation fault, whose hint may be about TOML files.
+    /// Converts a validation error to an API refusal, rewording hints that refer to TOML files.
     fn refusal(&self, before: &Tables, after: &Tables, fault: Fault) -> Refusal {
         let Fault { key, field, what, mend, absent, .. } = fault;
         let row = after.get(&key);

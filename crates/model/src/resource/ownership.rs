@@ -47,7 +47,7 @@ pub struct Permits {
 }
 
 impl Audience {
-    /// The account that it is confined to.
+    /// The account to which access is restricted; `None` for the provider with access to all rows.
     #[must_use]
     pub const fn account(&self) -> Option<&Name> {
         match self {
@@ -56,7 +56,7 @@ impl Audience {
         }
     }
 
-    /// Whether it may see the row. An account has its own rows and its sell deck.
+    /// Whether this party may see the row. Access to one account covers that account's rows and its sell deck.
     #[must_use]
     pub fn sees(&self, tables: &Tables, row: &Row) -> bool {
         let Some(account) = self.account() else { return true };
@@ -69,7 +69,7 @@ impl Audience {
         }
     }
 
-    /// Whether it must not see this field, in any table.
+    /// Whether this field is hidden from this party, in every table.
     #[must_use]
     pub fn hides(&self, field: &str) -> bool {
         self.is_customer() && PROVIDER_FIELDS.contains(&field)
@@ -79,7 +79,7 @@ impl Audience {
         matches!(self, Self::Customer(_))
     }
 
-    /// Checks that it may change these fields, given as dotted paths.
+    /// Checks that this party may change these fields, given as dotted paths.
     pub(super) fn may_change(&self, kind: Kind, fields: &[String]) -> Result<(), Vec<Refusal>> {
         let allowed = CUSTOMER_FIELDS.iter().find(|(of, _)| *of == kind).map_or(&[][..], |(_, fields)| fields);
         match fields.iter().find(|field| self.is_customer() && !allowed.contains(&field.as_str())) {
@@ -138,7 +138,8 @@ impl Tables {
         refusal.map_or(Ok(()), |refusal| Err(vec![refusal]))
     }
 
-    /// The most specific block identifies a caller, so a block that overlaps another trunk's could take its calls.
+    /// Rejects a source address block that overlaps another trunk's. The most specific block identifies a caller, so
+    /// such a block could take the other trunk's calls.
     fn source_problem(&self, was: &Trunk, now: &Trunk) -> Option<Refusal> {
         fn blocks(trunk: &Trunk) -> &[Cidr] {
             trunk.ingress.as_ref().map_or(&[], |ingress| &ingress.from)
@@ -205,7 +206,8 @@ struct Check<'t> {
 }
 
 impl Check<'_> {
-    /// Checks only what the change introduces, so that a row with an older exception can still be edited.
+    /// Checks the ownership rules for one row. Only what the change introduces is checked, so that a row with an older
+    /// exception can still be edited.
     fn row(&mut self, row: &Row) {
         let (key, after) = (row.key(), self.after);
         let was = self.before.get(&key);

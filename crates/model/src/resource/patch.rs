@@ -6,7 +6,7 @@ use std::collections::HashSet;
 
 /// The fields that replace each other when a password changes.
 const SECRETS: [&str; 3] = ["password", "ha1", "ha1_sha256"];
-/// The fields that a stored hash depends on.
+/// The fields that a stored password hash depends on.
 const HASHED: [&str; 2] = ["username", "realm"];
 
 /// Applies a merge patch. `path` locates `target` in the row and is empty or ends with a dot.

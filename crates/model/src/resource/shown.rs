@@ -17,7 +17,7 @@ pub const INLINE_ROWS: usize = 1000;
 pub struct Shown {
     /// The row's key.
     pub key: RowKey,
-    /// Its fields, without secrets. Most fields at their default are omitted.
+    /// The row's fields, without secrets. Most fields at their default are omitted.
     pub row: Value,
     /// A quoted entity tag (RFC 9110 §8.8.3). It does not depend on secrets, which could be guessed from it.
     pub etag: String,

@@ -83,7 +83,7 @@ pub struct Account {
     pub realm: Option<Name>,
     /// The currency of the balance and limits.
     pub currency: Currency,
-    /// How it pays.
+    /// Whether the account is prepaid or postpaid.
     pub billing: Billing,
     /// The opening balance of a prepaid account.
     pub balance: Option<Decimal>,
@@ -111,7 +111,7 @@ pub struct Account {
     /// The operator is notified when the balance falls below this.
     #[serde(default)]
     pub warn_below: Option<Decimal>,
-    /// The webhook URL to which that notification is POSTed.
+    /// The URL to which the low-balance notification (see `warn_below`) is POSTed.
     #[serde(default)]
     pub warn_url: Option<Name>,
     /// How a node that cannot reach the ledger treats the account's calls.
@@ -126,7 +126,7 @@ impl Account {
         self.realm.as_deref().or(self.domain.as_deref()).unwrap_or(crate::REALM)
     }
 
-    /// Whether its spending is capped: it is prepaid, or has a credit limit or a daily limit.
+    /// Whether the account's spending is capped: it is prepaid, or has a credit limit or a daily limit.
     #[must_use]
     pub fn is_limited(&self) -> bool {
         self.billing == Billing::Prepaid || self.credit_limit.is_some() || self.daily_spend_limit.is_some()

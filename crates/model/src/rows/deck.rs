@@ -24,7 +24,7 @@ pub struct Deck {
 pub struct Rate {
     /// The deck that the rate belongs to.
     pub deck: Name,
-    /// The destination.
+    /// The destination prefix.
     pub prefix: Prefix,
     /// Price per minute.
     pub rate: Decimal,
@@ -58,7 +58,7 @@ impl Rate {
 /// A rate without its deck name, as used in lookups, blocks and imported lists.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub struct Price {
-    /// The destination.
+    /// The destination prefix.
     pub prefix: Prefix,
     /// Price per minute.
     pub rate: Decimal,

@@ -65,7 +65,7 @@ pub struct Number {
     pub external_id: Option<Name>,
     /// The owning account.
     pub account: Option<Name>,
-    /// Where calls to it go.
+    /// The destination of calls to this DID.
     pub to: Destination,
     /// Fallback if `to` is unreachable or does not answer within `ring_seconds`, unless `by_reason` has a more specific
     /// one.
@@ -80,7 +80,7 @@ pub struct Number {
 }
 
 impl Number {
-    /// `to` and the fallbacks, each with its key.
+    /// The DID's destination and its fallback destinations, each with its configuration key.
     pub fn destinations(&self) -> impl Iterator<Item = (&'static str, &Destination)> {
         let by_reason = self.by_reason.as_deref();
         let all = [

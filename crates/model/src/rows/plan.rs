@@ -16,7 +16,7 @@ words! {
         Cost = "cost",
         /// Best measured quality first.
         Quality = "quality",
-        /// Weighted shuffle by `weight`.
+        /// In random order, weighted by `weight`.
         Weight = "weight",
     }
 }

@@ -65,11 +65,11 @@ words! {
 words! {
     /// How the caller ID that a trunk presents is treated.
     CallerPolicy {
-        /// It is passed unchanged.
+        /// The caller ID is passed unchanged.
         Pass = "pass",
         /// Only numbers of the account pass, any other is replaced with `default_caller`.
         Owned = "owned",
-        /// It is always replaced with `default_caller`.
+        /// The caller ID is always replaced with `default_caller`.
         Replace = "replace",
     }
 }
@@ -100,27 +100,28 @@ pub struct Trunk {
     pub channels: u32,
     /// Cluster-wide CPS limit; 0 is unlimited.
     pub cps: u32,
-    /// What a node does while the node that coordinates these limits is unreachable.
+    /// How a node treats new calls while the node that coordinates the trunk's `channels` and `cps` limits is
+    /// unreachable.
     #[serde(default)]
     pub without_leader: WithoutLeader,
     /// Maximum call duration in seconds; 0 is unlimited.
     pub max_call_seconds: u32,
     /// Whether media is relayed.
     pub media: Media,
-    /// Whether its media is encrypted.
+    /// Whether the trunk's media is encrypted.
     pub srtp: Srtp,
     /// The allowed codecs, in order; empty allows all.
     pub codecs: Vec<String>,
     /// Session interval to request, in seconds (RFC 4028). At least 90, or 0 to request none.
     pub session_expires: u32,
-    /// How its 3xx responses are handled.
+    /// How 3xx responses from the trunk are handled.
     pub redirect: Redirect,
-    /// How its REFERs are handled.
+    /// How REFER requests from the trunk are handled.
     pub refer: Referral,
     /// The account's extensions that route to this trunk.
     #[serde(default)]
     pub extensions: Vec<Extension>,
-    /// Its dialling and number formats.
+    /// The trunk's dialling and number formats.
     #[serde(default)]
     pub numbering: Option<Box<Numbering>>,
     /// Settings for calls from the trunk; `None` allows none.
@@ -187,13 +188,13 @@ pub struct Ingress {
     pub certificate: Option<Name>,
     /// Whether the peer registers with us, so that calls to it go to its contact.
     pub registers: bool,
-    /// Stripped from called numbers.
+    /// The tech prefix that is stripped from called numbers.
     pub tech_prefix: String,
     /// The routing plan for its calls; with `None`, only our DIDs can be called.
     pub plan: Option<Name>,
-    /// How its caller ID is treated.
+    /// How the caller ID that the trunk presents is treated.
     pub caller_policy: CallerPolicy,
-    /// The caller ID used when its own is not allowed.
+    /// The caller ID used when `caller_policy` does not allow the one that the trunk presents.
     pub default_caller: Option<E164>,
     /// Allowed destination prefixes; empty allows all.
     pub allow: Vec<Prefix>,
@@ -206,7 +207,7 @@ pub struct Ingress {
 pub struct Egress {
     /// The trunk's gateways. May be empty only if the peer registers with us.
     pub gateways: Vec<Gateway>,
-    /// Prepended to called numbers.
+    /// The tech prefix that is prepended to called numbers.
     pub tech_prefix: String,
     /// The rate deck by which the carrier charges us.
     pub buy_deck: Option<Name>,
@@ -244,7 +245,7 @@ impl Default for Egress {
     }
 }
 
-/// The default for rows stored before this column existed.
+/// The default `progress_seconds`, for rows stored before this column existed.
 const fn progress_seconds() -> u32 {
     Egress::PROGRESS_SECONDS
 }
@@ -256,7 +257,7 @@ pub struct Gateway {
     pub address: Name,
     /// The SIP transport.
     pub transport: Transport,
-    /// The priority; lower is tried first.
+    /// The gateway's priority; lower is tried first.
     pub priority: u16,
     /// The share of calls among gateways of equal priority.
     pub weight: u16,
@@ -307,7 +308,8 @@ pub struct Registration {
     pub registrar: Name,
     /// Our username at the carrier.
     pub username: Name,
-    /// Stored unhashed, because the realm of the carrier's challenge is not known in advance.
+    /// Our password at the carrier. It is stored unhashed, because the realm of the carrier's challenge is not known in
+    /// advance.
     pub password: Name,
     /// The expiry to request, in seconds.
     pub expires: u32,

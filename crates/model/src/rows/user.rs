@@ -13,7 +13,8 @@ pub struct User {
     /// The provider's own identifier for this row.
     #[serde(default)]
     pub external_id: Option<Name>,
-    /// The realm that a user in a SIP domain had its password hashed for; `None` if it was given as a hash.
+    /// The digest realm with which the password of a user in a SIP domain was hashed; `None` if the password was given
+    /// as a hash.
     #[serde(default)]
     pub realm: Option<Name>,
     /// The owning account.
@@ -30,19 +31,20 @@ pub struct User {
     /// Limit on concurrent calls placed by the user; 0 is unlimited. Each node counts only the calls that it receives.
     #[serde(default = "channels")]
     pub channels: u32,
-    /// Whether its audio is encrypted.
+    /// Whether the user's audio is encrypted.
     #[serde(default)]
     pub srtp: Srtp,
-    /// Its extension within the account.
+    /// The user's extension within its account.
     #[serde(default)]
     pub extension: Option<Extension>,
-    /// Its dialling and number formats.
+    /// The user's dialling and number formats.
     #[serde(default)]
     pub numbering: Option<Box<Numbering>>,
 }
 
 impl User {
-    /// The default limit: more than one phone needs, but low enough to limit fraud with a stolen password.
+    /// The default limit on a user's concurrent calls: more than one phone needs, but low enough to limit fraud with a
+    /// stolen password.
     pub const CHANNELS: u32 = 10;
 
     /// The digest user name and the user part of the SIP address.
@@ -58,7 +60,7 @@ impl User {
     }
 }
 
-/// The default for rows stored before this column existed.
+/// The default `channels` limit, for rows stored before this column existed.
 const fn channels() -> u32 {
     User::CHANNELS
 }

@@ -33,13 +33,13 @@ words! {
 /// A subscription to events, delivered as signed HTTP requests.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Webhook {
-    /// Unique among webhooks.
+    /// The name, unique among webhooks.
     pub name: Name,
     /// The HTTP or HTTPS URL that events are posted to.
     pub url: Name,
     /// The signing key. `None` only in a document, where it means that the stored key is kept.
     pub secret: Option<WebhookSecret>,
-    /// The types to deliver; empty for all.
+    /// The event types to deliver; empty for all.
     pub events: Vec<EventType>,
     /// Delivers only this account's events, with the fields that the account may see.
     pub account: Option<Name>,
@@ -62,7 +62,7 @@ impl WebhookSecret {
         (24..=64).contains(&key.len()).then_some(Self(key))
     }
 
-    /// The form that [`Self::parse`] reads.
+    /// The secret as `whsec_` followed by Base64, the form that [`Self::parse`] reads.
     pub(crate) fn text(&self) -> String {
         format!("whsec_{}", base64::Engine::encode(&base64::prelude::BASE64_STANDARD, &self.0))
     }

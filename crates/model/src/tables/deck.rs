@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// A deck with its rates.
 #[derive(Clone, PartialEq, Debug)]
 pub struct DeckRows {
-    /// Its name and currency.
+    /// The deck's name and currency.
     pub head: Arc<Deck>,
     rates: Rates,
 }
@@ -122,10 +122,10 @@ impl DeckRows {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rates {
     packed: Runs<Packed>,
-    /// Rates that do not fit into [`Packed`]. Changing one also touches the chunk of its packed entry, so a chunk
-    /// shared by two decks means the same in both.
+    /// Rates that do not fit into [`Packed`]. Each also has a placeholder among the packed rates. Changing such a rate
+    /// copies the placeholder's chunk, so a chunk that two decks share always stands for the same rates.
     wide: Runs<Wide>,
-    /// The number of blocked entries.
+    /// The number of rates whose prefix is blocked.
     closed: usize,
     /// The number of rates per prefix length, so that lookups can skip unused lengths.
     lengths: [u32; MAX_DIGITS + 1],
@@ -249,9 +249,10 @@ struct Packed {
     from: u64,
     /// The end time, followed by the [`CLOSED`] bit and 15 bits of `next`.
     to: u64,
-    /// A 59-bit coefficient, with the scale in the low bits.
+    /// The price per minute: a 59-bit decimal coefficient, with the scale in the low bits.
     rate: u64,
-    /// Like `rate` with a shorter coefficient, and the destination name's index in the low [`NAME_BITS`].
+    /// The connect fee, packed like `rate` but with a shorter coefficient. The low [`NAME_BITS`] hold the index of the
+    /// destination name.
     connect_fee: u64,
 }
 
@@ -261,7 +262,8 @@ const WIDE: u64 = 31;
 /// The flag for a blocked prefix.
 const CLOSED: u64 = 1 << 15;
 
-/// Exceeded only if a process imports more than a million distinct destination names.
+/// The number of bits for the index of a rate's destination name. It is too few only if a process imports more than a
+/// million distinct names.
 const NAME_BITS: u32 = 20;
 
 impl Packed {
@@ -333,7 +335,7 @@ fn pack(price: &Price) -> (Packed, Option<Wide>) {
 /// anyway.
 const LAST: u64 = (1 << 48) - 2;
 
-/// Preserves time order, with `None` first.
+/// Packs an optional time into an integer that sorts chronologically, with `None` first.
 fn pack_moment(moment: Option<Wall>) -> u64 {
     moment.map_or(0, |moment| moment.0.min(LAST) + 1)
 }
@@ -342,7 +344,7 @@ fn unpack_moment(packed: u64) -> Option<Wall> {
     packed.checked_sub(1).map(Wall)
 }
 
-/// Preserves the scale, so that `0.0100` stays `0.0100`.
+/// Packs an amount into 64 bits, if it fits. The scale is preserved, so that `0.0100` stays `0.0100`.
 fn pack_money(money: Decimal) -> Option<u64> {
     let coefficient = u64::try_from(money.mantissa()).ok().filter(|coefficient| *coefficient < 1 << 59)?;
     (!money.is_sign_negative()).then_some(coefficient << 5 | u64::from(money.scale()))

@@ -23,13 +23,13 @@ pub enum Term<'r> {
     Domain(&'r str),
 }
 
-/// A row that can be found by terms.
+/// A row that can be looked up in a secondary index, for example by its account.
 pub trait Indexed {
-    /// The row's terms.
+    /// The values under which the row is indexed.
     fn terms(&self) -> impl Iterator<Item = Term<'_>>;
 }
 
-/// Rows by key, and by term.
+/// A table whose rows can be looked up by key, or through a secondary index of `Term` values.
 #[derive(Clone, Debug)]
 pub struct Table<K, R> {
     rows: CowMap<K, Arc<R>>,

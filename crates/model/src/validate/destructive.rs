@@ -24,7 +24,8 @@ impl Tables {
         )
     }
 
-    /// Appends the losses within rows to `lines`. `rates_hint` explains why rates are deleted.
+    /// Appends the destructive changes within rows, such as removed limits, to `lines`. `rates_hint` explains why rates
+    /// are deleted.
     pub(crate) fn row_losses(&self, after: &Self, mut lines: Vec<String>, rates_hint: &str) -> Vec<String> {
         self.bodies(after, &mut lines, rates_hint);
         changed(Kind::Account, (self.accounts(), after.accounts()), of_account, &mut lines);
@@ -98,7 +99,7 @@ impl Tables {
     }
 }
 
-/// Reports the losses of each changed row of a table.
+/// Reports the destructive changes, such as removed limits, in each changed row of a table.
 fn changed<K: Ord + Clone + Display, R: PartialEq>(
     kind: Kind,
     (before, after): (&Table<K, R>, &Table<K, R>),
@@ -170,7 +171,8 @@ fn of_number(was: &Number, now: &Number) -> Vec<&'static str> {
     ])
 }
 
-/// Compares all screens together, because they all apply and a rule may move between them.
+/// Reports removed call screening rules. All screens are compared together, because they all apply and a rule may move
+/// between them.
 fn screens<'t>(
     was: impl Iterator<Item = &'t Screen> + Clone,
     now: impl Iterator<Item = &'t Screen> + Clone,

@@ -17,12 +17,12 @@ pub(super) struct Focus {
     pub(super) users: BTreeSet<Name>,
     pub(super) numbers: BTreeSet<E164>,
     pub(super) plans: BTreeSet<Name>,
-    /// Trunks are checked against each other, so it is all or none.
+    /// Whether to check the trunks. They are checked against each other, so either all are checked or none.
     pub(super) trunks: bool,
 }
 
 impl Focus {
-    /// The focus for the change from `before` to `after`; `None` if all rows must be checked.
+    /// The rows that the change from `before` to `after` may have made invalid; `None` if all rows must be checked.
     pub(super) fn of(before: &Tables, after: &Tables) -> Option<Self> {
         let (mut focus, mut count) = (Some(Self::default()), 0);
         before.steps(after, |step| {

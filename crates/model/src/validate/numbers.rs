@@ -25,7 +25,7 @@ impl Rules<'_> {
         }
     }
 
-    /// Follows `to` from number to number.
+    /// Follows a chain of DIDs that forward to each other, and reports a loop or a chain that is too long.
     fn chain(&mut self, key: &RowKey, first: &Number) {
         let mut row = first;
         for _ in 0..MAX_CHAIN {

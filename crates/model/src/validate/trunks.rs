@@ -50,7 +50,7 @@ impl Rules<'_> {
         }
     }
 
-    /// Trunks and users share one namespace of digest user names.
+    /// Checks that a trunk's digest user name is unique. Trunks and SIP users share one namespace of these names.
     fn username(&mut self, key: &RowKey, ingress: &Ingress, known: &mut FxHashMap<Name, RowKey>) {
         let Some(username) = &ingress.username else { return };
         let user = self.tables.users().contains_key(username).then(|| RowKey::User(username.clone()));

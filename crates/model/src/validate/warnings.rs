@@ -121,7 +121,8 @@ impl Doubts<'_> {
         }
     }
 
-    /// Warns if the rates for the two directions disagree, because one is often inverted by mistake.
+    /// Warns if the exchange rates for the two directions of a currency pair disagree, because one is often inverted by
+    /// mistake.
     fn exchange(&mut self, row: &Exchange) {
         let Exchange { from, to, rate, since } = *row;
         let Some(back) = self.after.exchange(to, from, since.unwrap_or(Wall(u64::MAX >> 1))) else { return };
@@ -148,7 +149,8 @@ impl Doubts<'_> {
         }
     }
 
-    /// Prefixes are matched against international numbers, which never start with 0 or contain a star.
+    /// Warns about a prefix that can never match. Prefixes are matched against international numbers, which never start
+    /// with 0 or contain a star.
     fn prefix(&mut self, key: &RowKey, field: &str, prefix: Prefix) {
         let text = prefix.to_string();
         let digits = text.trim_end_matches(['*', '#']);

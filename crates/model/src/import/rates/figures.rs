@@ -25,7 +25,7 @@ pub(super) struct Figures {
 }
 
 impl Figures {
-    /// Finds figures written with digits alone.
+    /// Finds the amounts, billing increments and dates in a text that are written without words.
     pub(super) fn numeric(text: &str) -> Self {
         let mut figures = Self::default();
         if !text.contains(|sign: char| sign.is_ascii_digit()) {
@@ -49,7 +49,7 @@ impl Figures {
         figures
     }
 
-    /// Like the numeric search, but also finds dates with a month name, and bare years.
+    /// Like `numeric`, but also finds dates with a month name, and bare years.
     pub(super) fn of_note(text: &str, words: &[String]) -> Self {
         let mut figures = Self::numeric(text);
         let words: Vec<&str> = words.iter().map(|word| &**word).filter(|word| !["of", "de"].contains(word)).collect();
@@ -73,7 +73,7 @@ impl Figures {
         figures
     }
 
-    /// Classifies digits with separators between them.
+    /// Classifies a run of digits and separators as an amount, a billing increment or a date, and records it.
     fn add_run(&mut self, run: &str) {
         let groups: Vec<&str> = run.split(|sign: char| !sign.is_ascii_digit()).collect();
         let is_usual = |group: &&str| group.parse().is_ok_and(|seconds| USUAL_SECONDS.contains(&seconds));

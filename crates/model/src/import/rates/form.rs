@@ -39,7 +39,7 @@ pub(super) struct RateForm {
     review: Review,
     notes: Notes,
     seen: Seen,
-    /// Prefixes so far, including duplicates.
+    /// The number of prefixes read so far, including duplicates.
     count: usize,
     dates: Dates,
     /// Rates held back until another date in the file shows whether day or month comes first.
@@ -80,8 +80,8 @@ impl Tally {
     }
 }
 
-/// Empty dates and increments. Under our own headers they mean the default. In a carrier's sheet they may mean "as
-/// above", which is also what merged cells become in CSV.
+/// Tracks empty date and billing increment cells. Under Tandem's own column headers they mean the default. In a
+/// carrier's sheet they may mean "as above", which is also what merged cells become in CSV.
 #[derive(Debug, Default)]
 struct Blanks {
     has_reported_increment: bool,
@@ -113,7 +113,7 @@ impl Sums {
     }
 }
 
-/// The fix for a file with several currencies.
+/// The hint in the error for a file with several currencies.
 const ONE_CURRENCY: &str = "import each currency into a separate deck";
 
 /// A price whose dates may still be ambiguous.
@@ -176,7 +176,8 @@ impl Form for RateForm {
         };
     }
 
-    /// Whether a line is a row. `Cuba,53,,,Blocked` is one: it blocks a whole country and needs no price.
+    /// Whether a line is a rate row rather than a heading or note. `Cuba,53,,,Blocked` is one: it blocks a whole
+    /// country and needs no price.
     fn is_row(cells: &Cells<'_>) -> bool {
         let is_filled = |column: usize| !cells.text(column).is_empty();
         let has_status = || is_filled(STATUS) && known(cells.text(STATUS)) != Some(Status::Open);
@@ -261,8 +262,8 @@ fn is_split(cells: &Cells<'_>, column: usize) -> bool {
     may_be && cells.layout.place(column).is_some_and(|place| is_whole(place) && is_whole(place + 1))
 }
 
-/// Whether a line has only a code, and so continues the destination above. In a file without destination names it lacks
-/// its price.
+/// Whether a line has only a prefix, and so continues the destination above. In a file without destination names such a
+/// line is a row that lacks its price.
 fn is_code_alone(cells: &Cells<'_>) -> bool {
     let codes = [PREFIX, COUNTRY_CODE].into_iter().filter(|column| !cells.text(*column).is_empty()).count();
     cells.layout.place(DESTINATION).is_some() && cells.record.written().count() == codes
@@ -387,7 +388,7 @@ impl RateForm {
         self.notes.finish(dating, mistakes);
     }
 
-    /// Reads every cell before it gives up on the row, so that all errors are reported at once.
+    /// Parses one row of a rate sheet. Reads every cell even after an error, so that all errors are reported at once.
     fn read(&mut self, cells: &Cells<'_>, is_nanp: bool, mistakes: &mut Mistakes) -> Result<Draft, Told> {
         let (line, name) = (cells.line(), cells.text(DESTINATION));
         let status = self.remarks.status(cells, (name, is_nanp), &self.profile, mistakes)?;
@@ -440,8 +441,8 @@ impl RateForm {
         Ok(Draft { price, from, to, is_deleted: status == Status::Deleted, line })
     }
 
-    /// Next to a rate in cents, a fee without a unit can be in cents or in whole units. Mapping the column does not say
-    /// which.
+    /// Reports a connect fee without a unit next to a rate in cents, because the fee could be in cents or in whole
+    /// units. Mapping the column does not resolve that.
     fn check_fee_unit(&mut self, rate: &Money, fee: &Money, cells: &Cells<'_>, mistakes: &mut Mistakes) {
         let (Money::Amount(_, rate_unit), Money::Amount(amount, fee_unit)) = (rate, fee) else { return };
         let is_cents = rate_unit.is_cents || self.units[0].is_cents;
@@ -463,7 +464,7 @@ impl RateForm {
         Err(Told)
     }
 
-    /// The initial and next seconds of a row.
+    /// Reads a row's initial and subsequent billing increments, in seconds.
     fn read_increment(
         &mut self,
         cells: &Cells<'_>,

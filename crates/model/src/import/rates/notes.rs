@@ -28,7 +28,7 @@ const MAX_TITLE_WORDS: usize = 8;
 pub(super) struct Doubt {
     pub(super) place: Place,
     text: String,
-    /// The option that ignores it.
+    /// The command-line option that makes the import ignore this note.
     pub(super) ignore: String,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Dating {
     pub(super) are_all_rows_dated: bool,
 }
 
-/// The notes of a file so far.
+/// The state of the review of a rate sheet's notes: its titles, footnotes and other text outside the rows.
 #[derive(Debug, Default)]
 pub(super) struct Notes {
     reported: usize,
@@ -97,7 +97,7 @@ impl Notes {
         }
     }
 
-    /// Reports the dates that neither the rows nor `--from` account for.
+    /// Reports dates in the sheet's notes that match neither the rows' effective dates nor `--from`.
     pub(super) fn finish(&mut self, dating: Dating, mistakes: &mut Mistakes) {
         let is_past = |date: &[Wall; 2]| date.iter().all(|at| *at <= dating.now);
         // A day's tolerance allows for a time of day and a time zone.
@@ -154,7 +154,8 @@ impl Doubt {
     }
 }
 
-/// Drops mail and web addresses and page and version numbers, which look like terms and figures. Joins `as of`.
+/// Removes mail and web addresses and page and version numbers from a note, because they resemble pricing terms and
+/// amounts. Also joins `as of` into one word.
 fn without_noise(text: &str) -> String {
     let (mut kept, mut before) = (Vec::new(), String::new());
     for token in text.split_whitespace() {

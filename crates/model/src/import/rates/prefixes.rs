@@ -29,7 +29,7 @@ pub(super) struct Prefixes {
     holds: Holds,
     /// The country code from the rows above, for sheets that write it once for several rows.
     country: String,
-    /// Present while all codes so far could be NPA-NXX without the 1.
+    /// Set while all prefixes read so far could be North American NPA-NXX codes without the country code 1.
     nanp: Option<NanpSuspicion>,
 }
 
@@ -40,11 +40,11 @@ struct NanpSuspicion {
     rows: usize,
     /// The country of the first code, if read as international.
     country: Option<Prefix>,
-    /// The codes would be in several countries, or in none.
+    /// Read as international, the prefixes would be in several countries, or in none.
     is_scattered: bool,
     /// The file has a column that is typical of US decks.
     has_us_column: bool,
-    /// Where to report it, and the fix.
+    /// The line and column at which to report the missing country code, and the suggested fix.
     column: (u32, usize, String),
     mend: String,
 }

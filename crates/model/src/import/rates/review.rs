@@ -29,7 +29,7 @@ pub(super) enum Kind {
     Other(Concern),
 }
 
-/// The columns under review.
+/// The state of the check that a rate sheet's unmapped columns do not affect pricing.
 #[derive(Debug, Default)]
 pub(super) struct Review {
     columns: Vec<Watched>,
@@ -53,7 +53,7 @@ impl Review {
         Self { columns: layout.unmapped.iter().filter_map(watched).collect() }
     }
 
-    /// Also reviews a column of names that is read as `field`.
+    /// Adds a column of names to those checked for pricing terms, although it is imported as `field`.
     pub(super) fn watch(&mut self, place: usize, kind: Kind, field: &'static str) {
         self.columns.push(Watched { place, kind, field: Some(field), last: String::new() });
     }
@@ -135,7 +135,7 @@ impl Kind {
         })
     }
 
-    /// The pricing term that a cell of such a column may affect.
+    /// The aspect of pricing, if any, that a cell in this kind of column may affect.
     fn concern(self, text: &str, name: &str) -> Option<Concern> {
         let text = &*whole(text);
         if is_nothing(text) || self == Self::Identifier && text.bytes().all(|byte| byte.is_ascii_digit()) {

@@ -22,7 +22,8 @@ pub(super) const FROM_TIME: usize = 16;
 pub(super) const CURRENCY: usize = 17;
 pub(super) const DESTINATION: usize = 18;
 
-/// In the order of the indices above. Spellings are normalised as by `columns::plain`.
+/// The fields of a rate sheet, in the order of the index constants above. Header spellings are normalised as by
+/// `columns::plain`.
 pub(super) const COLUMNS: &[Column] = &[
     Column::needed(
         "prefix",

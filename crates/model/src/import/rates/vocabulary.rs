@@ -7,7 +7,7 @@
 use rustc_hash::FxHashSet;
 use std::sync::OnceLock;
 
-/// Words as `columns::words` writes them, separated by spaces. A final `*` matches any ending.
+/// A word list, separated by spaces and normalised as by `columns::words`. A final `*` matches any ending.
 pub(super) struct Words {
     text: &'static str,
     index: OnceLock<(FxHashSet<&'static str>, Vec<&'static str>)>,
@@ -135,7 +135,7 @@ pub(super) static OTHER_UNITS: Words = Words::new(
 pub(super) static SUPERSEDED: Words =
     Words::new("old previous prev prior former current existing alter bisheriger ancien anterior");
 
-/// Headers of labels that may be numbers.
+/// Words in the headers of identifier columns, whose cells may be numbers.
 pub(super) static IDENTIFIERS: Words = Words::new(
     "id uuid sku no nr ref reference index idx row line item pos seq serial sort order lfd iso* alpha* lata ocn \
      spid clli mcc* mnc plmn tadig zone",
@@ -154,7 +154,8 @@ pub(super) static CATEGORIES: Words = Words::new(
      market plan beschreibung typ art kategorie produkt tipo categori* omschrijving",
 );
 
-/// Words that make even a destination name suspect. Narrow, because of places like Block Island and Pikes Peak.
+/// Words that suggest a pricing term even within a destination name. The list is short, because of places like Block
+/// Island and Pikes Peak.
 pub(super) static ALARMS: Words = Words::new(
     "blocked closed barred banned forbidden prohibited suspended disabled inactive discontinued deleted removed \
      withdrawn terminated cancelled canceled ceased removal deletion unavailable not gesperrt bloque bloqueado \
@@ -173,7 +174,7 @@ pub(super) static PLACES: Words = Words::new(
      asia* america* oceania pacific caribbean emea apac latam standard wholesale retail includes covers formerly",
 );
 
-/// Remarks about a change that the price itself shows.
+/// Words in remarks that only report a price change, which the price column already shows.
 pub(super) static CHANGES: Words = Words::new(
     "increase increased decrease decreased reduced reduction unchanged nochange same new added addition change \
      changed updated modified neu erhohung senkung unverandert hausse baisse inchange nouveau nuevo aumento",
