@@ -127,8 +127,9 @@ impl Plan {
         (0..self.carriers.len()).filter(move |backup| self.fits(owner, *backup))
     }
 
-    /// A standby's load: its total shards relative to the mean, plus its shards of this owner relative to their mean.
-    /// Both are scaled by the total and the owner's shard count to stay integers.
+    /// The load of a candidate standby for `owner`'s shards. It is the sum of two ratios to their means: all shards
+    /// that the candidate is standby for (`backed`), and those of this owner (`paired`). Both are scaled by the total
+    /// and the owner's shard count to stay integers.
     fn weight(&self, owner: usize, backed: u64, paired: u64) -> u64 {
         let (count, fitting) = (self.carriers.len() as u64, self.fitting[owner]);
         backed * count * self.owned[owner].max(1) + paired * fitting * u64::from(SHARDS)

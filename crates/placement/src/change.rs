@@ -9,7 +9,8 @@ mod tests;
 use super::{Cluster, Liveness, MAX_MEMBERS, MAX_NAME_BYTES, Member, NodeId, SHARDS};
 use serde::{Deserialize, Serialize};
 
-/// The most shards moved in one change. It is enough for all those of a failed node, whose calls are waiting.
+/// The most shards moved in one change. It is enough to move all shards of a failed node at once, because that node's
+/// calls are waiting.
 pub const RESCUE: usize = SHARDS as usize;
 
 /// A change to the cluster state.
@@ -17,9 +18,9 @@ pub const RESCUE: usize = SHARDS as usize;
 pub enum ClusterChange {
     /// The first change of every cluster: its name and secret, and its first node, which owns every shard.
     Found {
-        /// See [`Cluster::id`].
+        /// The permanent cluster ID; see [`Cluster::id`].
         id: String,
-        /// See [`Cluster::secret`].
+        /// The key that signs digest challenges; see [`Cluster::secret`].
         secret: [u8; 32],
         /// The first node; it gets ID 1 regardless of its `id` field.
         founder: Member,
@@ -35,7 +36,7 @@ pub enum ClusterChange {
     Fence {
         /// The node to fence.
         node: NodeId,
-        /// The incarnation to fence.
+        /// The incarnation (restart counter) of the node that is to be fenced.
         incarnation: u64,
     },
     /// Moves up to [`RESCUE`] shards. Stale moves are skipped; if all are stale, the change is rejected.
@@ -56,7 +57,8 @@ pub enum ClusterChange {
 pub struct Move {
     /// The shard number.
     pub shard: u16,
-    /// The shard's epoch when the move was planned.
+    /// The shard's epoch (its count of owner changes) when the move was planned. The move is skipped if the epoch has
+    /// changed.
     pub epoch: u32,
     /// The new owner.
     pub owner: Option<NodeId>,
@@ -69,9 +71,9 @@ pub struct Move {
 pub enum Outcome {
     /// The change was applied. For a join or start, includes the node's ID and incarnation.
     Done {
-        /// The affected node, or 0.
+        /// The ID of the affected node, or 0.
         node: NodeId,
-        /// Its incarnation, or 0.
+        /// That node's incarnation (restart counter), or 0.
         incarnation: u64,
     },
     /// The change was rejected.
@@ -92,7 +94,7 @@ pub enum Stale {
     /// No such node.
     #[error("node {0} is not a member of this cluster; it may have been removed")]
     Unknown(NodeId),
-    /// The node has a newer incarnation.
+    /// The change names an old incarnation: the node has restarted or rejoined since.
     #[error("node {0} has restarted since the change was proposed")]
     Incarnation(NodeId),
     /// The node still owns shards.
@@ -113,7 +115,7 @@ pub enum Stale {
     /// The change has too many moves.
     #[error("{0} shards in one change; at most {RESCUE} may move at once")]
     Steps(usize),
-    /// Every move has a stale epoch or targets a node that may not own shards.
+    /// Every shard move is either out of date or targets a node that may not own shards.
     #[error("no shard was moved, because the shards or the nodes have changed since the moves were planned")]
     Moved,
 }

@@ -38,7 +38,7 @@ pub struct Cluster {
     pub id: String,
     /// The key with which all nodes sign their digest challenges.
     pub secret: [u8; 32],
-    /// Incremented on every change.
+    /// The version of the cluster state, incremented on every change.
     pub version: u64,
     members: BTreeMap<NodeId, Member>,
     shards: Vec<Shard>,

@@ -29,7 +29,7 @@ pub enum Liveness {
     Up,
     /// An active member that gives up its shards and accepts no new calls.
     Draining,
-    /// Its lease expired and its shards were reassigned. It can rejoin with a new incarnation.
+    /// The node's lease expired and its shards were reassigned. It can rejoin as a new incarnation.
     Fenced,
 }
 
@@ -38,28 +38,29 @@ pub enum Liveness {
 pub struct Member {
     /// The node ID.
     pub id: NodeId,
-    /// Its name, unique among the members.
+    /// The node's name, unique among the members.
     pub name: Name,
-    /// Its failure domain.
+    /// The node's site, which is its failure domain.
     pub site: Name,
-    /// Host and port of its gRPC server.
+    /// The host and port of the node's gRPC server.
     pub mesh: Name,
-    /// Host and port of its HTTP server.
+    /// The host and port of the node's HTTP server.
     pub http: Name,
-    /// Host and port of each of its UDP SIP addresses, which other nodes probe to confirm that it has failed.
+    /// Host and port of each of the node's UDP SIP addresses, which other nodes probe to confirm that the node has
+    /// failed.
     pub sip: Vec<Name>,
-    /// Whether it only votes and carries no calls.
+    /// Whether the node only votes in Raft and carries no calls.
     pub witness: bool,
-    /// Incremented on every process start and after each fencing.
+    /// A counter that distinguishes the node's runs. It is incremented on every process start and after each fencing.
     pub incarnation: u64,
-    /// Its status.
+    /// Whether the node is up, draining or fenced.
     pub liveness: Liveness,
-    /// The newest inter-node protocol version that it supports.
+    /// The newest inter-node protocol version that the node supports.
     pub protocol: u32,
 }
 
 impl Member {
-    /// Whether it may own shards.
+    /// Whether the node may own shards.
     #[must_use]
     pub fn carries(&self) -> bool {
         !self.witness && self.liveness == Liveness::Up

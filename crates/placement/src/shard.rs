@@ -16,7 +16,7 @@ pub struct Shard {
     pub owner: Option<NodeId>,
     /// The standby that takes over; in a different site from the owner if possible.
     pub backup: Option<NodeId>,
-    /// Incremented on every change of owner.
+    /// The shard's ownership number, incremented on every change of owner.
     pub epoch: u32,
     /// Earlier owners with their epochs, the newest last.
     pub past: Vec<(u32, NodeId)>,

@@ -66,8 +66,8 @@ impl Election<'_> {
         self.improved()
     }
 
-    /// The desired number of voters. Five only if that is no worse than three, as it would be if one site held three of
-    /// them.
+    /// The desired number of Raft voters. Five are chosen only if they tolerate a site failure as well as three would,
+    /// which is not the case if one site holds three of the five.
     fn wanted(&self) -> usize {
         let pool: BTreeSet<NodeId> = self.current.difference(&self.lost).chain(&self.candidates).copied().collect();
         let sites = self.sites(&pool);
@@ -148,7 +148,8 @@ impl Election<'_> {
     }
 }
 
-/// The minimum number of voters in the fullest site, for the given total.
+/// The smallest possible number of voters in the site with the most voters, when `voters` seats are spread over
+/// `sites`.
 fn crowd(sites: &BTreeMap<&str, usize>, voters: usize) -> usize {
     (1..=voters).find(|most| sites.values().map(|count| count.min(most)).sum::<usize>() >= voters).unwrap_or(voters)
 }
