@@ -28,9 +28,10 @@ use std::time::Duration;
 
 /// A user stays trusted at an address for one to two of these periods after authenticating there.
 const TRUST_TIME: Duration = Duration::from_secs(24 * 3600);
-/// Trust entries per period. Beyond that they expire sooner.
+/// The most trusted user and address entries added per `TRUST_TIME`. Beyond that, entries expire sooner.
 const TRUSTED: usize = 1_000_000;
-/// Events that wait to be sent. Further ones stay known only to this node.
+/// The most authentication events that may wait to be sent to the other nodes. Further ones stay known only to this
+/// node.
 const OUTBOX: usize = 65_536;
 
 /// A request with credentials.
@@ -42,7 +43,7 @@ struct Attempt<'a> {
     peer: Peer,
     /// The whole request, to recognise its retransmissions.
     request: &'a [u8],
-    /// Its credentials.
+    /// The request's digest credentials.
     credentials: &'a Credentials<'a>,
 }
 
@@ -55,7 +56,7 @@ pub struct Peer {
     pub is_trunk: bool,
 }
 
-/// What one node tells the others. Variants may only be appended.
+/// An authentication event that one node sends to the others. Variants may only be appended.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Event {
     /// A wrong password or an unknown user name.
@@ -78,7 +79,7 @@ pub enum Event {
 /// Something for the node to count and log.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
-    /// The first failure of a source within an hour.
+    /// A source has failed authentication for the first time within an hour.
     Failing {
         /// The source network.
         source: IpAddr,
@@ -92,9 +93,9 @@ pub enum Notice {
 /// What has happened since the last [`Monitor::take_output`].
 #[derive(Debug, Default)]
 pub struct Output {
-    /// To send to all other nodes.
+    /// The events to send to all other nodes.
     pub events: Vec<Event>,
-    /// To count and log.
+    /// The notices for this node to count and log.
     pub notices: Vec<Notice>,
     /// Requests with credentials that had been used before.
     pub replays: u64,
@@ -131,7 +132,8 @@ struct State {
 }
 
 impl Monitor {
-    /// Creates the monitor of a node that starts `now`. It cannot know which older nonces were used, so they are stale.
+    /// Creates the monitor of a node that starts `now`. It cannot know which nonces issued before then were used, so it
+    /// treats them as stale.
     #[must_use]
     pub fn new(now: Now) -> Self {
         Self(Mutex::new(State { replay: Replay::since(now.wall), ..State::default() }))
@@ -221,7 +223,8 @@ impl Monitor {
         }
     }
 
-    /// The events that bring a node that was away up to date. Trust comes first, so that no ban applies without it.
+    /// The events that bring a node that was away up to date. Trusted addresses come before bans, so that no ban hits a
+    /// user who is trusted.
     #[must_use]
     pub fn snapshot(&self, now: Instant) -> Vec<Event> {
         let state = self.lock();
@@ -245,7 +248,7 @@ impl State {
     }
 }
 
-/// The empty user name stands for any user at the address.
+/// The hash that identifies a trusted user at an address. The empty user name stands for any user at the address.
 fn trust_key(source: IpAddr, user: &str) -> u64 {
     let address = match source {
         IpAddr::V4(address) => address.to_ipv6_mapped(),
@@ -254,7 +257,7 @@ fn trust_key(source: IpAddr, user: &str) -> u64 {
     hash(&[&address.octets(), user.as_bytes()])
 }
 
-/// Nodes exchange these hashes, so the function must not change.
+/// Hashes byte strings. Nodes exchange these hashes, so the function must not change.
 fn hash(parts: &[&[u8]]) -> u64 {
     let mut hasher = SipHasher13::new();
     parts.iter().for_each(|part| hasher.write(part));

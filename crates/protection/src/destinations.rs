@@ -40,7 +40,8 @@ impl Destinations {
     }
 }
 
-/// Linux delivers packets for the unspecified address to the machine itself.
+/// Whether an address names a single other host. The unspecified address does not, because Linux delivers packets for
+/// it to the machine itself.
 fn is_unicast(ip: IpAddr) -> bool {
     let is_broadcast = matches!(ip, IpAddr::V4(ip) if ip.is_broadcast());
     !ip.is_unspecified() && !ip.is_multicast() && !is_broadcast

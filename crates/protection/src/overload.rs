@@ -14,28 +14,31 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The delay at which the heaviest source is rejected. Below it, every request is admitted.
+/// The queue delay at which the source with the most admitted requests is rejected. Below it, every request is
+/// admitted.
 pub const TARGET: Duration = Duration::from_millis(40);
-/// The delay that starts overload control if it lasts for [`ONSET_TIME`]. Peers retransmit after 500 ms (T1).
+/// The queue delay that starts overload control if it lasts for [`ONSET_TIME`]. Peers retransmit after 500 ms (T1).
 const ONSET_DELAY: Duration = Duration::from_millis(200);
 const ONSET_TIME: Duration = Duration::from_secs(1);
-/// Two late requests that are further apart than this belong to separate stalls.
+/// The longest gap between two delayed requests that still counts as one continuous period of delay.
 const ONSET_GAP: Duration = Duration::from_millis(400);
 /// Overload control ends after this long without a rejection.
 const RELEASE: Duration = Duration::from_secs(2);
-/// Calls per second that are always admitted. A node that is late with fewer is short of CPU for another reason, and
-/// rejecting them would not help.
+/// The call rate per second that is always admitted. A node that has a long queue delay at a lower rate is short of CPU
+/// for another reason, and rejecting them would not help.
 const FLOOR: f64 = 25.0;
-/// The part of the fair share below which a source is never rejected.
+/// The fraction of its fair share of the throughput below which a source is never rejected.
 const PROTECTED: f64 = 0.8;
 /// The time over which throughput is averaged. It outlasts the pause in admissions while the first backlog drains.
 const THROUGHPUT_TIME: Duration = Duration::from_secs(4);
-/// What a REGISTER or SUBSCRIBE is charged, relative to a call. It is far above their real cost, so that they yield to
-/// calls without being starved.
+/// The weight of a REGISTER or SUBSCRIBE in overload control, relative to a call. It is far above their real cost, so
+/// that they yield to calls without being starved.
 const REGISTRATION_COST: f64 = 4.0;
-/// How much sooner a request without credentials is rejected, so that a phone that was challenged can finish.
+/// How much less queue delay a request without credentials may have before it is rejected, so that phones that were
+/// already challenged can finish.
 const UNCHALLENGED: Duration = Duration::from_millis(10);
-/// Every `STEP`, all counts are multiplied by [`DECAY`]. They are then rates per second, averaged over a second.
+/// The interval at which all request counts are multiplied by [`DECAY`]. The counts then equal rates per second,
+/// averaged over a second.
 const STEP: Duration = Duration::from_millis(100);
 const DECAY: f64 = 0.9;
 
@@ -53,18 +56,18 @@ pub enum Source {
 /// A request that would start new work.
 #[derive(Clone, Debug)]
 pub struct Request {
-    /// Where it is from.
+    /// The group of senders that the request is counted under.
     pub source: Source,
-    /// How long it has waited in the node's queues.
+    /// How long the request has waited in the node's queues.
     pub delay: Duration,
-    /// Whether it will only get a digest challenge.
+    /// Whether the request will only get a digest challenge.
     pub needs_challenge: bool,
 }
 
 /// The decision on a [`Request`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Decision {
-    /// Process it.
+    /// Process the request.
     Admit,
     /// Respond 503.
     Reject {
@@ -74,7 +77,7 @@ pub enum Decision {
 }
 
 impl Source {
-    /// What one request is charged, in calls.
+    /// The weight of one request from this source, relative to a call.
     fn cost(&self) -> f64 {
         if *self == Self::Registrations { REGISTRATION_COST } else { 1.0 }
     }
@@ -110,7 +113,7 @@ impl Rates {
 enum State {
     #[default]
     Normal,
-    /// Requests have been late from `since` to `last`; the first had waited for `delay`.
+    /// Requests have had a long queue delay from `since` to `last`; the first had waited for `delay`.
     Late { since: Instant, last: Instant, delay: Duration },
     /// A request was last rejected at `last`.
     Overloaded { last: Instant },
@@ -182,7 +185,8 @@ impl Controller {
         Decision::Reject { loss_percent: (rates.loss() * 100.0).ceil() as u8 }
     }
 
-    /// Lets time pass. Call it several times per second while [`Self::is_engaged`].
+    /// Advances the controller's time, which ages its rates. Call it several times per second while
+    /// [`Self::is_engaged`].
     pub fn advance(&mut self, now: Instant) {
         let is_over = match self.state {
             State::Normal => return,
@@ -212,7 +216,8 @@ impl Controller {
         self.fair_share = fair_share(self.throughput, self.sources.values().map(|rates| rates.offered()).collect());
     }
 
-    /// Detects a standing queue. Short delays prove nothing, because they may come from another socket.
+    /// Records a request's queue delay, to detect a queue that does not drain. Short delays are ignored, because they
+    /// may come from another socket.
     fn observe(&mut self, now: Instant, delay: Duration) {
         if delay < ONSET_DELAY {
             return;

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// The burst of failed authentications allowed per source. A phone that retries an old password every few seconds
 /// never uses it up.
 const ALLOWANCE: u32 = 20;
-/// How many of them get a response. Each further guess costs the sender a SIP timeout.
+/// How many failed authentications of a source get a response. Each further guess costs the sender a SIP timeout.
 const ANSWERED: u32 = 10;
 /// The burst of failed authentications allowed per user, from all sources.
 const USER_ALLOWANCE: u32 = 50;
@@ -24,7 +24,8 @@ const REFILL: Duration = Duration::from_secs(5);
 /// The burst of requests without credentials allowed for a source at which no user has authenticated.
 const PROBES: u32 = 100;
 const PROBE_REFILL: Duration = Duration::from_secs(1);
-/// How long such requests must go on. When a large office starts, all its phones are challenged before one answers.
+/// How long requests without credentials must go on before their source is banned. When a large office starts, all its
+/// phones are challenged before one answers.
 const PROBE_TIME: Duration = Duration::from_secs(10);
 const BAN: Duration = Duration::from_secs(600);
 /// The logging interval for a source that keeps failing.
@@ -88,19 +89,19 @@ impl Reason {
 pub struct Ban {
     /// What is banned.
     pub subject: Subject,
-    /// Why.
+    /// The reason for the ban.
     pub reason: Reason,
-    /// The time until it expires.
+    /// The time until the ban expires.
     pub remaining: Duration,
 }
 
-/// A leaky bucket.
+/// A leaky bucket that counts the recent failures of one source or user.
 #[derive(Clone, Copy, Debug, Default)]
 struct Bucket {
     level: u32,
-    /// The time up to which it has leaked.
+    /// The time up to which the bucket has been drained.
     at: Instant,
-    /// When it was last empty.
+    /// When the bucket was last empty.
     since: Instant,
 }
 
@@ -187,7 +188,8 @@ impl Bans {
         }
     }
 
-    /// Counts a failed authentication on any node. Only the node that sees the last one begins the ban.
+    /// Counts a failed authentication seen on any node. Only the node that sees the failure that exceeds the allowance
+    /// begins the ban.
     pub(super) fn count(&mut self, now: Instant, source: IpAddr, user: Option<&str>, output: &mut Output) {
         for subject in [Subject::Source(source)].into_iter().chain(user.map(|user| Subject::User(user.into()))) {
             if let Some(record) = self.record(now, subject, output) {

@@ -8,7 +8,7 @@ use sip::digest::{Algorithm, Challenger, Credentials, Ha1, Verdict};
 /// A request that needs digest authentication.
 #[derive(Debug)]
 pub struct Exchange<'a> {
-    /// The node's monitor.
+    /// The node's monitor of authentication failures and bans.
     pub monitor: &'a Monitor,
     /// The challenger for the sender's realm.
     pub challenger: Challenger,
@@ -27,7 +27,8 @@ impl Exchange<'_> {
         Credentials::of(self.request, self.challenger.realm(), false)
     }
 
-    /// The value of WWW-Authenticate. `stale` answers a right password; otherwise the request had no credentials.
+    /// The value of WWW-Authenticate for a challenge. `stale` is set in reply to a correct password with an unusable
+    /// nonce; otherwise the request had no credentials.
     #[must_use]
     pub fn challenge(&self, algorithm: Algorithm, stale: bool) -> String {
         if !stale {

@@ -4,7 +4,7 @@ use clock::Instant;
 use rustc_hash::FxHashMap;
 use std::time::Duration;
 
-/// Two generations of at most `CAPACITY` entries each.
+/// A bounded table of hashes, in a current and a previous generation of at most `CAPACITY` entries each.
 #[derive(Debug, Default)]
 pub(super) struct Generations<V, const CAPACITY: usize> {
     started: Instant,

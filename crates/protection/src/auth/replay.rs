@@ -9,13 +9,14 @@ use serde::{Deserialize, Serialize};
 use sip::digest::Credentials;
 use std::time::Duration;
 
-/// Responses per generation. When one is forgotten, all nonces as old as its own become stale.
+/// The most digest responses remembered per generation of the replay table. When a response is forgotten, all nonces as
+/// old as its own become stale.
 const RESPONSES: usize = 400_000;
 const PERIOD: Duration = Duration::from_secs(3600);
 /// How long the same request may be retransmitted: 64 × T1 (RFC 3261 §17.1.2.2), and a margin for queues.
 const RETRANSMISSIONS: Duration = Duration::from_secs(40);
 
-/// The use of a digest response.
+/// A record that a digest response was used for a request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Use {
     /// A hash of the response.
@@ -36,7 +37,7 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(super) struct Replay {
     used: Generations<Entry, RESPONSES>,
-    /// Uses of nonces that were issued before this second may be unknown.
+    /// Nonces issued before this Unix second may have uses that this node no longer knows.
     horizon: u64,
 }
 
