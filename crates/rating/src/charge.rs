@@ -7,11 +7,11 @@ use std::sync::Arc;
 /// Why a party is charged or paid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
-    /// It dialled the number, or transferred the call to it.
+    /// The party dialled the number, or transferred the call to it.
     Caller,
-    /// It forwarded or redirected the call to the number.
+    /// The party forwarded or redirected the call to the number.
     Forwarder,
-    /// It carries the call, and is paid for that.
+    /// The party is the carrier that terminates the call, and is paid for that.
     Vendor,
 }
 
@@ -53,7 +53,7 @@ pub struct Charge {
     pub account: Name,
     /// The number that is rated.
     pub number: Arc<str>,
-    /// The rate deck in which it was looked up.
+    /// The rate deck in which the number was looked up.
     pub deck: Name,
     /// The matched rate.
     pub tariff: Tariff,

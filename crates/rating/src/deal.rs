@@ -22,7 +22,8 @@ pub struct Deal {
     /// is unknown.
     #[serde(with = "crate::packed::optional")]
     pub exchange: Option<Decimal>,
-    /// All further charges. The positional encoding is frozen, so they are stored in the extension blocks.
+    /// The charges of further accounts, such as those that forwarded the call. This struct's positional encoding cannot
+    /// change, so they are serialised separately, in extension blocks.
     #[serde(skip)]
     pub other_charges: Box<[Charge]>,
 }

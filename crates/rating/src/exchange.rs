@@ -4,7 +4,7 @@ use clock::Wall;
 use model::{Currency, Tables};
 use rust_decimal::{Decimal, RoundingStrategy};
 
-/// Decimal places of a derived rate.
+/// The decimal places of an exchange rate that is derived as an inverse or a cross rate.
 pub const PLACES: u32 = 10;
 
 /// The exchange rate from `from` to `to` at a given time. Uses the `[[exchange]]` row, else its inverse, else a cross
@@ -28,7 +28,7 @@ pub fn rate(tables: &Tables, from: Currency, to: Currency, at: Wall) -> Option<D
     derived.map(|rate| rate.round_dp_with_strategy(PLACES, RoundingStrategy::MidpointAwayFromZero))
 }
 
-/// The rate for this pair, configured in either direction.
+/// The exchange rate for this currency pair, if one is configured in either direction.
 fn direct(tables: &Tables, from: Currency, to: Currency, at: Wall) -> Option<Decimal> {
     let inverse = || Decimal::ONE.checked_div(tables.exchange(to, from, at)?);
     tables.exchange(from, to, at).or_else(inverse)

@@ -12,7 +12,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<
     Decimal::try_from_i128_with_scale(mantissa, scale).map_err(de::Error::custom)
 }
 
-/// The same serialisation for an optional decimal.
+/// The compact serialisation of a decimal as coefficient and scale, for an `Option<Decimal>`.
 pub(crate) mod optional {
     use super::{Decimal, Deserialize, Deserializer, Serialize, Serializer, de};
 

@@ -113,7 +113,7 @@ impl Tariff {
         }
     }
 
-    /// Saturates at the maximum decimal on overflow.
+    /// The charge for this many billed seconds. Saturates at the maximum decimal on overflow.
     fn amount(&self, seconds: u64) -> Decimal {
         if let Some(amount) = self.amount_in_integers(seconds) {
             return amount;
@@ -127,8 +127,8 @@ impl Tariff {
         sixtieths.map_or(Decimal::MAX, |sixtieths| rounded(sixtieths / minute))
     }
 
-    /// Integer fast path for the nearly universal case of prices with no more decimal places than an amount. Ten times
-    /// cheaper.
+    /// Computes the charge in integers, which is ten times cheaper than with decimals. It applies to nearly all prices:
+    /// those with no more decimal places than a charged amount.
     fn amount_in_integers(&self, seconds: u64) -> Option<Decimal> {
         let units = |money: Decimal| {
             let missing = PLACES.checked_sub(money.scale())?;
