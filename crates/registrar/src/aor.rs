@@ -41,7 +41,7 @@ impl Aor {
         Self { name: name.into(), bindings: Bindings::new(), grant: 0, effects: VecDeque::new() }
     }
 
-    /// Its name.
+    /// The address of record, as a URI or a bare username.
     #[must_use]
     pub const fn name(&self) -> &Arc<str> {
         &self.name
@@ -120,7 +120,7 @@ impl Aor {
         was_used
     }
 
-    /// The node `edge` restarted, so all its connections are closed.
+    /// Handles a restart of the node `edge`, which has closed all connections that the node held.
     pub fn handle_restart(&mut self, edge: u64) {
         self.close(|flow| flow.edge == edge || flow.edge == 0);
     }

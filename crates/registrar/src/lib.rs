@@ -51,8 +51,8 @@ pub struct Limits {
     pub max_expires: u32,
     /// The expiry granted if the request has none, in seconds.
     pub default_expires: u32,
-    /// By how many thousandths an expiry of [`SPREAD_FROM`] or more is shortened. A different value for each request
-    /// keeps phones that registered together from refreshing together.
+    /// By how many thousandths a requested expiry of [`SPREAD_FROM`] seconds or more is shortened. A different value
+    /// for each request keeps phones that registered together from refreshing together.
     pub shorten_permille: u16,
     /// The policy when `max_contacts` is exceeded.
     pub overflow: Overflow,
@@ -74,10 +74,10 @@ impl Default for Limits {
 /// Why a row cannot be stored or read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    /// A row that was not written by this version.
+    /// The stored bindings are not in a format that this version wrote.
     #[error("a stored registration cannot be decoded")]
     Row,
-    /// The limit on idle AoRs is reached.
+    /// The limit on idle addresses of record is reached.
     #[error("the limit on the number of registrations is reached")]
     Full,
 }

@@ -16,17 +16,18 @@ const GONE: Duration = Duration::from_secs(7200);
 /// The stored state of one AoR.
 #[derive(Clone, Debug)]
 struct Slot {
-    /// `None` while the AoR is active or has no bindings.
+    /// The serialised bindings; `None` while the AoR is active or has no bindings.
     row: Option<Row>,
     /// The version of this entry.
     stamp: Stamp,
-    /// When its first binding expires, or the slot can be dropped.
+    /// When the AoR's first binding expires or, without bindings, when this entry can be dropped.
     due: Instant,
-    /// Its scheduled time in the wheel, so that a frequently refreshing phone is queued only once.
+    /// The time for which the AoR is scheduled in the expiry wheel. It is kept so that a frequently refreshing phone is
+    /// queued only once.
     queued: Instant,
 }
 
-/// A node's idle AoRs.
+/// A node's store of idle addresses of record (AoRs), which holds their bindings in serialised form.
 #[derive(Clone, Debug)]
 pub struct Registrar {
     slots: FxHashMap<Arc<str>, Slot>,

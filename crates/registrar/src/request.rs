@@ -10,19 +10,19 @@ pub struct Register<'a> {
     pub user: &'a str,
     /// A short hash of the credential used; 0 if unknown. Bindings made with a different credential are removed.
     pub grant: u32,
-    /// Its Contact headers.
+    /// The request's Contact headers.
     pub contacts: Contacts<'a>,
-    /// Its Expires header, in seconds.
+    /// The request's Expires header, in seconds.
     pub expires: Option<u32>,
-    /// Its Call-ID.
+    /// The request's Call-ID.
     pub call_id: &'a str,
-    /// The number of its CSeq.
+    /// The request's CSeq number.
     pub cseq: u32,
-    /// The flow on which it arrived, which calls will use.
+    /// The flow on which the REGISTER arrived, which calls to the contact will use.
     pub flow: Flow,
-    /// Its Path header (RFC 3327), as written.
+    /// The request's Path header (RFC 3327), as written.
     pub path: Option<&'a str>,
-    /// Its User-Agent header.
+    /// The request's User-Agent header.
     pub user_agent: Option<&'a str>,
 }
 

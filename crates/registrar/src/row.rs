@@ -8,7 +8,7 @@ use sip::Flow;
 /// The serialised bindings of one AoR.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Row {
-    /// When its first binding expires.
+    /// When the first of these bindings expires.
     pub expires: Wall,
     /// A short hash of the credential that authenticated the bindings; 0 if unknown. Sent separately from the row,
     /// whose encoding must stay readable by the previous release.
@@ -17,20 +17,23 @@ pub struct Row {
     packed: Box<[u8]>,
 }
 
-/// The version of an AoR's state. Each owner writes in its own epoch, so a previous owner's data never looks newer.
+/// The version of an AoR's state. Each node that owns the AoR's shard writes under its own ownership number (epoch), so
+/// a previous owner's data never looks newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub struct Stamp {
-    /// The epoch in which it was written; 0 if never written.
+    /// The shard's ownership number (epoch) when the state was written; 0 if it was never written.
     pub epoch: u32,
-    /// The writer's incarnation. A restarted node continues in the same epoch but has lost its state.
+    /// The incarnation (restart counter) of the writing node. A restarted node keeps the shard's epoch but has lost its
+    /// state.
     pub life: u64,
-    /// The write counter within that incarnation. It advances by [`Stamp::STEP`], leaving room for writes by nodes that
-    /// cannot reach the owner.
+    /// The write counter since the writing node started. It advances by [`Stamp::STEP`], leaving room for writes by
+    /// nodes that cannot reach the AoR's owner.
     pub number: u32,
 }
 
 impl Stamp {
-    /// The gap between two of the owner's writes, available to other nodes.
+    /// How far the write counter advances with each write by the AoR's owner. Other nodes may use the numbers in
+    /// between.
     const STEP: u32 = 4_096;
 
     /// The version for the next write. A node that writes in an unreachable owner's epoch never gets ahead of that

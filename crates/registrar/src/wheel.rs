@@ -24,13 +24,13 @@ impl<K> ExpiryWheel<K> {
         Self { slots, next: now.as_micros() / TICK, len: 0 }
     }
 
-    /// How many keys it holds.
+    /// The number of scheduled keys.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.len
     }
 
-    /// True if it holds none.
+    /// Whether no key is scheduled.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len == 0
