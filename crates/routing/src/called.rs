@@ -23,7 +23,7 @@ pub(crate) enum Kind {
 pub(crate) enum NotANumber {
     /// The text is empty, or has characters other than digits, `*`, `#` and a leading `+`.
     Name,
-    /// It has too many digits, or what follows its `+` is not an E.164 number.
+    /// The text has too many digits, or what follows its `+` is not an E.164 number.
     Malformed,
 }
 
@@ -38,7 +38,7 @@ pub(crate) struct Called {
 }
 
 impl Called {
-    /// Ignores URI parameters such as `;npdi`.
+    /// Parses and classifies a called number, ignoring URI parameters such as `;npdi`.
     pub(crate) fn parse(text: &str) -> Result<Self, NotANumber> {
         let text = text.split_once(';').map_or(text, |(number, _)| number);
         let digits = Prefix::leading(text);

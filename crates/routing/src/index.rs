@@ -10,7 +10,7 @@ use model::digits::Prefix;
 #[derive(Clone, Debug, Default)]
 pub struct PrefixIndex {
     entries: Vec<Entry>,
-    /// The first entry for each value of the leading digits.
+    /// A lookup table from a number's leading digits to the first entry that starts with them.
     directory: Vec<u32>,
     /// The number of leading digits that the directory indexes.
     leading: u32,
@@ -93,7 +93,7 @@ impl PrefixIndex {
         self.matches(number).next()
     }
 
-    /// The index of the greatest word <= `limit`.
+    /// The index of the last entry whose packed prefix is <= `limit`.
     fn last_up_to(&self, limit: u64) -> Option<usize> {
         if self.entries.is_empty() {
             return None;
@@ -105,9 +105,9 @@ impl PrefixIndex {
         above.checked_sub(1)
     }
 
-    /// Builds the directory, with at most two slots per prefix and a million in total. Slots are indexed in decimal,
-    /// not by nibble: six of sixteen nibble values are not digits, so a million slots would cover only five digits
-    /// instead of six, and a large country would crowd into a few slots.
+    /// Builds the directory that maps leading digits to entries, with at most two slots per prefix and a million in
+    /// total. Slots are indexed in decimal, not by nibble: six of sixteen nibble values are not digits, so a million
+    /// slots would cover only five digits instead of six, and a large country would crowd into a few slots.
     fn fill_directory(&mut self) {
         self.leading = (self.entries.len() * 2).max(1).ilog10().clamp(1, MOST_LEADING);
         let mut place = 0;

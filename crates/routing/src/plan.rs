@@ -51,7 +51,7 @@ impl<'a> Origin<'a> {
         }
     }
 
-    /// The trunk, if it is one.
+    /// The originating trunk; `None` if the call is from a SIP user.
     #[must_use]
     pub const fn trunk(self) -> Option<&'a Trunk> {
         match self {
@@ -60,7 +60,7 @@ impl<'a> Origin<'a> {
         }
     }
 
-    /// Its own numbering settings, without the account's defaults.
+    /// The originating trunk's or SIP user's own numbering settings, without the account's defaults.
     #[must_use]
     pub fn numbering(self) -> Option<&'a Numbering> {
         match self {
@@ -75,8 +75,8 @@ impl<'a> Origin<'a> {
 pub struct Query<'a> {
     /// The source of the call.
     pub origin: Origin<'a>,
-    /// An international number (its `+` may be missing), an emergency number, `urn:service:sos`, or the name of a user
-    /// of the same account. A tech prefix must be stripped before.
+    /// The called party: an international number (its `+` may be missing), an emergency number, `urn:service:sos`, or
+    /// the name of a user of the same account. A tech prefix must be stripped first.
     pub called: &'a str,
     /// The caller ID; may be empty.
     pub caller: &'a str,
@@ -101,7 +101,8 @@ pub struct Plan {
     pub number: Option<Arc<Number>>,
     /// Whether it is an emergency call, which bypasses all limits.
     pub emergency: bool,
-    /// For `route` only: every trunk considered, with the decision on it.
+    /// Every trunk considered, with the reason why it is tried or skipped. Filled only to explain a route, as for
+    /// `tandem route`.
     pub candidates: Vec<Candidate>,
 }
 
@@ -127,7 +128,7 @@ impl Target {
         }
     }
 
-    /// The memory address of its row.
+    /// The memory address of the target's trunk or user row, which identifies the target.
     fn row(&self) -> usize {
         match self {
             Self::Trunk(trunk) | Self::Registered(trunk) => Arc::as_ptr(trunk).addr(),
@@ -135,7 +136,7 @@ impl Target {
         }
     }
 
-    /// [`Target::same`] by pointer, for targets from one view, which holds each row once.
+    /// Like [`Target::same`], but compares pointers. Valid for targets from one `View`, which holds each row once.
     fn is(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Trunk(a), Self::Trunk(b)) | (Self::Registered(a), Self::Registered(b)) => Arc::ptr_eq(a, b),
@@ -153,7 +154,7 @@ impl Target {
         }
     }
 
-    /// The trunk, if it is one.
+    /// The target's trunk; `None` for a SIP user.
     #[must_use]
     pub const fn trunk(&self) -> Option<&Arc<Trunk>> {
         match self {
@@ -181,11 +182,11 @@ pub struct Attempt {
     pub target: Target,
     /// The number to call there, with its `+` if it is an international one; without the trunk's tech prefix.
     pub called: Arc<str>,
-    /// The routing plan that chose it; `None` if a DID points there directly.
+    /// The routing plan that chose this attempt; `None` if a DID points there directly.
     pub plan: Option<Name>,
-    /// The prefix of that plan that matched.
+    /// The routing plan's prefix that matched the called number.
     pub prefix: Prefix,
-    /// How long it may ring, before the next attempt.
+    /// How many seconds this attempt may ring before the next one is tried.
     pub ring_seconds: Option<u32>,
     /// The DID that forwarded the call here.
     pub forwarded_by: Option<Arc<Number>>,
@@ -202,7 +203,8 @@ pub struct BillTo {
     pub number: Arc<str>,
     /// Whether the account placed the call or forwarded it.
     pub role: Role,
-    /// The account that sent the call to this one, and pays for that too. Accounts without a sell deck are left out.
+    /// The previous payer in the forwarding chain, which pays for sending the call to this account. Accounts without a
+    /// sell deck are left out.
     pub previous: Option<Arc<BillTo>>,
 }
 
@@ -214,7 +216,8 @@ impl BillTo {
 }
 
 impl Attempt {
-    /// Who pays for this leg. `originator` is the account that placed the call, or empty.
+    /// The account that pays for this leg, with the number that it is billed for. `originator` is the account that
+    /// placed the call, or empty.
     pub(crate) fn payer(&self, originator: &str) -> BillTo {
         let dialled =
             || BillTo { account: originator.into(), number: self.called.clone(), role: Role::Caller, previous: None };
@@ -243,13 +246,13 @@ pub struct Candidate {
     pub what: String,
     /// The plan and prefix that led here.
     pub by: String,
-    /// Whether it is tried.
+    /// Whether the candidate is tried.
     pub kept: bool,
-    /// Why it is tried or skipped.
+    /// Why the candidate is tried or skipped.
     pub why: String,
     /// The cost of a three-minute call, with its currency; only if rates affect routing.
     pub cost: Option<String>,
-    /// The profit on such a call.
+    /// The profit on a three-minute call.
     pub profit: Option<String>,
 }
 

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::{PoisonError, RwLock};
 
-/// The bucket duration in milliseconds.
+/// The duration of one time bucket of trunk quality counts, in milliseconds.
 const BUCKET_MS: u64 = 5 * 60_000;
-/// The number of buckets in the window: half an hour.
+/// The number of time buckets over which trunk quality is measured: half an hour.
 const BUCKETS: u64 = 6;
 /// Minimum attempts needed to rate a trunk.
 const FLOOR: u64 = 20;
@@ -69,24 +69,24 @@ pub struct Count {
     tally: Tally,
 }
 
-/// The counts of all nodes, by node.
+/// The trunk quality statistics of all nodes, by node ID.
 #[derive(Debug, Default)]
 pub struct Quality(RwLock<FxHashMap<u64, Counts>>);
 
-/// The counts of one node.
+/// One node's statistics of finished attempts, by trunk, prefix and time bucket.
 #[derive(Clone, Debug, Default)]
 struct Counts {
     by: FxHashMap<(Name, Prefix), Vec<(u64, Tally)>>,
-    /// The bucket in which expired counts were last removed.
+    /// The time bucket during which expired statistics were last removed.
     swept: u64,
 }
 
 /// A trunk's quality rating for a prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Standing {
-    /// Too few attempts.
+    /// There were too few recent attempts to rate the trunk.
     Unknown,
-    /// A score out of 100.
+    /// The trunk's quality score out of 100, with the statistics behind it.
     Good(u64, Tally),
     /// Most recent attempts failed, so the trunk is demoted to last place until the given time.
     Rests(Wall, Tally),
@@ -211,7 +211,7 @@ impl Quality {
         }
     }
 
-    /// A node's counts for the last few minutes, to send to the others.
+    /// A node's trunk quality counts for the last few minutes, to send to the other nodes.
     #[must_use]
     pub fn latest(&self, node: u64, now: Wall) -> Vec<Count> {
         let nodes = self.0.read().unwrap_or_else(PoisonError::into_inner);
@@ -229,7 +229,7 @@ impl Quality {
         counts.collect()
     }
 
-    /// Stores another node's counts, replacing earlier ones for the same bucket.
+    /// Stores another node's trunk quality counts, replacing earlier ones for the same time bucket.
     pub fn hear(&self, node: u64, heard: Vec<Count>) {
         let mut nodes = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let counts = nodes.entry(node).or_default();

@@ -35,7 +35,7 @@ use std::sync::Arc;
 /// The tables of one revision, ready to route. A clone shares everything.
 #[derive(Clone, Debug, Default)]
 pub struct View {
-    /// The revision of the tables that it was built from.
+    /// The revision of the tables that this view was built from.
     pub revision: u64,
     tables: Tables,
     plans: FxHashMap<Name, Arc<PlanIndex>>,
@@ -53,12 +53,12 @@ pub struct View {
 /// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
 const POOL: &str = "account:";
 
-/// The pseudo-trunk name for an account's limits.
+/// The name under which an account's channel and CPS limits are enforced, as if the account were a trunk.
 fn pool_name(account: &str) -> Name {
     [POOL, account].concat().into()
 }
 
-/// The account whose limits have this name.
+/// The inverse of `pool_name`: the account whose channel and CPS limits are enforced under this name.
 #[must_use]
 pub fn pool_of(name: &str) -> Option<&str> {
     name.strip_prefix(POOL)
@@ -113,7 +113,7 @@ impl View {
         }
     }
 
-    /// The tables that it was built from.
+    /// The tables that this view was built from.
     #[must_use]
     pub const fn tables(&self) -> &Tables {
         &self.tables
@@ -137,12 +137,12 @@ impl View {
         self.accounts.pools.get(account)
     }
 
-    /// The pseudo-trunks of all accounts with limits.
+    /// One pseudo-trunk per account with channel or CPS limits, which holds only those limits.
     pub fn pools(&self) -> impl Iterator<Item = &Arc<Trunk>> {
         self.accounts.pools.values()
     }
 
-    /// The trunk or account pseudo-trunk with this name.
+    /// The trunk with this name, or the pseudo-trunk that holds an account's channel and CPS limits.
     #[must_use]
     pub fn limited(&self, name: &str) -> Option<&Arc<Trunk>> {
         pool_of(name).map_or_else(|| self.trunk(name), |account| self.pool(account))

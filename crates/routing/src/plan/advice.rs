@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of prefixes sampled per deck.
 const SAMPLE: usize = 2_000;
-/// The prefix budget for all customers together; each prefix is rated for every trunk of its route.
+/// The most prefixes checked for losses, for all customers together. Each prefix is rated for every trunk of its route.
 const LOOKS: usize = 20_000;
 /// Rates that expire within this time cause a warning.
 const SOON_MS: u64 = 7 * 24 * 3_600_000;
@@ -208,7 +208,7 @@ pub(super) struct Loss {
     pub(super) code: Prefix,
     /// The sell price of a three-minute call.
     sold: Decimal,
-    /// Its cost on the cheapest trunk, in the same currency.
+    /// The cost of a three-minute call on the cheapest trunk, in the currency of the sell price.
     cost: Decimal,
     currency: Currency,
 }

@@ -14,9 +14,9 @@ use smallvec::SmallVec;
 /// A number that has forwarded a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Forwarder {
-    /// The number.
+    /// The DID that forwarded the call.
     pub number: E164,
-    /// Whether it forwarded on failure rather than unconditionally.
+    /// Whether the DID forwarded the call after a failure rather than unconditionally.
     pub on_failure: bool,
     /// The failure reason, if the DID has a destination specific to it.
     pub missed: Option<Missed>,

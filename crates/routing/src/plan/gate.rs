@@ -65,7 +65,8 @@ pub(super) fn is_internal(payer: &str, callee: Origin<'_>) -> bool {
     !is_paid && callee.account().is_some_and(|account| **account == *payer)
 }
 
-/// The account that pays when a DID forwards: its own, else that of the user or trunk that it is delivered to.
+/// The account that pays when a DID forwards a call: the DID's own account, or else that of the user or trunk to which
+/// the DID routes.
 pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
     row.account.as_ref().or_else(|| match &row.to {
         Destination::Trunk(name) => view.trunk(name)?.account.as_ref(),
@@ -74,7 +75,7 @@ pub(super) fn owner<'v>(view: &'v View, row: &'v Number) -> Option<&'v Name> {
     })
 }
 
-/// The trunk whose `deny` and `allow` apply when a DID forwards: the one that it is delivered to.
+/// The trunk whose `deny` and `allow` lists apply when a DID forwards a call: the trunk to which the DID routes.
 pub(super) fn home_trunk<'v>(view: &'v View, row: &Number) -> Option<&'v Trunk> {
     let Destination::Trunk(name) = &row.to else { return None };
     view.trunk(name).map(|trunk| &**trunk)

@@ -140,8 +140,8 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// Adds the request of an account that forwards the call. The previous requester still pays for its own request, if
-    /// that left its account.
+    /// Records that `account` forwards the call to `number`. The previous account in the chain still pays for the
+    /// number that it called, if that number is outside its own account.
     fn request(&mut self, account: Name, number: Arc<str>) {
         let last = self.requester();
         let has_deck = || self.view.account(&last.account).is_some_and(|account| account.sell_deck.is_some());
@@ -150,7 +150,7 @@ impl<'a> Planner<'a> {
         self.requests.push(BillTo { account, number, role: Role::Forwarder, previous });
     }
 
-    /// The latest request: the caller's, or that of the last account that forwarded the call.
+    /// The last account in the forwarding chain and the number that it called. Without forwarding, this is the caller.
     fn requester(&self) -> &BillTo {
         &self.requests[self.requests.len() - 1]
     }
@@ -164,7 +164,7 @@ impl<'a> Planner<'a> {
         (!is_as_dialled).then(|| Arc::new(self.requests[index].clone()))
     }
 
-    /// A call to a DID of another account is sold like any other call.
+    /// Checks the caller's sell deck for a call to another account's DID, which is sold like any other call.
     fn authorize_on_net(&mut self, row: &Number) -> Result<(), Refusal> {
         let BillTo { account, number, .. } = self.requester();
         if account.is_empty() || gate::owner(self.view, row) == Some(account) {
@@ -187,7 +187,8 @@ impl<'a> Planner<'a> {
         self.view.account(account?)?.plan.as_deref()
     }
 
-    /// A call forwarded out by a DID uses the plan of the DID's owner, not the caller's.
+    /// The routing plan for a call that a DID forwards to an outside number: the plan of the DID's owner, not the
+    /// caller's.
     fn plan_of_number(&self, row: &'a Number) -> Option<&'a str> {
         let of_trunk = || match &row.to {
             Destination::Trunk(name) => self.view.trunk(name)?.ingress.as_ref()?.plan.as_deref(),
@@ -460,7 +461,8 @@ impl<'a> Planner<'a> {
         matches!(self.query.origin, Origin::Trunk(trunk) if &*trunk.name == name)
     }
 
-    /// A registering trunk is called at its registered contact first, then at any gateways.
+    /// Adds the attempts for a trunk. A trunk that registers is called at its registered contact first, then at any
+    /// gateways.
     fn push_trunk(&mut self, name: &Name, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
         if let Some(trunk) = self.view.trunk(name) {
             self.push_known(trunk, called, plan, prefix, led);

@@ -16,7 +16,7 @@ const MOST: usize = 10;
 /// A past call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Made {
-    /// The trunk that it came from.
+    /// The trunk that the call came from.
     pub trunk: String,
     /// The normalised called number.
     pub called: String,
@@ -24,7 +24,7 @@ pub struct Made {
     pub talked_ms: u64,
 }
 
-/// The inputs for one side of the simulation.
+/// The inputs for replaying calls against one version of the tables, either the current or the proposed one.
 #[derive(Clone, Copy, Debug)]
 pub struct Tried<'t> {
     /// The tables.
@@ -86,7 +86,7 @@ fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result
     Ok(Way { target: first.target.to_string(), bill, other_revenue, payer: sale.payer.into() })
 }
 
-/// Adds an amount to one side of the per-currency sums.
+/// Adds an amount to the per-currency sums for the current or the proposed tables, as selected by `side`.
 fn add(sums: &mut BTreeMap<Currency, Both>, side: usize, currency: Option<Currency>, amount: Option<Decimal>) {
     if let Some((currency, amount)) = currency.zip(amount) {
         let sum = &mut sums.entry(currency).or_default()[side];

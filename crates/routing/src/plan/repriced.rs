@@ -18,7 +18,8 @@ use std::sync::Arc;
 
 /// The budget of rate lookups for all customers together, which takes a few seconds.
 const LOOKS: usize = 5_000_000;
-/// Prefixes per pass, spread over the whole list. Later passes fill the gaps.
+/// The number of prefixes checked for losses in one pass, spread over the whole deck. Later passes check those in
+/// between.
 const ROUND: usize = 1_000;
 /// Maximum prefixes listed per kind of change.
 const NAMED: usize = 5;
@@ -128,7 +129,8 @@ impl Repriced<'_> {
     }
 }
 
-/// Compares rates by the standard call, then by shorter calls, which reveal changed billing increments.
+/// Classifies a rate change by the price of a three-minute call, then of shorter calls, which reveal changed billing
+/// increments.
 fn way(was: Quote, is: Quote) -> Option<Way> {
     let weight = |tariff: Tariff| [USUAL_MS, 61_000, 1_000].map(|length| tariff.charge(length).amount);
     match (was, is) {
@@ -148,7 +150,7 @@ fn way(was: Quote, is: Quote) -> Option<Way> {
 struct Survey<'s> {
     list: &'s Repriced<'s>,
     who: &'s Buyers,
-    /// The group's remaining lookup budget.
+    /// The number of rate lookups that may still be made for this group of customers.
     looks: usize,
     /// The first loss-making prefix, and the number of such prefixes.
     first: Option<Loss>,

@@ -45,7 +45,7 @@ pub(super) struct Trade<'v> {
 
 #[derive(Clone, Copy)]
 enum Sold {
-    /// The buyer has no sell deck.
+    /// The paying account has no sell deck.
     Freely,
     /// The sell deck has no rate for this number.
     Unpriced,
@@ -73,9 +73,9 @@ pub(super) struct Offer {
 #[derive(Clone, Copy)]
 pub(super) enum WhyNot {
     Closed(Prefix),
-    /// Its buy deck has no rate for the number.
+    /// The trunk's buy deck has no rate for the number.
     Unpriced,
-    /// It has no buy deck.
+    /// The trunk has no buy deck.
     NoList,
     NoExchange(Currency, Currency),
     /// The buyer's sell deck has no rate for the number.
@@ -85,17 +85,17 @@ pub(super) enum WhyNot {
 }
 
 impl<'v> Trade<'v> {
-    /// Creates the context from a plan's order and margin.
+    /// Creates the pricing context for a call from the routing plan's order and margin.
     pub(super) fn of(view: &'v View, plan: &PlanIndex, buyer: Buyer<'v>) -> Result<Self, NotSold> {
         Self::by(view, plan.order == Order::Cost, plan.margin, buyer)
     }
 
-    /// Computes every trunk's profit for analysis, regardless of the plan's order.
+    /// Creates a pricing context for analysis, which computes every trunk's profit regardless of the plan's order.
     pub(super) fn study(view: &'v View, buyer: Buyer<'v>) -> Result<Self, NotSold> {
         Ok(Self { is_study: true, ..Self::by(view, true, None, buyer)? })
     }
 
-    /// Looks up the sell price.
+    /// Creates the pricing context, looking up the sell price.
     fn by(view: &'v View, by_cost: bool, margin: Option<Margin>, buyer: Buyer<'v>) -> Result<Self, NotSold> {
         let deck = buyer.account.and_then(|account| view.deck(view.account(account)?.sell_deck.as_deref()?));
         let mut trade = Self {
@@ -234,7 +234,7 @@ impl<'v> Trade<'v> {
         (keys.into_iter().map(|(_, place)| place).collect(), is_meant)
     }
 
-    /// Describes the reason, for explanations.
+    /// Describes why a trunk is excluded or cannot be compared, for route explanations.
     pub(super) fn words(&self, why: WhyNot) -> String {
         let buyer = self.buyer.account.map_or("nobody", |account| &**account);
         match why {

@@ -24,7 +24,7 @@ pub struct Sale<'a> {
     pub sold_as: &'a str,
     /// When the call began.
     pub at: Wall,
-    /// Whether it goes directly to one of our DIDs or SIP users, so that no carrier is paid.
+    /// Whether the call goes directly to one of our DIDs or SIP users, so that no carrier is paid.
     pub is_ours: bool,
     /// How the call came to `payer`, if it was forwarded or redirected.
     pub bill_to: Option<&'a BillTo>,
@@ -36,7 +36,7 @@ impl<'a> Sale<'a> {
         self.bill_to.into_iter().flat_map(BillTo::chain).skip(1)
     }
 
-    /// The accounts that may be charged. It needs no rate lookup.
+    /// The accounts that may be charged for the call, found without a rate lookup.
     pub fn accounts(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         std::iter::once(self.payer).chain(self.earlier().map(|earlier| &*earlier.account))
     }

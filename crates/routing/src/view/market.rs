@@ -62,7 +62,7 @@ impl Market {
         Arc::new(Self::of(buy_decks(tables)))
     }
 
-    /// Updates the cache after a configuration change, reusing unchanged shelves.
+    /// Updates the cache after a configuration change, reusing the cache buckets whose rates are unchanged.
     pub(crate) fn renew(self: &Arc<Self>, tables: &Tables, has_other_trunks: bool) -> Arc<Self> {
         let lists: Vec<_> = match has_other_trunks {
             true => buy_decks(tables),
@@ -133,7 +133,7 @@ fn shelves_of(code: Prefix) -> Range<usize> {
     first * each..(first + 1) * each
 }
 
-/// The costs for all numbers with the same leading digits.
+/// One bucket of the LCR cost cache: every buy deck's costs for the numbers with the same leading digits.
 #[derive(Debug)]
 struct Shelf {
     /// The prefixes in sorted order, including the shorter ones that cover the whole bucket.
@@ -149,7 +149,7 @@ struct Code {
     prefix: Prefix,
     /// One plus the index of this prefix's parent (its next shorter prefix); 0 if there is none.
     outer: u32,
-    /// The exclusive end index of its rows, which start where the previous prefix's end.
+    /// The exclusive end index of this prefix's cost rows, which start where the previous prefix's rows end.
     end: u32,
 }
 
@@ -162,7 +162,8 @@ struct Row {
 }
 
 const CLOSED: u32 = u32::MAX;
-/// The cost or its validity period does not fit, so the deck must be queried directly.
+/// A marker in place of a cached cost: the cost or its validity period does not fit in the cache, so the deck must be
+/// queried directly.
 const ASK: u32 = u32::MAX - 1;
 
 /// A rate's validity period.
@@ -179,7 +180,7 @@ impl Span {
 }
 
 impl Shelf {
-    /// Builds a shelf from each deck's rates for numbers starting with `digits`.
+    /// Builds a cache bucket from each deck's rates for numbers starting with `digits`.
     fn fill(lists: &[Arc<DeckRows>], digits: Prefix) -> Option<Self> {
         let mut rows: Vec<(Prefix, Row)> = Vec::new();
         let (mut spans, mut known) =

@@ -20,21 +20,21 @@ pub enum Colleague<'a> {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Accounts {
     pub(super) members: CowMap<Name, Arc<Members>>,
-    /// The pseudo-trunks of the accounts that have limits.
+    /// One pseudo-trunk per account with channel or CPS limits, which holds only those limits.
     pub(super) pools: CowMap<Name, Arc<Trunk>>,
 }
 
 /// One account's SIP users and extensions.
 #[derive(Debug)]
 pub(super) struct Members {
-    /// Ordered by name.
+    /// The account's SIP users, ordered by name.
     pub(super) users: Vec<Arc<User>>,
     lines: FxHashMap<Box<str>, Name>,
     ranges: Vec<(Extension, Name)>,
 }
 
 impl Accounts {
-    /// The indexes for `after`, given that these are the ones for `before`.
+    /// Updates the per-account indexes, which were built for the tables `before`, to match `after`.
     pub(super) fn updated(&self, before: &Tables, after: &Tables) -> Self {
         let (mut next, mut stale) = (self.clone(), BTreeSet::new());
         before.users().differences(after.users(), |_, was, now| {

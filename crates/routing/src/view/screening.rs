@@ -36,7 +36,7 @@ impl Screening {
         self.called.longest(digits).is_some()
     }
 
-    /// A caller without a number is blocked only by the empty prefix.
+    /// Whether a caller number is blocked. A caller without a number is blocked only by the empty prefix.
     pub(crate) fn blocks_caller(&self, digits: Prefix) -> bool {
         self.caller.longest(digits).is_some()
     }
@@ -67,8 +67,8 @@ impl Screening {
         if known { self.serving(country, |_| true) } else { None }
     }
 
-    /// The entry for the caller's country, or else the global one. If the caller's country is unknown, any entry is
-    /// better than none.
+    /// The emergency number entry for the caller's country, or else the global one. If the caller's country is unknown,
+    /// any entry is better than none.
     fn serving(&self, country: Option<Country>, fits: impl Fn(&Emergency) -> bool) -> Option<&Emergency> {
         let find = |of: Option<Country>| self.emergency.iter().find(|entry| entry.country == of && fits(entry));
         let any = || self.emergency.iter().find(|entry| country.is_none() && fits(entry));

@@ -5,7 +5,8 @@ use rustc_hash::FxHashMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// One map per prefix length in use, longest first. Real configurations have few lengths.
+/// The trunks by source address block, with one map per prefix length in use, longest first. Real configurations have
+/// few lengths.
 #[derive(Debug, Default)]
 pub(super) struct Sources {
     v4: Vec<(u8, Blocks)>,
