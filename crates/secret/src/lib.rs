@@ -16,7 +16,7 @@ pub enum Algorithm {
 }
 
 impl Algorithm {
-    /// The tokens of both, the weaker first.
+    /// The `algorithm` parameter values of MD5 and SHA-256, the weaker first.
     pub const TOKENS: &'static [&'static str] = &[Self::Md5.token(), Self::Sha256.token()];
 
     /// Parses a token case-insensitively; `None` if the algorithm is unsupported.
@@ -62,7 +62,7 @@ impl Ha1 {
         Self { md5: Algorithm::Md5.hex(secret.as_bytes()), sha256: Some(Algorithm::Sha256.hex(secret.as_bytes())) }
     }
 
-    /// The value under `algorithm`, if we hold it.
+    /// The HA1 for `algorithm`, if it is stored.
     #[must_use]
     pub fn under(&self, algorithm: Algorithm) -> Option<&str> {
         match algorithm {
