@@ -89,7 +89,7 @@ struct Gzip {
 }
 
 impl File {
-    /// `most` is the size limit in bytes, after decompression.
+    /// Creates a reader for an uploaded file. `most` is the size limit in bytes, after decompression.
     #[must_use]
     pub const fn new(most: u64) -> Self {
         Self { left: most, nesting: MAX_NESTING, state: State::Begin(Vec::new()) }
@@ -116,7 +116,7 @@ impl File {
         self.state.feed(bytes, sink)
     }
 
-    /// Ends the file.
+    /// Completes reading after the last bytes of the file, and returns its kind.
     ///
     /// # Errors
     /// As [`File::feed`], or the file is truncated.

@@ -10,7 +10,7 @@ const FIRST_ROWS: usize = 64;
 /// Lines are padded to this many columns at most, so one stray cell far to the right lengthens only its own line.
 const MAX_PADDING: u32 = 256;
 
-/// Twice the rows of an Excel sheet.
+/// The most rows read from a sheet: twice as many as an Excel sheet can have.
 const MAX_ROWS: u32 = 1 << 21;
 
 /// Bytes that a buffered cell takes in addition to its text.
@@ -32,7 +32,7 @@ pub(super) struct Lines {
     /// The current row.
     row: u32,
     cells: Cells,
-    /// The first rows, until the width is known.
+    /// The sheet's first rows, buffered until the number of columns is known.
     first: Vec<(u32, Cells)>,
     width: Option<u32>,
     /// The last row of each merged range, by its top left cell.

@@ -152,8 +152,8 @@ impl Table {
         }
     }
 
-    /// Empty rows are only counted: LibreOffice ends a sheet with a million of them. The others are limited by
-    /// [`Lines`].
+    /// Finishes a row. Empty rows are only counted, because LibreOffice ends a sheet with a million of them. The other
+    /// rows are limited by [`Lines`].
     fn end_row(&mut self) -> Result<(), Unreadable> {
         let (cells, first) = (std::mem::take(&mut self.cells), self.row);
         self.row = first.saturating_add(self.repeats);
