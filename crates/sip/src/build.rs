@@ -1,4 +1,5 @@
-//! Writes messages: our own headers in order, foreign ones byte for byte except for control characters.
+//! Writes SIP messages. Our own headers are written in order; headers from a peer are copied byte for byte, except for
+//! control characters.
 
 use crate::message::{Field, Message};
 use crate::method::Method;
@@ -26,7 +27,8 @@ const RESPONSE_ROOM: usize = 768;
 /// The first byte of the C1 control characters in UTF-8.
 const C1_LEAD: u8 = 0xc2;
 
-/// A quick test without branches, which the compiler vectorizes. It is also true for tabs and for some letters.
+/// A quick test for control characters, without branches so that the compiler vectorizes it. It is also true for tabs
+/// and for some letters.
 fn may_have_control(bytes: &[u8]) -> bool {
     bytes.iter().fold(false, |found, byte| found | (*byte < 0x20) | (*byte == 0x7f) | (*byte == C1_LEAD))
 }
@@ -279,7 +281,7 @@ impl Builder {
         self.end_line(from);
     }
 
-    /// Returns a header to its sender unchanged, as RFC 3261 §8.2.6.2 requires.
+    /// Copies a request's header into the response unchanged, as RFC 3261 §8.2.6.2 requires.
     fn echo(&mut self, name: &[u8], value: &[u8]) {
         for piece in [name, b": ", value, b"\r\n"] {
             self.out.extend_from_slice(piece);

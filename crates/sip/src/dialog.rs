@@ -18,7 +18,8 @@ use std::sync::Arc;
 /// The number of CSeq values reserved ahead of use. A node that takes over continues after the reservation.
 pub const RESERVED_SEQS: u32 = 16;
 
-/// The gap left after the reservation on takeover, because the previous owner's last requests may have exceeded it.
+/// The number of CSeq values that a node skips beyond the reserved ones when it takes over a call, because the previous
+/// node's last requests may have exceeded the reservation.
 pub const TAKEOVER_GAP: u32 = 1_000;
 
 /// One dialog, early or confirmed.
@@ -277,8 +278,9 @@ impl Dialog {
         self.route_set.first().and_then(|route| NameAddr::parse(route)).map_or(&self.remote_target, |route| route.uri)
     }
 
-    /// After a takeover from a checkpoint, skips every CSeq that the previous owner may have used. `spare` more are
-    /// skipped for an intermediate owner whose checkpoint was lost with it.
+    /// Skips every CSeq that the call's previous node may have used, after this node restored the call from a
+    /// checkpoint. `spare` more are skipped in case another node had the call in between and failed before its
+    /// checkpoint was replicated.
     pub fn take_over(&mut self, spare: u32) {
         self.local_seq = self.ceiling.saturating_add(TAKEOVER_GAP - 1).saturating_add(spare);
         self.ceiling = self.local_seq.saturating_add(RESERVED_SEQS);
@@ -335,13 +337,14 @@ impl Dialog {
         self.names.part(2)
     }
 
-    /// The number of the last request that we sent.
+    /// The CSeq number of the last request that we sent.
     #[must_use]
     pub const fn local_seq(&self) -> u32 {
         self.local_seq
     }
 
-    /// The CSeq reservation that a checkpoint must contain. [`Self::request`] raises it occasionally.
+    /// The highest reserved CSeq number, which a checkpoint must contain so that a node that takes over the call
+    /// continues above it. [`Self::request`] raises it occasionally.
     #[must_use]
     pub const fn ceiling(&self) -> u32 {
         self.ceiling
@@ -387,7 +390,7 @@ fn reversed_routes(response: &Message) -> Box<[Box<str>]> {
     routes.into_boxed_slice()
 }
 
-/// Omits phone numbers and addresses.
+/// Omits phone numbers and addresses from the debug output.
 impl fmt::Debug for Dialog {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Dialog({}, seq {})", if self.early { "early" } else { "confirmed" }, self.local_seq)

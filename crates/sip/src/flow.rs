@@ -89,7 +89,7 @@ pub struct Flow {
     pub remote: SocketAddr,
     /// For stream transports, the connection ID, unique in this process; 0 if there is no connection yet.
     pub connection: u64,
-    /// The cluster node that owns the socket; 0 means the local node.
+    /// The cluster node that owns the socket (the edge node); 0 means the local node.
     pub edge: u64,
 }
 
@@ -112,7 +112,7 @@ impl Flow {
         Self::new(Transport::Udp, nowhere, nowhere)
     }
 
-    /// Whether it is [`Self::between_calls`].
+    /// Whether this is the pseudo-flow between two calls in the cluster, [`Self::between_calls`].
     #[must_use]
     pub const fn is_between_calls(&self) -> bool {
         self.remote.port() == 0 && self.remote.ip().is_unspecified()

@@ -64,7 +64,7 @@ pub struct Replaces<'a> {
 }
 
 impl CSeq {
-    /// Reads the value; an unknown method is [`Method::Other`].
+    /// Parses the value of a CSeq header; an unknown method is [`Method::Other`].
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (number, method) = two_words(text)?;
@@ -89,7 +89,7 @@ fn two_words(text: &str) -> Option<(&str, &str)> {
 }
 
 impl RAck {
-    /// Reads the value.
+    /// Parses the value of an RAck header.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (rseq, cseq) = text.trim().split_once([' ', '\t'])?;
@@ -98,7 +98,7 @@ impl RAck {
 }
 
 impl SessionExpires {
-    /// Reads the value.
+    /// Parses the value of a Session-Expires header.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let (seconds, params) = text.split_once(';').unwrap_or((text, ""));
@@ -112,7 +112,7 @@ impl SessionExpires {
 }
 
 impl<'a> ReasonValue<'a> {
-    /// Reads one value.
+    /// Parses one value of a Reason header.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let (protocol, params) = text.split_once(';').unwrap_or((text, ""));
@@ -127,7 +127,7 @@ impl<'a> ReasonValue<'a> {
 }
 
 impl<'a> Replaces<'a> {
-    /// Reads the value; both tags must be there.
+    /// Parses the value of a Replaces header; both tags must be present.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
         let (call_id, params) = text.split_once(';')?;

@@ -61,7 +61,7 @@ pub struct Naptr {
 pub struct Srv {
     /// The priority; lower is used first.
     pub priority: u16,
-    /// The share among equal priorities.
+    /// The weight: this record's share of the load among records of equal priority.
     pub weight: u16,
     /// The port.
     pub port: u16,
@@ -90,7 +90,7 @@ enum Step {
 #[derive(Clone, Debug)]
 pub struct Locate {
     steps: VecDeque<Step>,
-    /// The step whose query is in progress.
+    /// The DNS lookup that is in progress.
     asked: Option<Step>,
     /// The domain itself, tried when no SRV record was found for it (RFC 3263 §4.2).
     fallback: Option<(String, u16, Transport)>,
@@ -154,7 +154,7 @@ impl Locate {
         }
     }
 
-    /// `sips:` with `transport=tcp` means TLS (RFC 3261 §26.2.2), with `ws` WSS.
+    /// The transport to use for a `sips:` URI: `transport=tcp` means TLS (RFC 3261 §26.2.2), and `ws` means WSS.
     fn secured(&self, transport: Transport) -> Transport {
         match transport {
             Transport::Tcp if self.secure => Transport::Tls,
@@ -163,7 +163,7 @@ impl Locate {
         }
     }
 
-    /// RFC 3263 §4.1 and §4.2: the transport first, then the port.
+    /// Starts the lookups for a host, determining the transport first and then the port (RFC 3263 §4.1 and §4.2).
     fn begin(&mut self, host: &str, port: Option<u16>, transport: Option<Transport>) {
         let default = if self.secure { Transport::Tls } else { Transport::Udp };
         let usual = if self.supported.contains(&default) { Some(default) } else { self.supported.first().copied() };

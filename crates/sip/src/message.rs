@@ -66,7 +66,7 @@ pub enum Start {
 /// One unfolded header line: its kind and the spans of its name and value.
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
-    /// Which header.
+    /// The header's name, if it is one that we interpret.
     pub name: Name,
     name_at: Span,
     value: Span,

@@ -137,11 +137,11 @@ fn delimiter(content_type: &str) -> Option<Vec<u8>> {
 
 /// A line that separates parts.
 struct Delimiter {
-    /// Where the part before it ends: the line end before the delimiter belongs to the delimiter.
+    /// The offset at which the preceding part ends. The line end before the delimiter belongs to the delimiter.
     before: usize,
-    /// Where the part after it begins.
+    /// The offset at which the next part begins.
     after: usize,
-    /// Whether it closes the body.
+    /// Whether this is the closing delimiter of the body.
     last: bool,
 }
 

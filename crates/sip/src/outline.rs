@@ -14,7 +14,7 @@ pub struct Outline {
     /// The message may contain digest credentials or SRTP keys, which must be redacted before it is stored. If false,
     /// it has none.
     pub has_secret: bool,
-    /// An in-dialog request that starts something new, unlike ACK and PRACK.
+    /// Whether the message is an in-dialog request other than ACK and PRACK.
     pub is_within: bool,
 }
 

@@ -37,7 +37,7 @@ const REPLACES: Wanted = Wanted(b"replaces", 0, 5);
 const ALL: [Wanted; 6] = [VIA, FROM, TO, CALL_ID, CSEQ, REPLACES];
 
 impl Wanted {
-    /// The value of a header line, if it is this one.
+    /// The value of a header line, if the line is the header being searched for.
     fn value(self, line: &[u8]) -> Option<&[u8]> {
         let Self(name, compact, _) = self;
         let first = line.first()? | 0x20;

@@ -126,7 +126,7 @@ pub struct SessionTimer {
     we_refresh: bool,
     /// When we refresh next; `None` once the refresh is sent, or if the peer refreshes.
     refresh_at: Option<Instant>,
-    /// The end of the grace period, once it has begun.
+    /// The end of the extra time allowed for one last refresh of an expired session, once that time has begun.
     overdue_until: Option<Instant>,
 }
 
@@ -186,7 +186,8 @@ impl SessionTimer {
         self.overdue_until.unwrap_or(self.started + (Duration::from_secs(self.seconds.into()) - self.margin()))
     }
 
-    /// RFC 4028 §10: the BYE is due the lesser of 32 s and a third of the interval before its end.
+    /// How long before the end of the session interval the BYE is due: the lesser of 32 s and a third of the interval
+    /// (RFC 4028 §10).
     fn margin(&self) -> Duration {
         Duration::from_millis((u64::from(self.seconds) * 1_000 / 3).min(32_000))
     }

@@ -21,7 +21,7 @@ const fn class(code: u16) -> &'static str {
     }
 }
 
-/// In ascending order.
+/// The reason phrases, in ascending order of status code.
 const REASONS: [(u16, &str); 75] = [
     (100, "Trying"),
     (180, "Ringing"),

@@ -24,7 +24,7 @@ pub use timers::Timers;
 
 use bytes::Bytes;
 
-/// What the owner of a machine has to do next.
+/// What the owner of a transaction state machine has to do next.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[must_use = "the machine has already moved on"]
 pub enum Action {

@@ -38,7 +38,8 @@ pub struct Uri<'a> {
 const FORBIDDEN: u8 = 1;
 /// Characters of a host name or IPv4 address.
 const HOST: u8 = 2;
-/// One bit per delimiter, so that a single pass shows which need not be searched for.
+/// The character class of `@`. Each delimiter has its own bit, so that one pass over a URI shows which delimiters
+/// occur.
 const AT: u8 = 4;
 const SEMICOLON: u8 = 8;
 const QUESTION: u8 = 16;
@@ -100,7 +101,8 @@ impl<'a> Uri<'a> {
         Self { scheme, user: Some(user), host: "", port: None, params: Params::new(params), headers: "" }
     }
 
-    /// `seen` are the classes of the whole URI's bytes.
+    /// Parses the part of a `sip:` or `sips:` URI after the scheme. `seen` has the character classes that occur in the
+    /// whole URI.
     fn parse_sip(scheme: Scheme, rest: &'a str, seen: u8) -> Option<Self> {
         let (mut user, mut tail) = (None, rest);
         // The user part may contain `;` and `?` (RFC 3261 §25.1 user-unreserved), so find the `@` first. A second `@`

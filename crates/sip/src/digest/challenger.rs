@@ -127,13 +127,14 @@ impl Challenger {
         signed + &proof
     }
 
-    /// When a nonce was issued, in seconds since 1970; `None` if it is not ours. Earlier releases add no salt.
+    /// When a nonce was issued, in seconds since 1970; `None` if it is not ours. Also accepts the unsalted nonces of
+    /// earlier releases.
     fn made_at(&self, nonce: &str) -> Option<u64> {
         let (signed, proof) = nonce.split_at_checked(nonce.len().checked_sub(PROOF_DIGITS)?)?;
         issued(signed).filter(|_| same_digest(&self.proof(signed), proof))
     }
 
-    /// HMAC-SHA-256 (RFC 2104) over time, salt and realm, cut to [`PROOF_DIGITS`].
+    /// HMAC-SHA-256 (RFC 2104) over time, salt and realm, truncated to [`PROOF_DIGITS`] hexadecimal digits.
     fn proof(&self, signed: &str) -> String {
         let pad = |byte: u8| {
             let mut block = [byte; 64];
@@ -182,7 +183,7 @@ fn same_resource(signed: &str, request_uri: &str) -> bool {
     }
 }
 
-/// Never shows the secret.
+/// Omits the secret from the debug output.
 impl fmt::Debug for Challenger {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Challenger({})", self.realm)

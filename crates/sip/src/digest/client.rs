@@ -8,7 +8,8 @@ use crate::param::split_outside_quotes;
 use secret::{Algorithm, Ha1};
 use std::fmt;
 
-/// A challenge that we can answer, kept for as long as its nonce is good: `nc` counts every answer.
+/// A digest challenge that we can answer. It is kept while its nonce is valid, and the nonce count `nc` increases with
+/// every use.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Challenge {
     proxy: bool,
@@ -91,7 +92,8 @@ impl Challenge {
         })
     }
 
-    /// Whether the credentials were right and only the nonce had expired, so a retry is worthwhile.
+    /// Whether the challenge has `stale=true`: the credentials were right and only the nonce had expired, so a retry is
+    /// worthwhile.
     #[must_use]
     pub const fn is_stale(&self) -> bool {
         self.stale
@@ -110,7 +112,7 @@ impl Challenge {
         self.same_realm(other) && self.nonce == other.nonce
     }
 
-    /// The header that the answer goes into.
+    /// The header for our credentials: Authorization or Proxy-Authorization.
     #[must_use]
     pub const fn header(&self) -> Name {
         if self.proxy { Name::ProxyAuthorization } else { Name::Authorization }

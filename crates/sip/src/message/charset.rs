@@ -29,8 +29,8 @@ const fn names_people(name: Name) -> bool {
     )
 }
 
-/// The same message with those values in UTF-8; `None` if none is in another character set, or it would become too
-/// large.
+/// The message with its display names converted to UTF-8; `None` if no name is in another character set, or the message
+/// would become too large.
 pub(super) fn in_utf8(bytes: &Bytes, fields: &[Field]) -> Option<(Bytes, Box<Written>)> {
     let foreign = |field: &&Field| names_people(field.name) && std::str::from_utf8(field.value.of(bytes)).is_err();
     let mut out = Vec::new();

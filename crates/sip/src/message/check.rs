@@ -60,7 +60,7 @@ fn lines(message: &Message) -> Result<(), Reject> {
     if message.fields.iter().any(hidden) { Err(reject(400, "Header is not UTF-8")) } else { Ok(()) }
 }
 
-/// Purely informational headers, which old exchanges write in their local character set.
+/// Whether a header is purely informational text, which old exchanges write in their local character set.
 const fn is_prose(name: Name) -> bool {
     matches!(name, Name::Other | Name::Subject | Name::UserAgent | Name::Server | Name::Warning | Name::Reason)
 }
@@ -132,7 +132,7 @@ fn sequence(message: &Message) -> Result<(), Reject> {
     }
 }
 
-/// RFC 3261 §18.3 and §20.14: a body that is shorter than declared is a broken message.
+/// Rejects a message whose body is shorter than its Content-Length (RFC 3261 §18.3 and §20.14).
 fn lengths(message: &Message) -> Result<(), Reject> {
     if !message.has(Name::ContentLength) {
         return Ok(());

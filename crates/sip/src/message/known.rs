@@ -9,7 +9,7 @@ use crate::name::Name;
 use crate::param::Params;
 use crate::via::Via;
 
-/// The values that parsed; `None` for one that is missing or malformed.
+/// The cached From, To, topmost Via and CSeq of a message; each is `None` if it is missing or malformed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Known {
     pub(super) from: Option<AddressAt>,
@@ -24,7 +24,7 @@ pub(super) struct AddressAt {
     display: Span,
     uri: Span,
     params: Span,
-    /// Empty if there is none.
+    /// The span of the `tag` parameter; empty if there is none.
     tag: Span,
 }
 

@@ -105,7 +105,8 @@ struct Index {
     body: usize,
 }
 
-/// `None` if a line is folded.
+/// Indexes the start line and the header lines. Returns `None` if a line is folded, so that the message must be
+/// unfolded first.
 fn index(bytes: &[u8]) -> Result<Option<Index>, ParseError> {
     let mut lines = Lines { bytes, at: 0, line_ends: 0 };
     let line = lines.next().ok_or(ParseError::StartLine)?;
@@ -142,7 +143,7 @@ fn span(start: usize, end: usize) -> Span {
     Span { start: u16::try_from(start).unwrap_or(u16::MAX), end: u16::try_from(end).unwrap_or(u16::MAX) }
 }
 
-/// Lines end with CRLF, or with a bare LF from sloppy senders.
+/// An iterator over the lines of a message. Lines end with CRLF, or with a bare LF from non-compliant senders.
 struct Lines<'a> {
     bytes: &'a [u8],
     at: usize,

@@ -8,7 +8,8 @@ use bytes::Bytes;
 use clock::Wall;
 use std::io::Write as _;
 
-/// How long a peer applies the `oc` value. Every rejection renews it, so it expires soon after the overload.
+/// How long a peer applies the overload control value `oc` (RFC 7339), in milliseconds. Every rejection renews it, so
+/// it expires soon after the overload.
 const VALIDITY_MS: u32 = 1_000;
 
 /// What a 503 tells the sender of a request.

@@ -9,10 +9,10 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
-/// The number of SDP versions that a leg's previous owner may have sent after its last checkpoint.
+/// The number of SDP versions that a call's previous node may have sent on a leg after its last checkpoint.
 const RESERVED_VERSIONS: u64 = 16;
 
-/// The last SDP we sent on a leg, kept to detect whether the next one differs. Part of a checkpoint.
+/// The last SDP we sent on a leg, kept to detect whether the next one differs. It is stored in the call's checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct LocalDescription {
     id: u64,
@@ -34,7 +34,7 @@ impl LocalDescription {
         self.id
     }
 
-    /// The version of the last SDP; 1 until the second.
+    /// The `o=` version of the last SDP sent. It is 1 until a second SDP is sent.
     #[must_use]
     pub const fn version(&self) -> u64 {
         self.version
@@ -65,7 +65,7 @@ impl LocalDescription {
         Ok(body)
     }
 
-    /// Sets the last SDP to `said`, when several were sent and that one was answered.
+    /// Records `said` as our last SDP. Used when several SDPs were sent and the peer answered this one.
     pub fn recall(&mut self, said: Bytes) {
         self.last = Some(said);
     }
@@ -87,8 +87,9 @@ impl LocalDescription {
         Some([head, self.version.to_string().as_bytes(), &rest[end..]].concat().into())
     }
 
-    /// After a takeover from a checkpoint, skips every version that the previous owner may have sent, so the next SDP
-    /// counts as changed. `spare` more are skipped for an intermediate owner whose checkpoint was lost with it.
+    /// Skips every SDP version that the call's previous node may have sent, after this node restored the call from a
+    /// checkpoint, so the next SDP counts as changed. `spare` more are skipped in case another node had the call in
+    /// between and failed before its checkpoint was replicated.
     pub fn take_over(&mut self, spare: u32) {
         self.version = self.version.saturating_add(RESERVED_VERSIONS).saturating_add(spare.into());
     }

@@ -89,7 +89,7 @@ impl Keying {
         !is_keying(name, value) && !is_dtls(name) && !self.strips.contains(&name) && !self.attributes.iter().any(is_own)
     }
 
-    /// Whether it has an attribute of this name.
+    /// Whether the stream's new keying has an attribute of this name.
     pub(super) fn says(&self, name: &str) -> bool {
         self.attributes.iter().any(|own| own.split(':').next() == Some(name))
     }

@@ -23,7 +23,7 @@ pub struct Media<'a> {
 /// A parsed `m=` line: `audio 4000[/2] RTP/AVP 0 8`. Offsets are relative to its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Head {
-    /// Its index among the lines of the body.
+    /// The index of the `m=` line among the lines of the SDP body.
     pub(super) line: u16,
     kind: (u16, u16),
     port: u16,
@@ -42,7 +42,7 @@ impl fmt::Debug for Media<'_> {
 }
 
 impl Head {
-    /// Reads the value of the line with this number, counted from 1.
+    /// Parses the value of an `m=` line. `number` is its line number, counted from 1, for errors.
     pub(super) fn read(value: &str, number: u16) -> Result<Self, Error> {
         let bad = Error::Media { line: number };
         let mut words = value.split_ascii_whitespace();
@@ -141,7 +141,7 @@ impl<'a> Media<'a> {
         Direction::of(said.sends(), said.receives() && !held)
     }
 
-    /// Where to send RTP. `None` if the media is rejected, on an old-style hold, or named and not yet resolved.
+    /// Where to send RTP. `None` if the media is rejected, on an old-style hold, or addressed by a host name.
     #[must_use]
     pub fn rtp_address(&self) -> Option<SocketAddr> {
         let port = Some(self.port()).filter(|port| *port != 0)?;
@@ -307,7 +307,7 @@ impl<'a> Media<'a> {
         self.lines
     }
 
-    /// A part of the value of its `m=` line.
+    /// A byte range of the value of the `m=` line, as text.
     fn part(&self, start: u16, end: u16) -> &'a str {
         let value = self.lines[0].text(self.body);
         value.get(usize::from(start)..usize::from(end).min(value.len())).unwrap_or_default()

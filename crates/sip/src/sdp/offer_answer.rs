@@ -33,14 +33,14 @@ pub enum Answered {
     Changed,
 }
 
-/// An answer that came before the final response, and from which fork.
+/// An SDP answer that came before the final response, and the fork that sent it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Early {
     tag: Box<str>,
     body: Bytes,
 }
 
-/// The state of one leg. Bodies are shared, not copied. Part of a checkpoint.
+/// The offer/answer state of one leg. Bodies are shared, not copied. It is stored in the call's checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct OfferAnswer {
     state: State,
@@ -186,7 +186,7 @@ impl OfferAnswer {
         self.early.clear();
     }
 
-    /// True once both descriptions are agreed.
+    /// Whether an offer/answer exchange has completed, so that both sides have a negotiated SDP.
     #[must_use]
     pub const fn is_agreed(&self) -> bool {
         self.local.is_some() && self.remote.is_some()

@@ -48,7 +48,7 @@ pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result
     Ok(writer.out.into())
 }
 
-/// What was decided for one media description.
+/// How one media description is rewritten.
 struct Fate<'a> {
     target: Target,
     /// The remaining formats, if a codec policy applied.
@@ -83,7 +83,7 @@ struct Writer<'a, 'p> {
 }
 
 impl<'a> Writer<'a, '_> {
-    /// The lines before the first `m=`, with the mandatory ones that some user agents forget.
+    /// Writes the session-level lines before the first `m=`, adding the mandatory ones that some user agents omit.
     fn session_part(&mut self) {
         let body = self.session.body();
         let lines = self.session.session_lines();
@@ -148,7 +148,7 @@ impl<'a> Writer<'a, '_> {
         }
     }
 
-    /// A media description that goes through the relay.
+    /// Writes a media description that goes through the relay.
     fn media_part(&mut self, media: &Media<'a>, fate: &Fate<'a>, address: MediaAddress) {
         let ip = address.rtp.ip();
         let uses_dtls = fate.keying.is_none() && media.protocol().may_use_dtls();
@@ -249,7 +249,7 @@ impl<'a> Writer<'a, '_> {
         self.out.extend_from_slice(b"\r\n");
     }
 
-    /// `a=rtcp` (RFC 3605), with the address only where it is not that of RTP.
+    /// Writes `a=rtcp` (RFC 3605), with an IP address only if it differs from the RTP address.
     fn rtcp(&mut self, rtp_ip: IpAddr, rtcp: Option<SocketAddr>) {
         let Some(rtcp) = rtcp else { return };
         let _ = write!(self.out, "a=rtcp:{}", rtcp.port());

@@ -149,7 +149,7 @@ pub(super) const MIXED: &str = "v=0\r\n\
     a=accept-types:text/plain\r\n\
     a=path:msrp://192.0.2.70:2855/s1;tcp\r\n";
 
-/// All of the above.
+/// All the SDP samples of this module.
 pub(super) const ALL: [&str; 8] = [PJSIP, BARESIP, LINPHONE, ASTERISK, WEBRTC, T38, IPV6, MIXED];
 
 /// A small generator for property tests: the same seed gives the same run.

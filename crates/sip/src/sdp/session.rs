@@ -177,7 +177,7 @@ impl Session {
         &self.lines[..end]
     }
 
-    /// The lines of a range.
+    /// The SDP lines in a range of line indices.
     pub(super) fn lines(&self, range: Range<u16>) -> &[Line] {
         &self.lines[usize::from(range.start)..usize::from(range.end)]
     }

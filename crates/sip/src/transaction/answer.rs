@@ -21,7 +21,7 @@ impl AnswerRetransmit {
         Self { cseq, resend: Some(Resend::new(now, response, false, timers, timers.t2_ms)) }
     }
 
-    /// The 2xx, while it waits.
+    /// The 2xx, until its ACK arrives or the retransmissions end.
     #[must_use]
     pub fn response(&self) -> Option<&Bytes> {
         self.resend.as_ref().map(|resend| &resend.bytes)

@@ -171,7 +171,7 @@ impl ClientInvite {
         action
     }
 
-    /// Whether the machine can be dropped.
+    /// Whether the transaction has terminated and can be dropped.
     #[must_use]
     pub fn is_over(&self) -> bool {
         matches!(self.state, State::Over)

@@ -16,9 +16,9 @@ pub struct ClientNonInvite {
 
 #[derive(Clone, Debug)]
 enum State {
-    /// Trying, or proceeding at T2: timers E and F.
+    /// No final response yet (the Trying and Proceeding states): timers E and F run.
     Waiting(Resend),
-    /// Timer K absorbs retransmitted finals.
+    /// The final response has arrived. Its retransmissions are ignored until timer K fires.
     Completed {
         until: Instant,
     },
@@ -109,13 +109,13 @@ impl ClientNonInvite {
         action
     }
 
-    /// Whether the final response came (or the machine is over).
+    /// Whether the final response has arrived, or the transaction has terminated.
     #[must_use]
     pub fn is_answered(&self) -> bool {
         !matches!(self.state, State::Waiting(_))
     }
 
-    /// Whether the machine can be dropped.
+    /// Whether the transaction has terminated and can be dropped.
     #[must_use]
     pub fn is_over(&self) -> bool {
         matches!(self.state, State::Over)

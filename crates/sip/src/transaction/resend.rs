@@ -25,7 +25,8 @@ pub(super) enum Due {
 }
 
 impl Resend {
-    /// `doubling_to` is the longest interval, in milliseconds.
+    /// Starts the timers for a message that is sent now. `doubling_to` is the longest retransmission interval, in
+    /// milliseconds.
     pub(super) fn new(now: Instant, bytes: Bytes, reliable: bool, timers: &Timers, doubling_to: u32) -> Self {
         let next = (!reliable).then(|| now + timers.t1());
         Self { bytes, next, interval_ms: timers.t1_ms, cap_ms: doubling_to, give_up: now + timers.give_up() }

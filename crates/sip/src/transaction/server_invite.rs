@@ -16,13 +16,13 @@ pub struct ServerInvite {
 
 #[derive(Clone, Debug)]
 enum State {
-    /// No final response yet; the last provisional one answers retransmissions.
+    /// No final response yet. A retransmitted INVITE is answered with the last provisional response.
     Proceeding {
         last: Option<Bytes>,
     },
     /// A failure was sent and is not acknowledged: timers G and H.
     Completed(Resend),
-    /// The ACK of a failure came: timer I absorbs more of them.
+    /// The ACK of a failure response has arrived. Further ACKs are ignored until timer I fires.
     Confirmed {
         until: Instant,
     },
@@ -124,7 +124,7 @@ impl ServerInvite {
         action
     }
 
-    /// Whether the machine can be dropped.
+    /// Whether the transaction has terminated and can be dropped.
     #[must_use]
     pub fn is_over(&self) -> bool {
         matches!(self.state, State::Over)

@@ -19,7 +19,7 @@ enum State {
     Open {
         last: Option<Bytes>,
     },
-    /// The final response answers retransmissions until timer J.
+    /// The final response was sent. It is resent for each retransmitted request until timer J fires.
     Completed {
         last: Bytes,
         until: Instant,
@@ -94,7 +94,7 @@ impl ServerNonInvite {
         self.state = State::Over;
     }
 
-    /// Whether the machine can be dropped.
+    /// Whether the transaction has terminated and can be dropped.
     #[must_use]
     pub fn is_over(&self) -> bool {
         matches!(self.state, State::Over)

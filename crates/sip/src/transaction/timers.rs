@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// T1, T2, T4 and timer D, in milliseconds. Small on purpose: every machine keeps a copy.
+/// T1, T2, T4 and timer D, in milliseconds. Small on purpose: every transaction keeps a copy.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Timers {
     /// The round-trip estimate, in milliseconds.
@@ -22,13 +22,13 @@ impl Default for Timers {
 }
 
 impl Timers {
-    /// T1.
+    /// T1, the round-trip time estimate.
     #[must_use]
     pub const fn t1(&self) -> Duration {
         ms(self.t1_ms)
     }
 
-    /// T2.
+    /// T2, the longest retransmission interval of a non-INVITE request or an INVITE response.
     #[must_use]
     pub const fn t2(&self) -> Duration {
         ms(self.t2_ms)
