@@ -23,8 +23,8 @@ impl Opener {
         Self { transform: Transform::new(keys), streams: progress.streams(now), was_reset: false }
     }
 
-    /// For the same sender after a key change. It should keep its roll-over counters (RFC 3711 §3.3.1) and often resets
-    /// them, so both are tried.
+    /// Creates a context for the same sender after a key change. The sender should keep its roll-over counters (RFC
+    /// 3711 §3.3.1) but often resets them, so both cases are tried.
     #[must_use]
     pub fn rekeyed(&self, keys: &Keys) -> Self {
         let stream = |former: &Stream| Stream {

@@ -28,7 +28,7 @@ pub struct Progress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Reached {
     ssrc: u32,
-    /// Roll-over counter and sequence number of its latest packet.
+    /// The roll-over counter and sequence number of the stream's latest packet.
     index: u64,
     shift: u16,
     /// Packets per second.

@@ -17,9 +17,10 @@ use ring::digest;
 pub struct Sealer {
     transform: Transform,
     streams: Streams,
-    /// One SRTCP index for all senders under the key, which therefore also increases per sender.
+    /// The SRTCP packet index. All senders under this key share it, so it also increases for each sender.
     reports: u32,
-    /// A stream that is not in `streams` may have been encrypted under this key before.
+    /// Whether new streams get a new SSRC, because a stream that is not in `streams` may have been encrypted under this
+    /// key before.
     replaces_ssrcs: bool,
     next_ssrc: u32,
 }
@@ -88,7 +89,7 @@ impl Sealer {
         }
     }
 
-    /// Whether it has protected any packet.
+    /// Whether this context has protected any packet.
     #[must_use]
     pub fn is_used(&self) -> bool {
         self.streams.iter().next().is_some()
@@ -106,7 +107,8 @@ impl Sealer {
         Progress::lacks_one(&self.streams)
     }
 
-    /// The indexes of the streams that kept their SSRC. Only a node of protocol 7 or older continues from them.
+    /// The packet indexes of the streams that kept their SSRC. Only a node with inter-node protocol version 7 or older
+    /// continues from them after a takeover.
     pub fn progress(&mut self, now: Wall) -> Progress {
         Progress::of(now, self.reports, &mut self.streams)
     }

@@ -24,7 +24,7 @@ pub(crate) struct Stream {
     pub(crate) is_renewed: bool,
     /// The offset added to the sequence numbers of a sender that restarted under the same SSRC.
     pub(crate) shift: u16,
-    /// The sequence number that would confirm such a restart.
+    /// The sequence number that, if it arrives next, confirms that the sender has restarted its numbering.
     pub(crate) restart: Option<u16>,
     /// The estimated packets per second, and the last sample: milliseconds since 1970, and the index.
     pub(crate) rate: u16,

@@ -11,7 +11,7 @@ pub(crate) const ROUND: u64 = 1 << 16;
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Window {
     highest: u64,
-    /// A bit for each index from the highest down.
+    /// A bit mask of the packet indices seen, from the highest downwards.
     seen: u128,
 }
 
