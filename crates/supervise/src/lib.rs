@@ -46,7 +46,7 @@ pub struct Child {
 }
 
 impl Child {
-    /// `start` receives the supervisor's cell and returns the linked child.
+    /// Creates the specification. `start` receives the supervisor's cell and returns the linked child.
     pub fn new<F, R, E>(name: &'static str, start: F) -> Self
     where
         F: Fn(ActorCell) -> R + Send + Sync + 'static,
@@ -81,7 +81,7 @@ pub struct Supervision {
     restarts: VecDeque<Instant>,
 }
 
-/// A supervisor takes no messages.
+/// The supervisor's message type. It has no values, because a supervisor takes no messages.
 pub enum Never {}
 
 impl Actor for Supervisor {
