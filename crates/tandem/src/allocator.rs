@@ -27,7 +27,7 @@ const LARGE: usize = 32 << 10;
 
 /// The index of `mi_option_allow_thp` in `mimalloc.h`; the crate names only older options.
 const HUGE_PAGES: c_int = 43;
-/// Option value: use huge pages, and return memory in no smaller units.
+/// The value of mimalloc's huge page option that enables huge pages and returns memory only in whole huge pages.
 const WHOLE: c_long = 2;
 
 unsafe extern "C" {

@@ -43,7 +43,7 @@ use toml::de::DeTable;
 /// Maximum size of node.toml. A larger file was given by mistake.
 const MOST: u64 = 1 << 20;
 
-/// The whole file.
+/// The contents of node.toml.
 #[derive(Clone, Debug)]
 pub(crate) struct Config {
     /// `[node]`
@@ -194,7 +194,7 @@ impl Config {
         Ok(())
     }
 
-    /// Every address that this node listens on, once.
+    /// Every IP address that this node listens on, without duplicates.
     pub(crate) fn own_addresses(&self) -> BTreeSet<IpAddr> {
         let tls = self.sip.tls.table().into_iter().flat_map(|tls| &tls.listen);
         let sip = self.sip.udp.iter().chain(&self.sip.tcp).chain(tls).chain(&self.sip.ws).chain(self.sip.opened_wss());

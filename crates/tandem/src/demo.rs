@@ -29,7 +29,7 @@ pub(crate) struct Arguments {
     exit: bool,
 }
 
-/// The site that is killed.
+/// The index of the site whose node the demo kills.
 const VICTIM: usize = 1;
 
 /// The redraw interval.

@@ -16,7 +16,8 @@ mod watchdog;
 
 use std::process::ExitCode;
 
-/// Calls allocate and free on different threads, and glibc's arenas would retain the freed memory.
+/// The global allocator. It replaces glibc's, whose arenas would retain freed memory because calls allocate and free on
+/// different threads.
 #[global_allocator]
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 

@@ -108,7 +108,7 @@ fn http_options(config: &Config) -> http_server::Options {
     http_server::Options { listen: config.http.listen, tokens: tokens(config), tls }
 }
 
-/// `[http] tokens`
+/// The API tokens configured in `[http] tokens`.
 pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
     let token = |token: &crate::config::Token| http_server::Token {
         name: token.name.clone(),
@@ -313,8 +313,8 @@ fn passes(error: &std::io::Error) -> bool {
     busy || away || full || error.raw_os_error().is_some_and(|code| code == libc::EMFILE || code == libc::ENFILE)
 }
 
-/// The exit code after the node stopped by itself. A specific error exits like invalid input, since a restart would not
-/// help.
+/// The exit code after the node stopped by itself. If it gave a specific error as the reason, the code is that for
+/// invalid input, since a restart would not help.
 fn gave_up(why: Option<switch::Error>) -> anyhow::Result<u8> {
     if let Some(error) = why {
         return Err(error).context("the node cannot become an active member of the cluster");

@@ -38,11 +38,11 @@ pub(crate) struct Renewal {
 struct Certificates {
     /// Certificate files first, the key file last.
     files: Vec<PathBuf>,
-    /// Peers' CA files, loaded with them. Their expiry is not reported: bundles always contain expired CAs, which the
-    /// operator cannot renew.
+    /// The files with peers' CAs, which are reloaded together with the certificates. Their expiry is not reported:
+    /// bundles always contain expired CAs, which the operator cannot renew.
     partners: Vec<PathBuf>,
     renew: Box<dyn Fn() -> anyhow::Result<()> + Send>,
-    /// File stamps at the last load and at the last poll.
+    /// The files' modification time, size and inode at the last load. The next field has them at the last poll.
     taken: Marks,
     seen: Marks,
     /// The last error logged.
@@ -63,7 +63,7 @@ impl Certificates {
         Self { files, partners, renew: Box::new(renew), taken: seen.clone(), seen, told: None }
     }
 
-    /// Updates the expiry metrics.
+    /// Updates the metrics for the certificates' expiry times.
     fn tell(&self, machine: &Machine) {
         machine.has_read(&self.files);
     }
@@ -231,7 +231,8 @@ fn take(table: &mut Table, new: &Table) -> (Vec<String>, Vec<String>) {
 /// The reload signal, SIGHUP.
 pub(crate) struct Hangup {
     signal: Signal,
-    /// Closing a terminal also sends SIGHUP. The node then exits, unless it was started with nohup(1).
+    /// Whether the process started with a terminal. Closing that terminal also sends SIGHUP, and the node then exits
+    /// unless it was started with nohup(1).
     had_terminal: bool,
 }
 

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-/// Maximum stall. The other nodes have long given up on this one by then, and no load causes such a delay.
+/// The longest stall of the async runtime before the watchdog aborts the process. The other nodes have long given up on
+/// this one by then, and no load causes such a delay.
 pub(crate) const LIMIT: Duration = Duration::from_secs(20);
 /// Number of checks within [`LIMIT`].
 const LOOKS: u32 = 40;
@@ -38,8 +39,8 @@ impl Watch {
         self.limit / LOOKS
     }
 
-    /// Whether the heartbeat has stalled for too long. The time added by a late check is capped, since this thread was
-    /// paused too.
+    /// Whether the heartbeat has stalled for too long. A late check adds only a limited amount to the stall, since the
+    /// watchdog's own thread was paused too.
     fn is_over(&mut self, now: Instant, beat: u64) -> bool {
         let since = now.saturating_duration_since(self.looked).min(self.pause() * 2);
         self.looked = now;

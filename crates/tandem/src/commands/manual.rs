@@ -6,7 +6,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// `tandem completions`
+/// Runs `tandem completions`, which prints a shell's completion script.
 pub(super) fn completions(shell: clap_complete::Shell, mut command: Command) -> anyhow::Result<ExitCode> {
     // The generator panics on a write error, such as a closed pipe.
     let mut script = Vec::new();
@@ -15,7 +15,7 @@ pub(super) fn completions(shell: clap_complete::Shell, mut command: Command) -> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// `tandem man`
+/// Runs `tandem man`, which writes one man page per command into `directory`.
 pub(super) fn pages(directory: &Path, command: Command) -> anyhow::Result<ExitCode> {
     let written = std::fs::create_dir_all(directory).and_then(|()| clap_mangen::generate_to(command, directory));
     written.with_context(|| {

@@ -4,7 +4,7 @@ use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
-/// gRPC between nodes.
+/// The `[cluster]` section: the gRPC connections between nodes.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Cluster {
@@ -66,7 +66,7 @@ impl TryFrom<String> for Advertise {
     }
 }
 
-/// `[cluster.tls]`
+/// The `[cluster.tls]` section: the certificates for mutual TLS between nodes.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {

@@ -4,7 +4,7 @@ use super::Config;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Every section with its required keys.
+/// A minimal node.toml that has every section with its required keys.
 const LEAST: &str = "[node]\nname = 'a'\nsite = 'a'\ndata_dir = '/a'\n[sip]\nudp = ['127.0.0.1:5060']\n[sip.tls]\ncert = '/a'\nkey = '/a'\n[media]\naddress = '127.0.0.1'\n\
                      [cluster]\n[cluster.tls]\nca = '/a'\ncert = '/a'\nkey = '/a'\n[http]\n[http.tls]\ncert = '/a'\nkey = '/a'\n[ladder]\n[hep]\ncollector = 'a:1'\n[otlp]\n\
                      endpoint = 'http://a:1'\n";

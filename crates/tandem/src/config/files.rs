@@ -24,7 +24,7 @@ impl Config {
         Problem::first(wrong.into_iter().map(problem).collect()).map_or(Ok(()), Err)
     }
 
-    /// Unusable certificates and keys. Their subjects are checked by the components that use them.
+    /// Finds unusable certificate and key files. The names in a certificate are checked by the component that uses it.
     fn unfit(&self) -> Vec<Unfit> {
         let (cluster, http, sip) = (self.cluster.tls.as_ref(), self.http.tls.as_ref(), self.sip.tls.table());
         let named = |section, key, path| Named { section, key, path };

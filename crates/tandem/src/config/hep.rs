@@ -2,11 +2,11 @@
 
 use serde::Deserialize;
 
-/// HEP3 over UDP.
+/// The `[hep]` section: SIP capture to a collector, as HEP3 over UDP.
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Hep {
-    /// `host:port`.
+    /// The collector's address, as `host:port`.
     pub collector: String,
     /// The id of this capture agent.
     #[serde(default = "first")]

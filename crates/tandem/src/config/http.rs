@@ -8,7 +8,7 @@ use std::path::PathBuf;
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Http {
-    /// Its address.
+    /// The address to listen on for HTTP.
     pub listen: SocketAddr,
     /// API tokens. Empty allows everyone, which is permitted only on loopback.
     pub tokens: Vec<Token>,
@@ -16,13 +16,13 @@ pub(crate) struct Http {
     pub tls: Option<Tls>,
 }
 
-/// `[http.tls]`
+/// The `[http.tls]` section: the certificate and key for HTTPS.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {
     /// The certificate, PEM.
     pub cert: PathBuf,
-    /// Its key, PEM.
+    /// The certificate's private key, PEM.
     pub key: PathBuf,
 }
 
@@ -30,11 +30,12 @@ pub(crate) struct Tls {
 #[derive(Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Token {
-    /// Its name in the audit trail.
+    /// The token's name in the audit trail.
     pub name: Option<String>,
     /// The secret.
     pub token: String,
-    /// `read`, `records`, `tables`, `secrets`, `calls`, `metrics`, `cluster`, `accounts`, `tokens` or `admin`.
+    /// The token's permissions: `read`, `records`, `tables`, `secrets`, `calls`, `metrics`, `cluster`, `accounts`,
+    /// `tokens` or `admin`.
     pub scopes: Vec<String>,
 }
 

@@ -3,19 +3,19 @@
 use serde::Deserialize;
 use std::time::Duration;
 
-/// Retention limits.
+/// The `[ladder]` section: how much of the SIP traces is kept, and for how long.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct Ladder {
     /// Messages and decisions kept per call; 0 disables traces.
     pub messages: usize,
-    /// Total megabytes for ended calls.
+    /// The memory for the traces of all ended calls, in megabytes.
     pub megabytes: usize,
     /// How long traces of ended calls are kept.
     pub minutes: u64,
 }
 
-/// The minimum that shows a call's start and its current state.
+/// The minimum for `messages`: enough for a trace to show a call's start and its current state.
 const LEAST: usize = 16;
 const MOST: usize = 256;
 /// Upper limit for `megabytes`: one terabyte.

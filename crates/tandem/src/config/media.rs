@@ -1,22 +1,23 @@
-//! `[media]`
+//! `[media]`: the addresses and ports of the RTP relay.
 
 use super::networks::Block;
 use serde::Deserialize;
 use std::net::IpAddr;
 
-/// The relay.
+/// The settings of the RTP relay.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Media {
-    /// Local address, or a list of them: each has the whole range of ports.
+    /// The relay's local address, or a list of them. Each address has the whole port range.
     pub address: Addresses,
-    /// The address that peers see, behind NAT; or a list of them, one of each family or one for each `address`.
+    /// The address that peers see when the node is behind NAT. May be a list, with one per IP family or one per
+    /// `address`.
     #[serde(default)]
     pub advertise: Option<Addresses>,
     /// First and last UDP port.
     #[serde(default = "default_ports")]
     pub ports: [u16; 2],
-    /// Packet threads; one per core by default.
+    /// The number of threads that relay packets; one per core by default.
     #[serde(default)]
     pub workers: Option<usize>,
     /// Whether SRTP keys may be sent in SIP without TLS.
@@ -41,7 +42,7 @@ const fn default_ports() -> [u16; 2] {
 }
 
 impl Media {
-    /// For a witness without `[media]`: no address, so nothing is relayed.
+    /// The media settings of a witness node without `[media]`. They have no address, so nothing is relayed.
     pub(super) const fn none() -> Self {
         Self {
             address: Addresses(Vec::new()),

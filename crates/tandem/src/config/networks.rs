@@ -28,12 +28,14 @@ fn network(Block(block): Block) -> relay::Network {
 }
 
 impl Config {
-    /// `[media] latch_from`
+    /// The networks in `[media] latch_from`, from which a party may send media although neither its SDP nor its SIP
+    /// names them.
     pub(crate) fn latch_from(&self) -> std::sync::Arc<[relay::Network]> {
         self.media.latch_from.iter().copied().map(network).collect()
     }
 
-    /// The listeners that are closed to peers, and `[node] allow_destinations`.
+    /// The policy on where peers may direct SIP and media: not to this node's internal listeners, and to special
+    /// networks only if `[node] allow_destinations` lists them.
     pub(crate) fn destinations(&self) -> switch::Destinations {
         let listeners = [Some(self.http.listen), self.cluster.listen, self.cluster.advertised()];
         switch::Destinations {

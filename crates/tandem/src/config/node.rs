@@ -1,4 +1,4 @@
-//! `[node]`
+//! `[node]`: this node's name, site, data directory and role.
 
 use super::networks::Block;
 use serde::Deserialize;

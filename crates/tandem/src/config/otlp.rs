@@ -3,11 +3,11 @@
 use super::hep::is_host_and_port;
 use serde::Deserialize;
 
-/// OTLP over gRPC.
+/// The `[otlp]` section: export of call traces as OTLP over gRPC.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Otlp {
-    /// `http://host:port`.
+    /// The collector's URL, as `http://host:port`.
     pub endpoint: String,
     /// Percentage of calls that are traced.
     #[serde(default = "few")]

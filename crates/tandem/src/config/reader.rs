@@ -289,7 +289,7 @@ impl<'de> Deserializer<'de> for Value<'_, '_> {
         visitor.visit_newtype_struct(self)
     }
 
-    /// A list of one may be written without brackets.
+    /// Deserialises a list. A list of one item may be written without brackets.
     fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Mistake> {
         match self.0.get_ref() {
             DeValue::String(text) if text.contains(',') => {

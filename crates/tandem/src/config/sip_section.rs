@@ -1,4 +1,4 @@
-//! `[sip]`
+//! `[sip]`: the SIP listeners and their TLS certificates.
 
 use serde::de::value::{MapAccessDeserializer, SeqAccessDeserializer};
 use serde::de::{MapAccess, SeqAccess, Visitor};
@@ -22,7 +22,7 @@ pub(crate) struct Sip {
     pub ws: Vec<SocketAddr>,
     /// Secure WebSocket addresses.
     pub wss: Vec<SocketAddr>,
-    /// The address that peers see, behind NAT, or one of each family.
+    /// The address that peers see when the node is behind NAT, or one such address per IP family.
     pub advertise: Advertise,
 }
 
@@ -46,15 +46,15 @@ impl Advertise {
 pub(crate) enum ListOf {
     /// `tls = ["127.0.1.1:5061"]`
     Addresses(Vec<SocketAddr>),
-    /// `[sip.tls]`
+    /// The `[sip.tls]` table, with certificate and key.
     Table(Box<Tls>),
 }
 
-/// `[sip.tls]`
+/// The `[sip.tls]` section: the listeners and certificates for SIP over TLS.
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Tls {
-    /// Addresses.
+    /// The addresses to listen on for SIP over TLS.
     #[serde(default)]
     pub listen: Vec<SocketAddr>,
     /// Certificate chain, PEM.

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// These addresses appear in the demo's tables.
+/// The simulated PBX's address. It and the carriers' addresses below also appear in the demo's tables.
 const PBX: ([u8; 4], u16) = ([127, 0, 9, 1], 5060);
 const PBX_SECOND: ([u8; 4], u16) = ([127, 0, 9, 2], 5060);
 const ALPHA: ([u8; 4], u16) = ([127, 0, 9, 10], 5080);
 const BETA: ([u8; 4], u16) = ([127, 0, 9, 20], 5080);
-/// The trunk with few channels.
+/// The name of the demo's trunk with a low channel limit.
 pub(super) const SMALL: &str = "beta";
 /// Interval between calls in milliseconds, slow enough to follow on screen.
 const EVERY: u32 = 50;
@@ -31,7 +31,7 @@ pub(super) struct Partners {
 }
 
 impl Partners {
-    /// The regular calls, which enter at each site in turn and go to alpha.
+    /// Starts the demo's regular calls, which enter at each site in turn and go to the carrier `alpha`.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
@@ -50,7 +50,7 @@ impl Partners {
         Self::start("partners", options)
     }
 
-    /// A burst of calls across all sites that exceeds beta's cluster-wide channel limit.
+    /// Starts a burst of calls across all sites that exceeds the cluster-wide channel limit of the carrier `beta`.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
@@ -84,7 +84,8 @@ impl Partners {
     }
 
     /// Waits for a quiet moment at an ingress node, when its calls are ringing or connected and the next is not yet
-    /// due. Messages that a node sends in its last milliseconds are unknown to the others.
+    /// due. The demo kills the node at such a moment, because the other nodes never learn of messages that it sends in
+    /// its last milliseconds.
     pub(super) fn wait_calm(&self, entrance: usize, entrances: usize) {
         // Snapshots are periodic, so wait for a fresh one.
         let told = self.snapshot().elapsed_ms;

@@ -11,7 +11,7 @@ const VISIBLE: Duration = Duration::from_secs(1);
 /// Limits on the audio gap of calls whose site failed.
 const MEDIAN_GAP: Duration = Duration::from_millis(1_500);
 const GAP: Duration = Duration::from_secs(3);
-/// The response when no channel is free.
+/// The SIP status code of a call that is rejected because no channel is free.
 const NO_CHANNEL: &str = "503";
 
 /// The demo's measurements.
@@ -25,7 +25,7 @@ pub(super) struct Facts {
     pub burst: Report,
     /// The small carrier's channel limit.
     pub limit: u64,
-    /// Time for a change to become active on all nodes.
+    /// The time that a change to the tables took to become active on all nodes.
     pub visible: Duration,
     /// Final CDRs of all nodes, by call.
     pub finals: BTreeMap<String, Vec<Final>>,
@@ -37,11 +37,11 @@ pub(super) struct Facts {
     pub idle: bool,
 }
 
-/// One check.
+/// One of the demo's pass/fail checks.
 pub(super) struct Promise {
-    /// Whether it passed.
+    /// Whether the check passed.
     pub held: bool,
-    /// Its description, with the measurements.
+    /// The check's description, with the measurements.
     pub text: String,
 }
 

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use switch::cdr::read::{Columns, Filter, rows};
 
-/// Timeout for CDRs after the last call.
+/// How long the demo waits for CDRs after the last call has ended.
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// A final row.
+/// The final CDR row of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Final {
     /// The row's `node` column.

@@ -1,4 +1,4 @@
-//! One frame of the view, assembled from each node's report about itself.
+//! One frame of the demo's live view, assembled from each node's report about itself.
 
 use api::{Cluster, Member, Trunk};
 use load::Snapshot;
@@ -9,11 +9,11 @@ use std::time::Duration;
 pub(super) struct Answers {
     /// The cluster as the node sees it.
     pub cluster: Option<Cluster>,
-    /// Its trunks.
+    /// The trunks as the node reports them.
     pub trunks: Vec<Trunk>,
 }
 
-/// One frame.
+/// One frame of the demo's live view.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(super) struct Scene {
     /// Time since the first call.
@@ -22,15 +22,15 @@ pub(super) struct Scene {
     pub sites: Vec<Site>,
     /// The trunks over the whole cluster, by name.
     pub trunks: Vec<TrunkLine>,
-    /// The leader according to most nodes.
+    /// The Raft leader, according to most nodes.
     pub leader: Option<String>,
     /// The highest Raft term that any node reports.
     pub term: u64,
     /// The revision of the tables.
     pub revision: u64,
-    /// Progress of the regular calls.
+    /// The progress of the demo's regular calls.
     pub usual: Snapshot,
-    /// Progress of the burst, once started.
+    /// The progress of the burst of calls to the trunk with a low channel limit, once started.
     pub burst: Option<Snapshot>,
     /// The site failure, once it has happened.
     pub death: Option<Death>,
@@ -39,43 +39,43 @@ pub(super) struct Scene {
 /// A simulated site failure.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Death {
-    /// Its node.
+    /// The name of the node that was killed.
     pub node: String,
-    /// The calls that it carried.
+    /// The number of calls that the node carried when it was killed.
     pub calls: u64,
-    /// When it failed, relative to the first call.
+    /// The time from the demo's first call to the simulated site failure.
     pub at: Duration,
 }
 
 /// A node and its site.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct Site {
-    /// The site.
+    /// The site's name.
     pub site: String,
-    /// The node.
+    /// The node's name.
     pub node: String,
-    /// `up`, `draining`, `down` or `fenced`; `silent` if unknown.
+    /// The node's state: `up`, `draining`, `down` or `fenced`; `silent` if unknown.
     pub state: String,
-    /// `leader`, `voter`, `learner`, `witness`.
+    /// The node's Raft role: `leader`, `voter`, `learner` or `witness`.
     pub role: String,
     /// Calls with audio, excluding those that only linger for retransmissions.
     pub calls: u64,
-    /// Legs with audio on its relay.
+    /// The number of call legs with audio on the node's relay.
     pub legs: u64,
     /// Number of shards that the node owns.
     pub shards: u16,
-    /// Remaining lease time.
+    /// The remaining time of the node's lease, which entitles it to handle calls, in milliseconds.
     pub lease_ms: Option<u64>,
 }
 
-/// A trunk over the whole cluster.
+/// A trunk's channel usage across the cluster, as one line of the demo's view.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(super) struct TrunkLine {
-    /// Its name.
+    /// The trunk's name.
     pub name: String,
     /// Channels in use.
     pub used: u64,
-    /// Its limit.
+    /// The trunk's channel limit.
     pub limit: Option<u64>,
     /// Channels in use by node.
     pub by_node: Vec<(String, u64)>,
@@ -106,7 +106,7 @@ impl Scene {
     }
 }
 
-/// Uses the node's own report if it responds, otherwise another node's.
+/// Builds a site's status from its node's own report if that node responds, otherwise from another node's.
 fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> Site {
     let member = |cluster: &&&Cluster| cluster.nodes.iter().any(|member| member.name == node);
     let own = clusters.iter().find(|cluster| cluster.me == node);
@@ -129,7 +129,7 @@ fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> Site {
     }
 }
 
-/// Sums each node's own usage, so that nothing is counted twice.
+/// Builds each trunk's channel usage by summing what each node reports about itself, so that nothing is counted twice.
 fn of_trunks(names: &[(String, String)], answers: &[Answers]) -> Vec<TrunkLine> {
     let mut lines: Vec<TrunkLine> = Vec::new();
     for ((_, node), answer) in names.iter().zip(answers) {

@@ -15,9 +15,9 @@ const HEIGHT: u16 = 18;
 /// Interval between status lines if there is no terminal.
 const LINES: Duration = Duration::from_secs(2);
 
-/// Draws scenes.
+/// The demo's live view, which draws one `Scene` at a time.
 pub(super) enum View {
-    /// On a terminal.
+    /// A panel that is redrawn in place on a terminal.
     Panel(Terminal<CrosstermBackend<Stdout>>),
     /// Plain lines for any other output, with the time they were last printed.
     Lines(Option<Duration>),
@@ -59,7 +59,7 @@ impl View {
     }
 }
 
-/// A scene in two lines.
+/// Formats a frame of the demo's view as two lines of plain text.
 fn lines(scene: &Scene) -> Vec<String> {
     let site = |site: &super::scene::Site| format!("{} {} calls", site.node, site.calls);
     let sites: Vec<String> = scene.sites.iter().map(site).collect();

@@ -20,7 +20,7 @@ const LOOK: Duration = Duration::from_secs(2);
 pub(super) struct Site {
     /// The node's configuration.
     pub node: Node,
-    /// The client for slow requests.
+    /// The API client for requests that may take longer than a poll.
     pub client: Client,
     looks: Client,
     child: Child,
@@ -70,6 +70,8 @@ impl Site {
         self.check_alive()
     }
 
+    /// Checks that the node's process is still running.
+    ///
     /// # Errors
     /// Fails if the process has exited. The error includes the end of its log.
     pub(super) fn check_alive(&mut self) -> anyhow::Result<()> {
@@ -84,7 +86,7 @@ impl Site {
         self.killed
     }
 
-    /// The end of its log.
+    /// The last lines of the node's log.
     fn log(&self) -> String {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
         let lines: Vec<&str> = text.lines().rev().take(3).collect();

@@ -7,9 +7,9 @@ use ratatui::text::{Line, Span, Text};
 
 /// Width of a call or channel bar.
 const BAR: usize = 24;
-/// Width of a lease bar.
+/// The width of the bar that shows a node's remaining lease time.
 const LEASE: usize = 6;
-/// The full lease duration.
+/// The duration of a node's lease in milliseconds, which is the full scale of its bar.
 const LEASE_MS: u64 = 1_000;
 /// Minimum full scale of the call bars.
 const CALLS: u64 = 40;
