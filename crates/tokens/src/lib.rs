@@ -44,33 +44,33 @@ pub fn is_valid_name(name: &str) -> bool {
 /// One token.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Token {
-    /// Unique among the active tokens.
+    /// The token's name, unique among the active tokens.
     pub name: String,
-    /// The name of its role.
+    /// The name of the token's role.
     pub role: String,
-    /// The only account that it may access.
+    /// The only account that the token may access, if it is limited to one.
     pub account: Option<String>,
-    /// The [`hash`] of its secret.
+    /// The [`hash`] of the token's secret.
     pub hash: String,
-    /// When and by which token it was created.
+    /// When this token was created, and which token authorised that.
     pub created: Stamp,
-    /// When it stops working.
+    /// When the token stops working.
     pub expires: Option<Wall>,
-    /// When and by which token it was revoked.
+    /// When this token was revoked, and which token authorised that.
     pub revoked: Option<Stamp>,
 }
 
 /// The time and author of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Stamp {
-    /// By the clock of the node that received the request.
+    /// The time of the change, by the clock of the node that received the request.
     pub at: Wall,
     /// The name of the request's token; empty if it had none.
     pub by: String,
 }
 
 impl Token {
-    /// Whether it is neither revoked nor expired.
+    /// Whether the token is neither revoked nor expired.
     #[must_use]
     pub fn is_active(&self, now: Wall) -> bool {
         self.revoked.is_none() && self.expires.is_none_or(|expires| now < expires)
@@ -84,7 +84,8 @@ pub enum Change {
     Create(Token),
     /// Revokes a token.
     Revoke {
-        /// Identifies it. By name, a retry could revoke its successor.
+        /// The hash of the secret of the token to revoke. The name is not used, because a retry could then revoke a
+        /// newer token with that name.
         hash: String,
         /// Time and author.
         stamp: Stamp,
