@@ -23,7 +23,7 @@ pub const FAULTS: [(&str, &str); 9] = [
     ("rolling-restart", include_str!("../../../cluster/faults/rolling-restart.toml")),
 ];
 
-/// The three sites.
+/// The bundled topology with three sites.
 ///
 /// # Errors
 /// Panics if a bundled file is invalid, which the tests rule out.
@@ -31,7 +31,7 @@ pub fn three_sites() -> Result<Topology, Error> {
     Topology::parse("three-sites", &THREE_SITES)
 }
 
-/// The plan of this name, if there is one.
+/// The bundled fault plan of this name, if there is one.
 ///
 /// # Errors
 /// As [`three_sites`].

@@ -7,10 +7,10 @@ mod tests;
 use crate::{Error, Node, Topology};
 use std::fmt;
 
-/// Timed steps, in their order.
+/// A fault plan: timed failures and recoveries, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Plan {
-    /// The name of its file.
+    /// The name of the plan's file.
     pub name: String,
     /// A one-sentence description.
     pub about: String,
@@ -20,7 +20,7 @@ pub struct Plan {
     pub ends_ms: u64,
 }
 
-/// One step.
+/// One timed step of a fault plan.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Step {
     /// Milliseconds from the start of the run.
@@ -61,7 +61,7 @@ pub enum Target {
     Affected,
 }
 
-/// Everything between two nodes, two sites, or a node and a site.
+/// All network paths between two nodes, two sites, or a node and a site.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Link {
     /// One end.

@@ -12,21 +12,21 @@ const HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOS
 pub struct Node {
     /// The node name, unique in the topology.
     pub name: String,
-    /// Its failure domain.
+    /// The node's site, which is its failure domain.
     pub site: String,
-    /// It votes and carries no calls.
+    /// Whether the node only votes in Raft and carries no calls.
     pub witness: bool,
-    /// Its SIP UDP listeners.
+    /// The node's SIP UDP listeners.
     pub udp: Vec<SocketAddr>,
-    /// Its SIP TCP listeners.
+    /// The node's SIP TCP listeners.
     pub tcp: Vec<SocketAddr>,
-    /// Where other nodes reach it.
+    /// The address at which other nodes reach this node.
     pub mesh: SocketAddr,
     /// The nodes to join; empty for the node that creates the cluster.
     pub join: Vec<SocketAddr>,
-    /// Its HTTP API address.
+    /// The node's HTTP API address.
     pub http: SocketAddr,
-    /// Its data directory.
+    /// The node's data directory.
     pub data_dir: String,
     file: String,
     document: Table,
@@ -59,13 +59,13 @@ impl Node {
         })
     }
 
-    /// The file that it was read from.
+    /// The file that the node's configuration was read from.
     #[must_use]
     pub fn file(&self) -> &str {
         &self.file
     }
 
-    /// The node.toml.
+    /// The node's configuration as the text of a node.toml.
     #[must_use]
     pub fn to_toml(&self) -> String {
         self.document.to_string()
@@ -107,13 +107,13 @@ impl Node {
         Self::read(&file, document).expect("an address that moves is an address still")
     }
 
-    /// Its main IP address: that of SIP, or of gRPC if it has no SIP listener.
+    /// The node's main IP address: that of its SIP listener, or of its gRPC listener if it has none for SIP.
     #[must_use]
     pub fn ip(&self) -> IpAddr {
         self.udp.first().or(self.tcp.first()).unwrap_or(&self.mesh).ip()
     }
 
-    /// The base URL of its API.
+    /// The base URL of the node's HTTP API.
     #[must_use]
     pub fn url(&self) -> String {
         format!("http://{}", self.http)

@@ -13,7 +13,7 @@ const TABLES: &str = "tables.toml";
 /// Nodes that make one cluster, in the order of their files.
 #[derive(Clone, PartialEq, Debug)]
 pub struct Topology {
-    /// The name of its directory.
+    /// The name of the topology's directory.
     pub name: String,
     /// The nodes.
     pub nodes: Vec<Node>,
@@ -26,7 +26,7 @@ pub struct Topology {
 pub struct Tables {
     /// The file name, for error messages.
     pub file: String,
-    /// TOML.
+    /// The file's TOML text.
     pub text: String,
 }
 

@@ -37,7 +37,7 @@ enum Ends {
     Two(Vec<String>),
 }
 
-/// The whole file.
+/// Parses and validates a fault plan's file.
 pub(super) fn plan(name: &str, text: &str) -> Result<Plan, Error> {
     let file: File = toml::from_str(text).map_err(|error| Error::toml(name, text, &error))?;
     let mut plan = Plan { name: name.to_owned(), about: file.about, steps: Vec::new(), ends_ms: file.ends_ms };
