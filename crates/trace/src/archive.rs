@@ -14,13 +14,13 @@ const CALLS: usize = 200_000;
 /// The most traces kept per call. A call that leaves this node and returns has one per stay.
 const LIVES: u8 = 4;
 
-/// Identifies one stay of a call on this node.
+/// Identifies one stay of a call on this node: the call ID and a counter, since a call may move away and return.
 type Life = (CallId, u8);
 
 #[derive(Default)]
 struct Inside {
     kept: FxHashMap<Life, (Box<Entries>, usize)>,
-    /// The oldest first.
+    /// The stored traces with the time at which each was stored, oldest first.
     order: VecDeque<(Life, Instant)>,
     bytes: usize,
 }
@@ -73,7 +73,7 @@ impl Archive {
         gone.iter_mut().for_each(|entries| entries.leave(ring));
     }
 
-    /// The traces of all a call's stays, oldest first.
+    /// A call's traces, one for each time that it was on this node, oldest first.
     pub(super) fn find(&self, ring: &Ring, id: CallId) -> Vec<Ladder> {
         let inside = self.inside.lock();
         let mut lives: Vec<Ladder> =
@@ -82,7 +82,7 @@ impl Archive {
         lives
     }
 
-    /// The number of traces, and their bytes outside the ring.
+    /// The number of stored traces, and the bytes that they use outside the shared ring buffer.
     pub(super) fn size(&self) -> (usize, usize) {
         let inside = self.inside.lock();
         (inside.order.len(), inside.bytes)
@@ -90,7 +90,7 @@ impl Archive {
 }
 
 impl Inside {
-    /// Whether the ring has overwritten all of the oldest trace.
+    /// Whether the shared ring buffer has overwritten all entries of the oldest trace.
     fn is_oldest_hollow(&self, ring: &Ring) -> bool {
         let oldest = self.order.front().and_then(|(life, _)| self.kept.get(life));
         oldest.is_some_and(|(entries, _)| entries.is_hollow(ring))

@@ -1,5 +1,6 @@
-//! The encoding of entries in the ring. A message is stored verbatim after a fixed-size header. Other entries are rare
-//! and varied, and use serde; a CDR row is serialised directly into the ring. Only this process reads the format.
+//! The encoding of SIP trace entries in the ring buffer that all calls share. A message is stored verbatim after a
+//! fixed-size header. Other entries are rare and varied, and use serde; a CDR row is serialised directly into the ring.
+//! Only this process reads the format.
 
 use crate::entry::{Entry, Hop, Passed, Tick, Way, What};
 use crate::hop;

@@ -30,11 +30,11 @@ const FRAME: usize = 256;
 struct Packed {
     /// A serialised and compressed [`Section`].
     block: Box<[u8]>,
-    /// Entries in it.
+    /// The number of entries in the compressed block.
     count: usize,
-    /// The message hash of each entry; 0 for non-messages.
+    /// A hash of each entry's SIP message, for detecting retransmissions; 0 for other entries.
     marks: Box<[u32]>,
-    /// Retransmissions since compression.
+    /// The retransmissions of these messages that were seen after they were compressed.
     echoes: Echoes,
 }
 
@@ -42,13 +42,13 @@ struct Packed {
 #[derive(Default)]
 struct Echoes(Vec<(u16, u16, Tick)>);
 
-/// The entries written to the ring since the last compression.
+/// A call's trace entries that were written to the shared ring buffer since its trace was last compressed.
 #[derive(Default)]
 struct Fresh {
     held: Held,
-    /// Bytes of its messages.
+    /// The total size of these entries' SIP messages, in bytes.
     bytes: usize,
-    /// The message hash of each entry; 0 for non-messages.
+    /// A hash of each entry's SIP message, for detecting retransmissions; 0 for other entries.
     marks: SmallVec<[u32; 20]>,
     echoes: Echoes,
 }
@@ -60,18 +60,18 @@ pub(super) struct Entries {
     fresh: Fresh,
     left_out: u32,
     touched: Tick,
-    /// The call's source was identified. Only such traces are worth keeping.
+    /// Whether the call's source was identified as a trunk or SIP user. Only such traces are worth keeping.
     recognised: bool,
 }
 
 /// A decoded SIP trace.
 #[derive(Clone, Debug)]
 pub struct Ladder {
-    /// The start time, from which the ticks count.
+    /// The trace's start time, to which the entries' times are relative.
     pub began: Now,
-    /// The entries in order, each with its hop if it is a message.
+    /// The entries in order, each with its transport and addresses if it is a message.
     pub entries: Vec<(Entry, Option<Hop>)>,
-    /// Number of entries dropped from the middle.
+    /// The number of entries dropped from the middle of the trace to keep it within its limits.
     pub left_out: u32,
 }
 
@@ -178,12 +178,12 @@ impl Entries {
         self.leave(ring);
     }
 
-    /// Releases its entries in the ring.
+    /// Releases this trace's entries in the shared ring buffer.
     pub(super) fn leave(&mut self, ring: &Ring) {
         ring.leave(&std::mem::take(&mut self.fresh).held);
     }
 
-    /// Whether nothing is left to be shown.
+    /// Whether the trace has no entries left, because the shared ring buffer has overwritten them.
     pub(super) fn is_hollow(&self, ring: &Ring) -> bool {
         self.packed.is_none() && ring.has_lost(&self.fresh.held)
     }
@@ -204,14 +204,14 @@ impl Entries {
         Ladder { began: self.began, entries, left_out: self.left_out.saturating_add(missing) }
     }
 
-    /// Approximate bytes used outside the ring.
+    /// The approximate bytes that this trace uses outside the shared ring buffer.
     pub(super) fn size(&self) -> usize {
         FRAME + self.packed.as_ref().map_or(0, |packed| packed.block.len() + packed.marks.len() * size_of::<u32>())
     }
 }
 
 impl Fresh {
-    /// The entries still in the ring, and the number lost.
+    /// The entries that are still in the shared ring buffer, and the number that it has overwritten.
     fn read(&self, ring: &Ring) -> (Section, u32) {
         let mut section = Section::default();
         // This process wrote the entries, so they decode.
@@ -228,7 +228,7 @@ impl Fresh {
 }
 
 impl Echoes {
-    /// Counts a retransmission if `mark` is among `marks`. Returns whether it was.
+    /// Counts a retransmission if the message hash `mark` is among `marks`. Returns whether it was.
     fn hears(&mut self, marks: &[u32], mark: u32, at: Tick) -> bool {
         let Some(place) = marks.iter().position(|known| *known == mark) else { return false };
         let place = u16::try_from(place).unwrap_or(u16::MAX);
@@ -239,7 +239,7 @@ impl Echoes {
         true
     }
 
-    /// Applies the counts to a section whose first `missing` entries are lost.
+    /// Adds the retransmission counts to the messages of a trace section whose first `missing` entries are lost.
     fn count_in(&self, section: &mut Section, missing: usize) {
         for (place, count, last) in &self.0 {
             let entry = usize::from(*place).checked_sub(missing).and_then(|place| section.entries.get_mut(place));

@@ -75,7 +75,7 @@ impl Hop {
 pub struct Passed {
     /// The direction.
     pub way: Way,
-    /// Index into the section's hops.
+    /// The index of the message's transport and addresses in its section's list of hops.
     pub(super) hop: u8,
     /// Number of retransmissions.
     pub repeats: u16,
@@ -98,7 +98,7 @@ pub enum What {
     Row(#[serde(with = "serde_bytes")] Box<[u8]>),
     /// A gateway failed.
     Gateway {
-        /// Its trunk.
+        /// The name of the gateway's trunk.
         trunk: Arc<str>,
         /// The gateway's name in the tables.
         gateway: Arc<str>,
@@ -125,7 +125,7 @@ pub enum What {
     Followed {
         /// The party's address.
         remote: SocketAddr,
-        /// Its response.
+        /// The party's response to the takeover request.
         reply: Reply,
     },
 }
@@ -133,13 +133,13 @@ pub enum What {
 /// How a gateway failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Fault {
-    /// It answers 503, perhaps with Retry-After in seconds.
+    /// The gateway answered 503, perhaps with Retry-After in seconds.
     Unavailable(Option<u32>),
-    /// It does not respond.
+    /// The gateway did not respond.
     Silent,
-    /// The network reports it unreachable.
+    /// The network reported the gateway unreachable.
     Unreachable,
-    /// TLS fails.
+    /// TLS to the gateway failed.
     Tls(sip::TlsFault),
 }
 
@@ -168,13 +168,13 @@ pub enum Why {
 /// A party's response to a takeover request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Reply {
-    /// It accepted.
+    /// The party accepted the request.
     Follows,
     /// Temporarily unavailable (503).
     Busy,
     /// No response.
     Silent,
-    /// It no longer knows the call, or rejected the request.
+    /// The party no longer knows the call, or rejected the request.
     Refuses,
 }
 
@@ -215,7 +215,7 @@ impl Entry {
     }
 }
 
-/// Ordered entries, with the hops that their messages refer to.
+/// A part of a SIP trace: ordered entries, with the transports and addresses (hops) that their messages refer to.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 pub(super) struct Section {
     hops: Vec<Hop>,

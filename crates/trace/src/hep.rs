@@ -23,7 +23,7 @@ use tokio::sync::mpsc::Receiver;
 use tokio::time::Instant;
 use transport::may_be_cut;
 
-/// Queue capacity, in messages and reports.
+/// The capacity of the HEP export queue, in SIP messages and RTCP reports.
 const WAITING: usize = 4_096;
 /// Interval for resolving the collector's name again.
 const LOOK_UP: Duration = Duration::from_secs(60);

@@ -1,16 +1,17 @@
-//! The encoding of a message's two addresses in the ring: raw bytes, with no per-byte processing.
+//! The encoding of a traced message's transport and addresses (its hop) in the shared ring buffer: raw bytes, with no
+//! per-byte processing.
 
 use crate::entry::Hop;
 use sip::Transport;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
-/// An address as IPv6, its port, its scope, and whether it is IPv4.
+/// The size of an encoded socket address: the IP address as IPv6, the port, the scope, and whether it is IPv4.
 const ADDRESS: usize = 16 + 2 + 4 + 1;
-/// Size of an encoded hop.
+/// The encoded size of a message's transport and two addresses.
 pub(super) const LENGTH: usize = 1 + 2 * ADDRESS;
 const TRANSPORTS: [Transport; 5] = [Transport::Udp, Transport::Tcp, Transport::Tls, Transport::Ws, Transport::Wss];
 
-/// Encodes a hop.
+/// Encodes a message's transport and two addresses.
 pub(super) fn write(hop: &Hop) -> [u8; LENGTH] {
     let mut bytes = [0; LENGTH];
     bytes[0] =
@@ -21,7 +22,7 @@ pub(super) fn write(hop: &Hop) -> [u8; LENGTH] {
     bytes
 }
 
-/// Decodes a hop; `None` if invalid.
+/// Decodes a message's transport and two addresses; `None` if invalid.
 pub(super) fn read(bytes: &[u8; LENGTH]) -> Option<Hop> {
     let (transport, rest) = bytes.split_first()?;
     let (local, remote) = rest.split_at_checked(ADDRESS)?;

@@ -40,7 +40,7 @@ impl Legs {
         Self { by_call_id }
     }
 
-    /// `a` for the caller's leg, `b1`, `b2` … for the attempts, and `?` if unknown.
+    /// The label of a message's call leg: `a` for the caller's leg, `b1`, `b2` … for the attempts, and `?` if unknown.
     #[must_use]
     pub fn leg(&self, message: &[u8]) -> &str {
         let call_id = Peek::of(message).map(|peek| peek.call_id().to_vec());

@@ -43,7 +43,7 @@ use std::sync::Arc;
 use std::time::Duration;
 pub use sweeper::{LiveCalls, sweep};
 
-/// Retention limits.
+/// The limits on how much of the SIP traces is kept, and for how long.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Options {
     /// Messages and decisions kept per call; 0 disables traces.
@@ -77,7 +77,7 @@ pub struct Sent<'a> {
 #[derive(Default)]
 pub struct CallTrace {
     entries: Option<Box<Entries>>,
-    /// Set if the call is sampled for OTLP.
+    /// The call's phases, such as routing and attempts, for export as OTLP spans. Set only if the call is sampled.
     phases: Option<Box<Phases>>,
     /// The caller's Call-ID, if the call is sampled for HEP.
     correlation: Option<hep::Correlation>,
@@ -183,7 +183,7 @@ impl Traces {
         }
     }
 
-    /// Starts a call's OTLP phases if it is sampled and has none yet.
+    /// Starts collecting a call's phases for OTLP export, if the call is sampled and this has not started yet.
     fn begin(&self, id: CallId, trace: &mut CallTrace, phases: impl FnOnce() -> Phases) {
         if self.otlp.as_ref().is_some_and(|queue| queue.wants(id)) {
             trace.phases.get_or_insert_with(|| Box::new(phases()));
@@ -320,7 +320,7 @@ impl Traces {
     }
 }
 
-/// Reads the row of an [`What::Row`].
+/// Decodes the CDR row stored in a [`What::Row`].
 #[must_use]
 pub fn row(written: &[u8]) -> Option<Row> {
     postcard::from_bytes(written).ok()

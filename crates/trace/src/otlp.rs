@@ -28,7 +28,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-/// Queue capacity, in spans.
+/// The capacity of the OTLP export queue, in spans.
 const WAITING: usize = 4_096;
 /// Maximum spans per request.
 const BATCH: usize = 512;
@@ -75,7 +75,7 @@ impl Queue {
         is_chosen(id, self.options.percent)
     }
 
-    /// Queues a phase, or drops it if the queue is full.
+    /// Queues a completed phase of a call for export as a span, or drops it if the queue is full.
     fn offer(&self, phase: Phase) {
         if !self.waiting.put(phase) {
             metrics::counter!("tandem_queue_full_total", "queue" => "otlp").increment(1);
@@ -176,7 +176,8 @@ async fn export(
     }
 }
 
-/// Waits for one phase, then briefly for more. Returns `false` if the queue is closed.
+/// Collects a batch to export: waits for one completed call phase, then briefly for more. Returns `false` if the queue
+/// is closed.
 async fn gather(waiting: &mut Receiver<Phase>, phases: &mut Vec<Phase>) -> bool {
     if waiting.recv_many(phases, BATCH).await == 0 {
         return false;

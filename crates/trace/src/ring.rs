@@ -35,7 +35,7 @@ const NONE: u64 = u64::MAX;
 const AHEAD: usize = 1 << 10;
 
 thread_local! {
-    /// The lane where this thread wrote last.
+    /// The index of the write slot (lane) of the ring buffer that this thread used last.
     static LANE: Cell<usize> = const { Cell::new(0) };
 }
 
@@ -88,11 +88,12 @@ pub(super) struct Ring {
     lanes: Box<[Lane]>,
     shared: Mutex<Shared>,
     limit: usize,
-    /// Bytes of the memory limit used outside the ring.
+    /// The bytes of the trace memory limit that are used outside the ring buffer, by archived traces.
     elsewhere: AtomicUsize,
 }
 
-/// A block being written, aligned to avoid false sharing, including paired cache line fetches.
+/// A write slot (lane) of the ring buffer, holding the block being written. It is aligned to avoid false sharing,
+/// including paired cache line fetches.
 #[derive(Default)]
 #[repr(align(128))]
 struct Lane(Mutex<Option<Block>>);
@@ -106,7 +107,7 @@ struct Shared {
     written: Vec<Written>,
     /// The number of the next block.
     next: u64,
-    /// At most [`SPARE`].
+    /// The memory of empty blocks kept for reuse, at most [`SPARE`].
     spare: Vec<MmapMut>,
     /// Number of traces whose first block was evicted.
     lost: u64,
@@ -124,13 +125,14 @@ struct Block {
     begun: usize,
 }
 
-/// Bookkeeping for a block while a lane owns it.
+/// Bookkeeping for a ring buffer block while it is being written.
 struct Written {
     number: u64,
     lane: usize,
-    /// Traces that have released the block but are still counted in it.
+    /// The number of traces that have released this block while it was being written, and are still included in its
+    /// count of holders.
     left: usize,
-    /// How many of those traces began in the block.
+    /// How many of the traces counted in `left` began in this block.
     left_begun: usize,
 }
 
@@ -161,8 +163,8 @@ impl Ring {
         false
     }
 
-    /// Locks this thread's lane. On contention the thread moves to the next lane and stays, so concurrent writers
-    /// spread out and a quiet node uses one block.
+    /// Locks this thread's write slot (lane). On contention the thread moves to the next lane and stays, so concurrent
+    /// writers spread out and a quiet node uses one block.
     fn lane(&self) -> (usize, MutexGuard<'_, Option<Block>>) {
         let own = LANE.get() % self.lanes.len();
         if let Some(block) = self.lanes[own].0.try_lock() {
@@ -178,7 +180,7 @@ impl Ring {
         (self.limit.saturating_sub(self.elsewhere.load(Ordering::Relaxed)) / BLOCK).max(LEAST)
     }
 
-    /// Starts a lane's next block, evicting the oldest if necessary.
+    /// Starts the next block in a write slot (lane), evicting the oldest block if necessary.
     fn renew(&self, lane: usize, block: &mut Option<Block>) {
         let (number, spare, gone) = self.shared.lock().renew(lane, block.take(), self.room());
         // Unmap and map memory outside the shared lock.
@@ -331,7 +333,7 @@ impl Shared {
         (number, self.spare.pop(), gone)
     }
 
-    /// Retires a block from its lane. Returns its memory if that should be unmapped.
+    /// Retires a block that is no longer being written. Returns its memory if that should be unmapped.
     fn put_aside(&mut self, mut block: Block) -> Option<MmapMut> {
         if let Some(at) = self.written.iter().position(|written| written.number == block.number) {
             let Written { left, left_begun, .. } = self.written.swap_remove(at);

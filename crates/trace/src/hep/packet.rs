@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 /// The largest payload of a UDP datagram over IPv4.
 const DATAGRAM: usize = 65_507;
-/// Magic and length.
+/// The size of the HEP3 header, which holds the magic bytes and the packet length.
 const HEADER: usize = 6;
 
 /// The payload of a HEP packet.
@@ -15,7 +15,7 @@ pub(super) enum Payload<'a> {
     Rtcp(&'a [u8]),
 }
 
-/// One packet.
+/// One HEP3 packet.
 pub(super) struct Packet<'a> {
     pub(super) from: SocketAddr,
     pub(super) to: SocketAddr,

@@ -3,7 +3,7 @@
 
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
-/// Type, length and SSRC.
+/// The size of an RTCP report's header: type, length and SSRC.
 const HEADER: usize = 8;
 /// Size of the sender info that follows in a sender report.
 const SENDER: usize = 20;

@@ -21,7 +21,7 @@ use std::sync::Arc;
 /// Maximum events per phase; further events are only counted.
 const EVENTS: usize = 64;
 
-/// A completed phase.
+/// A completed phase of a call, such as routing or an attempt, which is exported as one span.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Phase {
     pub(crate) id: CallId,
@@ -30,7 +30,7 @@ pub(crate) struct Phase {
     /// End time in Unix microseconds.
     pub(crate) ended_us: u64,
     pub(crate) what: What,
-    /// In chronological order.
+    /// The phase's events, in chronological order.
     pub(crate) events: Vec<Event>,
     /// Number of events dropped over the limit.
     pub(crate) dropped: u32,
@@ -56,7 +56,7 @@ pub(crate) enum What {
 pub(crate) struct Leg {
     /// The attempt number, starting at 1.
     pub(crate) attempt: u32,
-    /// Empty for a SIP user.
+    /// The attempt's trunk; empty if it went to a SIP user.
     pub(crate) trunk: Arc<str>,
     /// The final status; 0 for none.
     pub(crate) code: u16,
@@ -85,7 +85,7 @@ pub(crate) struct Whole {
 /// A timestamped span event.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) struct Event {
-    /// In Unix microseconds.
+    /// The time of the event, in Unix microseconds.
     pub(crate) at_us: u64,
     pub(crate) happened: Happened,
 }
@@ -131,7 +131,7 @@ pub(crate) enum Happened {
 
 /// An attempt in progress.
 struct Attempt {
-    /// `None` if another node began the attempt.
+    /// The attempt number; `None` if another node began the attempt.
     number: Option<u32>,
     began_us: Option<u64>,
     trunk: Arc<str>,
@@ -301,7 +301,8 @@ impl Phases {
         }
     }
 
-    /// The call has left this node. An unrouted call is not exported, and one without an end has moved or is lost.
+    /// Handles the call leaving this node. A call that was never routed is not exported. One that has not ended has
+    /// moved to another node or is lost.
     pub(crate) fn gone(&mut self, queue: &Queue, now: Instant) {
         if !self.over && self.routed {
             let now_us = self.at(now);
@@ -345,7 +346,7 @@ impl Whole {
     }
 }
 
-/// Codec names come from the peer, so only plausible ones are exported.
+/// A codec name that is safe to export. Codec names come from the peer, so only plausible ones are kept.
 fn codec(name: &str) -> &str {
     let digits = name.bytes().filter(u8::is_ascii_digit).count();
     if name.len() <= 16 && digits <= 4 && name.starts_with(|first: char| first.is_ascii_alphabetic()) {

@@ -17,12 +17,12 @@ use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span, Sta
 use placement::NodeId;
 use splitmix::mix;
 
-/// The trace is sampled (W3C Trace Context).
+/// The W3C Trace Context flag that marks a trace as sampled.
 const SAMPLED: u32 = 1;
 /// The lowest status code that counts as our failure rather than the callee's response.
 const SERVER_ERROR: u16 = 500;
 
-/// Span keys within a call: the upper 32 bits are the kind, the lower 32 a counter.
+/// The key of the root span of a call. In a span key, the upper 32 bits are the kind, the lower 32 a counter.
 const ROOT: u64 = 0;
 const ROUTING: u64 = 1 << 32;
 const ATTEMPT: u64 = 2 << 32;
