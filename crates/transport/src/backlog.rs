@@ -3,10 +3,10 @@
 use std::os::fd::{AsRawFd, BorrowedFd};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-/// The delay that a full receive buffer counts as. A fast node fills its buffer, and then loses datagrams, before any
-/// of them has waited long.
+/// The queue delay that is assumed when a socket's receive buffer is full. A fast node fills its buffer, and then loses
+/// datagrams, before any of them has waited long.
 const FULL: Duration = Duration::from_millis(400);
-/// socket(7); `libc` does not define it.
+/// The ioctl that returns the arrival time of the last datagram (socket(7)). `libc` does not define it.
 const SIOCGSTAMP: libc::Ioctl = 0x8906;
 
 /// The queue delay of the datagram that was last read from `socket`. The first call enables the kernel's timestamps.

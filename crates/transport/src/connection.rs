@@ -68,7 +68,7 @@ struct Entry {
 #[derive(Clone)]
 pub(super) struct Shared {
     pub(super) silence: Arc<Silence>,
-    /// The names proven by the peer's certificate.
+    /// The host names that the peer's TLS certificate authenticates.
     pub(super) names: Arc<OnceLock<Names>>,
 }
 
@@ -92,8 +92,8 @@ pub(super) struct Connections {
 }
 
 impl Default for Connections {
-    /// Connection IDs start from the current time, above any earlier process's, since persisted registrations must not
-    /// refer to another peer's connection.
+    /// Creates an empty table. Connection IDs start from the current time, so that they exceed those of any earlier
+    /// process. Otherwise a stored registration could refer to another peer's connection.
     fn default() -> Self {
         Self { table: Mutex::default(), last: AtomicU64::new(supervise::now().wall.0 * 1_000) }
     }
@@ -143,7 +143,8 @@ impl Connections {
         }
     }
 
-    /// Clears the entries of a previous supervisor, whose connections ended with it.
+    /// Empties the connection table after its supervising actor has restarted, because the connections ended with that
+    /// actor.
     pub(super) fn clear(&self) {
         *self.table.lock() = Table::default();
     }
@@ -154,7 +155,7 @@ impl Connections {
         (table.by_id.len(), table.by_source.get(&network(source)).copied().unwrap_or(0))
     }
 
-    /// The names proven by the peer's certificate.
+    /// The host names that the peer's TLS certificate authenticates.
     pub(super) fn names(&self, connection: u64) -> Option<Names> {
         self.table.lock().by_id.get(&connection).and_then(|entry| entry.names.get().cloned())
     }
@@ -239,7 +240,7 @@ pub(super) struct State {
     reading: Option<Task>,
     /// Why the connection could not be opened, for the messages that were queued for it.
     tls_fault: Option<TlsFault>,
-    /// See [`Pongs`].
+    /// Whether a keepalive reply is already queued; see [`Pongs`].
     pong_waits: Arc<AtomicBool>,
 }
 

@@ -11,9 +11,11 @@ use rustc_hash::{FxBuildHasher, FxHashMap};
 use std::hash::BuildHasher;
 use std::net::IpAddr;
 
-/// Requests per second and burst for a trunk's source. The trunk's `cps` is the finer limit.
+/// The rate limit, in requests per second and burst size, for a trunk's source address. The trunk's `cps` is the finer
+/// limit.
 const KNOWN: (f64, f64) = (20_000.0, 20_000.0);
-/// Rate and burst for any other source: enough for a site full of phones behind one address.
+/// The rate limit, in requests per second and burst size, for a source address that is not a trunk's: enough for a site
+/// full of phones behind one address.
 const UNKNOWN: (f64, f64) = (100.0, 400.0);
 /// Maximum number of tracked sources.
 const SOURCES: usize = 65_536;
@@ -32,7 +34,7 @@ struct Part {
     looked: Option<Instant>,
 }
 
-/// Token buckets by source.
+/// The rate limiter: one token bucket per source address.
 #[derive(Default)]
 pub struct Gate {
     parts: [Mutex<Part>; PARTS],

@@ -44,14 +44,14 @@ use tokio::sync::{Semaphore, broadcast};
 /// Write queue capacity per connection.
 const WRITES: usize = 1024;
 
-/// Messages that wait for an outgoing connection's actor to start.
+/// The most messages that may wait for the actors of new outgoing connections to start.
 const CONNECTS: usize = 16_384;
 
 /// Limits on concurrent connections. Excess connections are refused and counted.
 struct Limits {
-    /// The total limit. Outgoing connections may raise the total to twice this.
+    /// The limit on all connections. Outgoing connections may raise the total to twice this.
     connections: usize,
-    /// The limit per source. It never blocks an outgoing connection.
+    /// The limit on connections per source address. It never blocks an outgoing connection.
     of_source: usize,
 }
 
@@ -126,15 +126,16 @@ pub struct Transports {
     listeners: Vec<stream::Listener>,
     connections: Connections,
     streams: ActorHandle<stream::Spawn>,
-    /// Permits for [`CONNECTS`].
+    /// Limits the messages that wait for a new outgoing connection to [`CONNECTS`].
     connects: Arc<Semaphore>,
     tls: Option<Certificates>,
     /// Rate limit for handshakes, each of which costs as much as a hundred messages.
     handshakes: Gate,
-    /// Permits for handshake signatures: one per two workers.
+    /// Limits how many TLS handshake signatures are computed at once: one per two worker threads.
     signing: Semaphore,
     notices: Notices,
-    /// TLS failures by peer, for requests that have no [`Sender`]. A subscriber that lags waits for its own timeout.
+    /// TLS failures by peer, for requests that have no [`Sender`]. A subscriber that misses a failure falls back on its
+    /// own timeout.
     tls_faults: broadcast::Sender<(SocketAddr, TlsFault)>,
     options: Options,
     limits: Limits,
@@ -210,7 +211,7 @@ impl Transports {
         }
     }
 
-    /// The names proven by the peer's certificate; `None` without TLS.
+    /// The host names that the peer's TLS certificate authenticates; `None` without TLS.
     #[must_use]
     pub fn names(&self, flow: &Flow) -> Option<Names> {
         // Another node's connection ID could collide with a local one.

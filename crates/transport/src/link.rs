@@ -35,7 +35,7 @@ pub(crate) enum Link {
 pub(crate) struct Open {
     pub(crate) reader: Reader,
     pub(crate) writer: Writer,
-    /// The names proven by the peer's certificate.
+    /// The host names that the peer's TLS certificate authenticates.
     pub(crate) names: Names,
 }
 

@@ -27,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 #[derive(Clone)]
 pub struct Resolver {
     dns: Dns,
-    /// The transports and address families of this node's listeners. Only matching targets are reachable.
+    /// The transports and IP address families of this node's listeners. Only matching targets are reachable.
     reachable: Arc<[Reach]>,
 }
 

@@ -12,17 +12,18 @@ use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The tick gap that counts as a stall: longer than load alone can cause.
+/// The shortest gap between two timer ticks that counts as a process stall. Load alone cannot cause a gap this long.
 const LONG: Duration = Duration::from_secs(1);
-/// The tick gap that counts as an audible pause.
+/// The shortest gap between two timer ticks that counts as an audible pause of the process.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The interval at which short pauses are summed and logged.
 const TOLD: Duration = Duration::from_secs(60);
 /// Pauses are logged only if their total in one interval exceeds this.
 const MUCH: Duration = Duration::from_secs(3);
-/// How long after a stall queued datagrams are dropped.
+/// How long after a process stall the queued datagrams are dropped as stale.
 const DEAF: Duration = Duration::from_millis(200);
-/// How long after a stall a node without a lease cannot be sure that it still owns its calls.
+/// How long after a process stall a node that has not renewed its cluster lease must assume that other nodes may have
+/// taken over its calls.
 const UNSURE: Duration = Duration::from_secs(15);
 
 /// The stall detector.
@@ -78,8 +79,8 @@ impl Stalled {
 }
 
 impl Stall {
-    /// Call many times per second. Returns whether a stall may have been missed by the monotonic clock, whose timers
-    /// have then not expired.
+    /// Records a timer tick; call it many times per second. Returns whether the process may have stalled without the
+    /// monotonic clock advancing, in which case timers have not expired as they should.
     pub fn tick(&self, now: Now) -> bool {
         let Now { mono: now, wall } = now;
         let last = Instant::from_micros(self.ticked.swap(now.as_micros(), Ordering::AcqRel));
@@ -116,7 +117,8 @@ impl Stall {
         self.pauses.lock().all
     }
 
-    /// Whether this node may have been fenced during a stall without knowing it yet.
+    /// Whether the process stalled so recently that the cluster may have fenced this node without the node knowing it
+    /// yet.
     pub fn has_just_woken(&self, now: Instant) -> bool {
         let (last, woken) = (self.ticked.load(Ordering::Acquire), self.woken.load(Ordering::Acquire));
         let sleeps = last > 0 && now.since(Instant::from_micros(last)) > LONG;

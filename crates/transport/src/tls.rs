@@ -106,9 +106,9 @@ impl std::fmt::Debug for Certificates {
 /// The loaded certificates, ready for handshakes in both directions.
 pub(crate) struct Tls {
     files: Files,
-    /// For listeners that request a client certificate.
+    /// The TLS configuration for listeners that request a client certificate.
     mutual: Arc<ServerConfig>,
-    /// For all other listeners.
+    /// The TLS configuration for listeners that request no client certificate.
     server_only: Arc<ServerConfig>,
     /// Template for outgoing connections; each gets a verifier for its own gateway names.
     client: ClientConfig,

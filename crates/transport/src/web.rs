@@ -22,7 +22,7 @@ const BUFFER: usize = 8 << 10;
 /// Limit of the write buffer. The library queues pongs even if the peer reads nothing.
 const UNSENT: usize = 4 * MAX_MESSAGE;
 
-/// The underlying stream: TCP or TLS.
+/// The stream that carries a WebSocket: TCP or TLS.
 pub(crate) trait Carrier: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Carrier for S {}

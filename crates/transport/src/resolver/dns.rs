@@ -14,8 +14,8 @@ use tokio::time::{Instant, timeout, timeout_at};
 const NEWER: Duration = Duration::from_millis(500);
 /// NAPTR timeout. It is short because SRV records name the same servers, and some name servers drop NAPTR queries.
 const NAPTR: Duration = Duration::from_millis(700);
-/// How long the addresses of one family wait for those of the other (RFC 8305 §3): some name servers never answer AAAA
-/// (RFC 4074).
+/// How long to wait for the AAAA records once the A records have arrived, or vice versa (RFC 8305 §3): some name
+/// servers never answer AAAA (RFC 4074).
 const OTHER: Duration = Duration::from_millis(50);
 
 /// A caching DNS client.
@@ -26,7 +26,7 @@ pub(super) struct Dns {
     families: Families,
 }
 
-/// The address families that this node can send to. Others are not queried.
+/// The IP address families (IPv4, IPv6) that this node can send to. Addresses of other families are not looked up.
 #[derive(Clone, Copy)]
 pub(super) struct Families {
     pub(super) v4: bool,

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 
 /// How long an answer may be served past its TTL (RFC 8767 §5: one to three days).
 const OLD: Duration = Duration::from_secs(3 * 86_400);
-/// How long vanished records are still used, to outlast a broken zone or faulty name server.
+/// How long cached DNS records are still used after servers report that they no longer exist, to outlast a broken zone
+/// or faulty name server.
 const DENIED: Duration = Duration::from_secs(3_600);
 /// Retry interval after a failed query.
 const AGAIN: Duration = Duration::from_secs(5);
@@ -21,7 +22,7 @@ const QUESTIONS: usize = 16_384;
 
 /// A name and the type of its records.
 pub(super) type Question = (Name, RecordType);
-/// Records; none if the name has none of this type.
+/// The DNS records of one name and type; empty if the name has none of this type.
 pub(super) type Records = Arc<[RData]>;
 
 /// Cached answers by question.
@@ -45,10 +46,10 @@ struct Answer {
     until: Instant,
 }
 
-/// A change in a query's outcome.
+/// A change in the outcome of a repeated DNS query.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum News {
-    /// The query is answered again.
+    /// The DNS query succeeds again after a failure.
     Answered,
     /// The query has started to fail.
     Failed,

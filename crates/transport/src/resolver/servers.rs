@@ -20,8 +20,8 @@ use tokio::time::{Instant, timeout};
 const SERVER: Duration = Duration::from_secs(5);
 /// Delay before the next server is also queried. A failure triggers the next query immediately.
 const TURN: Duration = Duration::from_millis(300);
-/// How long other servers have to contradict a negative answer. Most carriers lack some record types, and calls wait
-/// this long for each if a server is down.
+/// How long to wait for another name server to return records after one has answered that there are none. Most carriers
+/// lack some record types, and calls wait this long for each if a server is down.
 const DOUBT: Duration = Duration::from_millis(250);
 /// Interval for checking resolv.conf and the hosts file for changes.
 const LOOK: Duration = Duration::from_secs(1);
