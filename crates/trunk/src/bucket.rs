@@ -10,7 +10,7 @@ use std::time::Duration;
 /// One token, in millionths of a call.
 const CALL: u64 = 1_000_000;
 
-/// The bucket. Levels are in millionths of a call, which equals microseconds times CPS.
+/// A token bucket for a CPS limit. Levels are in millionths of a call, which equals microseconds times CPS.
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
     per_second: u32,
@@ -18,7 +18,8 @@ pub(crate) struct Bucket {
     lent: u64,
     /// The time up to which the level is computed.
     at: Instant,
-    /// Since when tokens allocated to nodes have blocked refilling; `at` if they have not.
+    /// The time since which tokens allocated to other nodes have kept the bucket from refilling; equal to `at` if they
+    /// have not.
     held_back_from: Instant,
 }
 
@@ -54,7 +55,7 @@ impl Bucket {
         there
     }
 
-    /// Allocates `tokens`, which must be available.
+    /// Allocates `tokens` to a node that will spend them later. They must be available.
     pub(crate) fn lend(&mut self, tokens: u32) {
         let tokens = u64::from(tokens) * CALL;
         debug_assert!(tokens <= self.level, "more is lent than there is");

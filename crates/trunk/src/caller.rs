@@ -13,9 +13,9 @@ pub struct Presented<'a> {
     pub from: &'a str,
     /// User part of P-Asserted-Identity (RFC 3325), else of P-Preferred-Identity; only from a trunk that may assert.
     pub asserted: Option<&'a str>,
-    /// Privacy asks for `id`, `user`, `header` or `full` (RFC 3323, RFC 3325), or From is the anonymous one.
+    /// Whether the Privacy header asks for `id`, `user`, `header` or `full` (RFC 3323, RFC 3325), or From is anonymous.
     pub privacy: bool,
-    /// The number format of both headers.
+    /// The number format of From and P-Asserted-Identity.
     pub notation: Notation,
 }
 
@@ -37,7 +37,7 @@ pub struct Identity {
 /// Which display names are presented.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum Names {
-    /// No names, because the number they came with is not presented either.
+    /// No display name is presented, because the number that came with the names is not presented either.
     #[default]
     None,
     /// Only names that contain no other phone number.

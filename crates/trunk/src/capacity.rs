@@ -13,7 +13,7 @@ use model::Trunk;
 pub struct Capacity {
     limits: Limits,
     used: u32,
-    /// Created on the first call, when the time is first known.
+    /// The token bucket for the CPS limit. It is created on the first call, when the time is first known.
     rate: Option<Bucket>,
 }
 

@@ -17,7 +17,7 @@ pub enum Failure {
     Response {
         /// Status code.
         code: u16,
-        /// Cause.
+        /// The Q.850 cause from the Reason header, if any.
         q850: Option<u8>,
     },
     /// No response in time.

@@ -33,7 +33,7 @@ pub enum State {
     Unknown,
     /// The gateway responds.
     Up,
-    /// It failed [`FAILURES`] times in a row.
+    /// The gateway has failed [`FAILURES`] times in a row.
     Down,
 }
 
@@ -53,7 +53,7 @@ pub enum Outcome {
     Response,
     /// A 503, with its Retry-After.
     Unavailable {
-        /// For how long nothing more should be sent.
+        /// How long the gateway asks not to be sent further requests.
         retry_after: Option<Duration>,
     },
     /// No response, or nothing could be sent.
@@ -73,9 +73,9 @@ impl Outcome {
 pub struct Gateway {
     row: model::Gateway,
     state: State,
-    /// Failures in a row.
+    /// The number of consecutive failed pings and call attempts.
     failures: u32,
-    /// The timeout of the outstanding ping.
+    /// The time at which the outstanding OPTIONS ping counts as unanswered.
     ping_lost_at: Option<Instant>,
     next_ping: Option<Instant>,
     paused_until: Option<Instant>,

@@ -12,19 +12,20 @@ use std::time::Duration;
 
 /// Initial takeover rate per peer, in calls per second.
 const FIRST: f64 = 100.0;
-/// Minimum rate per peer.
+/// Minimum takeover rate per peer, in calls per second.
 const LEAST: f64 = 5.0;
-/// Maximum rate per peer.
+/// Maximum takeover rate per peer, in calls per second.
 const MOST: f64 = 1_000.0;
-/// Rate increase per good response. The rate doubles in about the time it takes to spend it.
+/// The increase of a peer's takeover rate, in calls per second, for each normal response. While the peer keeps
+/// answering, the rate doubles in about half a second.
 const GROWTH: f64 = 2.0;
-/// The burst size, in seconds' worth of the rate.
+/// The largest burst of takeovers, in seconds' worth of the takeover rate.
 const BURST: f64 = 0.5;
-/// Minimum interval between halvings, since an overloaded peer fails every call.
+/// Minimum interval between two halvings of a peer's takeover rate, since an overloaded peer fails every call.
 const HALVING: Duration = Duration::from_millis(500);
 /// The node-wide takeover rate, in calls per second.
 const NODE: f64 = 500.0;
-/// Poll interval while calls are waiting.
+/// The polling interval while calls are waiting to be taken over.
 const AGAIN: Duration = Duration::from_millis(10);
 
 /// A peer's response to a takeover.
@@ -134,7 +135,7 @@ impl<T> Pacer<T> {
         (!self.is_empty()).then(|| now + AGAIN)
     }
 
-    /// Adjusts a peer's rate by its response.
+    /// Raises or lowers the rate of takeovers towards a peer, according to its response to one.
     pub fn said(&mut self, now: Instant, peer: SocketAddr, said: Said) {
         if let Some(rate) = self.peers.get_mut(&peer) {
             rate.said(now, said);

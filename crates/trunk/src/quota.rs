@@ -25,15 +25,15 @@ use std::time::Duration;
 
 /// Retransmission interval of unanswered messages.
 pub const RETRY: Duration = Duration::from_millis(150);
-/// Timeout after which the leader counts as unreachable. Until then calls wait, since a failed leader is replaced and
-/// its successor may have to stay silent for 1.2 s, until no predecessor can still be acting.
+/// Timeout after which the leader of a trunk's limits counts as unreachable. Until then calls wait, because a failed
+/// leader is replaced. Its successor may have to grant nothing for 1.2 s, until no earlier leader can still be acting.
 pub const PATIENCE: Duration = Duration::from_secs(2);
-/// Retry interval for an unreachable leader.
+/// The interval at which a node retries an unreachable leader of a trunk's limits.
 pub const PROBE: Duration = Duration::from_secs(1);
-/// Maximum time a call waits for the leader. It exceeds [`SETTLE`] plus the time to create a leader, so that a node
-/// failure alone rejects no call.
+/// Maximum time a call waits for quota from the leader of its trunk's limits. It exceeds [`SETTLE`] plus the time to
+/// create a leader, so that a node failure alone rejects no call.
 pub const MAX_WAIT: Duration = Duration::from_secs(5);
-/// Calls of one node that may wait for the leader at a time.
+/// The most calls on one node that may wait for a trunk's quota at the same time.
 pub const MAX_WAITING: usize = 4096;
 /// Granted CPS tokens expire this long after the member requested them.
 pub const VALID: Duration = Duration::from_millis(500);
@@ -41,14 +41,15 @@ pub const VALID: Duration = Duration::from_millis(500);
 pub const TELL: Duration = Duration::from_millis(50);
 /// The idle time after which a node returns unused channels.
 pub const IDLE: Duration = Duration::from_secs(5);
-/// How long a fenced node's quota stays counted. All members are then queried twice, so that the node taking over its
-/// calls is waited for even if it is unreachable.
+/// How long the quota of a failed (fenced) node still counts as in use. The leader then asks all nodes twice for their
+/// usage, so that it also waits for the node that took over the calls, even if that node is unreachable.
 pub const SETTLE: Duration = Duration::from_secs(1);
-/// How long requests that need an unreachable member's quota wait for it to be fenced or to return.
+/// How long a quota request waits if it needs quota held by an unreachable node. In that time the node may be fenced or
+/// become reachable again.
 pub const MISSED: Duration = Duration::from_secs(2);
-/// A member's spare quota, which saves requests, is at most the limit divided by this.
+/// Limits the spare quota that a node holds in order to save requests: at most the trunk's limit divided by this value.
 const STOCK_SHARE: u32 = 16;
-/// Absolute cap on a member's spare quota.
+/// The most spare channels or CPS tokens that a node may hold, however high the trunk's limit.
 const MAX_STOCK: u32 = 64;
 
 /// Which limit refused a call.
@@ -87,26 +88,27 @@ impl Limits {
         self.channels.is_none() && self.cps.is_none()
     }
 
-    /// The spare quota that a member may hold.
+    /// The most channels and CPS tokens that one node may hold in reserve under these limits.
     fn stock(self) -> Amount {
         let share = |limit: Option<u32>| (limit.unwrap_or(0) / STOCK_SHARE).min(MAX_STOCK);
         Amount { channels: share(self.channels), starts: share(self.cps) }
     }
 }
 
-/// A leader's term. A greater term supersedes a smaller one.
+/// Identifies one period of leadership over a trunk's limits. A greater term supersedes a smaller one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub struct Term {
-    /// The epoch of the trunk's shard.
+    /// The epoch of the trunk's shard, which increases when the shard changes owner.
     pub epoch: u64,
-    /// The incarnation of the leader's node, since a restarted node has forgotten its grants.
+    /// The incarnation (restart counter) of the leader's node. It is part of the term because a restarted node has
+    /// forgotten its grants.
     pub incarnation: u64,
 }
 
-/// One incarnation of a node, according to the tables.
+/// One incarnation of a node, that is, one run of its process, as listed in the tables.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Peer {
-    /// The node.
+    /// The node's ID.
     pub node: u64,
     /// The incarnation, which increases with each start of the node's process.
     pub incarnation: u64,

@@ -13,11 +13,11 @@ use std::sync::Arc;
 /// changing it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
-    /// See [`crate::uplink::Uplink::is_lost`].
+    /// Whether the node has lost its uplink and should be out of service; see [`crate::uplink::Uplink::is_lost`].
     pub is_lost: bool,
-    /// See [`crate::uplink::Uplink::is_deaf`].
+    /// Whether the node currently receives nothing from its SIP peers; see [`crate::uplink::Uplink::is_deaf`].
     pub is_deaf: bool,
-    /// Milliseconds since it last received SIP or media.
+    /// Milliseconds since the node last received SIP or media.
     pub quiet_ms: u32,
     /// The node has calls.
     pub has_calls: bool,

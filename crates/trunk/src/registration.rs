@@ -6,9 +6,9 @@ use clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// First pause after a failure; it doubles from there.
+/// The delay before retrying after the first failed registration. It doubles with each further failure.
 pub const BASE_BACKOFF: Duration = Duration::from_secs(10);
-/// Longest pause after failures.
+/// The longest delay between retries of a failed registration.
 pub const MAX_BACKOFF: Duration = Duration::from_secs(600);
 /// Challenges answered in one round; a registrar that asks more often does not accept our credentials.
 pub const MAX_CHALLENGES: u8 = 2;
@@ -20,7 +20,7 @@ pub const MAX_EXPIRES: u32 = 86_400;
 pub enum Effect {
     /// Send a REGISTER in a new transaction with a greater CSeq, and report how it ended.
     Register {
-        /// Seconds; 0 removes our binding.
+        /// The expiry to request, in seconds; 0 removes our binding.
         expires: u32,
         /// Whether to answer the last response's challenge. Otherwise send any credentials already known to be
         /// required.
@@ -28,7 +28,7 @@ pub enum Effect {
     },
     /// The registration state has changed, for metrics and logs.
     Changed {
-        /// Whether calls can come to us now.
+        /// Whether we are now registered with the carrier, so that it can send us calls.
         registered: bool,
     },
 }
@@ -111,7 +111,7 @@ impl Registration {
         self.registered_until.is_some_and(|until| now < until)
     }
 
-    /// Failures in a row.
+    /// The number of consecutive failed registration attempts.
     #[must_use]
     pub const fn failures(&self) -> u32 {
         self.failures
@@ -232,7 +232,8 @@ impl Registration {
         self.phase = Phase::Waiting(now + pause.max(retry_after.unwrap_or_default().min(MAX_BACKOFF)));
     }
 
-    /// Between 50 and 90 % of the expiry, so that many registrations do not come at once.
+    /// The delay before a registration is refreshed: a random 50 to 90 % of its expiry, so that many registrations do
+    /// not refresh at once.
     fn refresh_after(&mut self, granted: u32) -> Duration {
         self.share(Duration::from_secs(u64::from(granted)), 50, 90).max(Duration::from_secs(1))
     }

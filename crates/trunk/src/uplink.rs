@@ -10,19 +10,21 @@ use std::time::Duration;
 
 /// How long a check waits for answers: three transmissions of an OPTIONS over UDP (RFC 3261 §17.1.2.2).
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// The period without traffic that starts a check on a node with [`Stake::Calls`].
+/// The period without SIP or media after which a node with [`Stake::Calls`] probes its peers to check its uplink.
 const QUIET: Duration = Duration::from_secs(2);
-/// The period without traffic that starts a check on a node with [`Stake::Standby`].
+/// The period without SIP or media after which a node with [`Stake::Standby`] probes its peers to check its uplink.
 const QUIET_STANDBY: Duration = Duration::from_secs(15);
-/// Pause after a check that found nothing wrong here. It limits the OPTIONS that a quiet node sends.
+/// The pause after an uplink check that found no fault on this node. It limits the OPTIONS that an idle node sends.
 const PAUSE: Duration = Duration::from_secs(10);
 /// Pause between checks while the uplink counts as lost.
 const PAUSE_LOST: Duration = Duration::from_secs(2);
-/// Consecutive checks that other nodes must confirm. One is not enough: a partner may recover in the middle of a check.
+/// The number of consecutive uplink checks in which only other nodes must get responses before this node's uplink
+/// counts as lost. One is not enough: a peer may recover in the middle of a check.
 const CONFIRMATIONS: u8 = 2;
 /// How long traffic from peers must have resumed before the node returns to service.
 const HOLD: Duration = Duration::from_secs(15);
-/// The longest hold time. It doubles with each loss that follows a return to service within [`STABLE`].
+/// The longest wait before a node whose uplink has recovered returns to service. The wait starts at `HOLD`, and doubles
+/// whenever the uplink is lost again within [`STABLE`] of a return to service.
 const MAX_HOLD: Duration = Duration::from_secs(480);
 /// The time in service after which earlier uplink losses are forgotten.
 const STABLE: Duration = Duration::from_secs(600);
@@ -38,7 +40,7 @@ pub enum Stake {
     Nothing,
 }
 
-/// A check that is due.
+/// An uplink check that is due, in which SIP peers are probed with OPTIONS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Check {
     /// Only this node probes its partners.
@@ -47,7 +49,7 @@ pub enum Check {
     Compared,
 }
 
-/// The result of a check.
+/// The result of an uplink check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Finding {
     /// This node received SIP or media from a partner during the check.
@@ -61,7 +63,7 @@ pub enum Finding {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
     Up,
-    /// A check went unanswered.
+    /// No peer answered the last uplink check.
     Suspect {
         confirmations: u8,
     },
@@ -89,7 +91,7 @@ impl Uplink {
         Self { state: State::Up, heard_at: now, next_check: now, hold: HOLD, returned_at: None }
     }
 
-    /// Whether the node should be out of service.
+    /// Whether the node has lost its uplink and should be out of service.
     #[must_use]
     pub const fn is_lost(&self) -> bool {
         matches!(self.state, State::Lost | State::Recovering { .. })

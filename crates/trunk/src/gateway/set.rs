@@ -55,8 +55,8 @@ impl GatewaySet {
         arranged(&rows, |index| self.gateways[index].is_usable(now), seed)
     }
 
-    /// Like [`GatewaySet::candidates`], but for the call's version of the rows, which may differ from the set's. An
-    /// unknown gateway counts as usable.
+    /// Like [`GatewaySet::candidates`], but for the gateway rows that the call was routed with, which may be from
+    /// another revision of the tables. An unknown gateway counts as usable.
     #[must_use]
     pub fn candidates_of<'r>(&self, rows: &'r [model::Gateway], now: Instant, seed: u64) -> Vec<&'r model::Gateway> {
         let known = |row: &model::Gateway| self.gateways.iter().find(|gateway| is_same(&gateway.row, row));
@@ -65,8 +65,8 @@ impl GatewaySet {
         arranged(&rows, usable, seed).into_iter().map(|index| rows[index]).collect()
     }
 
-    /// Like [`GatewaySet::candidates_of`], and records that the first is being tried. `all` appends the unusable
-    /// gateways, for a call that must get through.
+    /// Like [`GatewaySet::candidates_of`], and records that the first gateway is being tried. `all` appends the
+    /// unusable gateways, for a call that must get through.
     pub fn trial(&mut self, rows: &[model::Gateway], now: Instant, seed: u64, all: bool) -> Vec<model::Gateway> {
         let mut order = self.candidates_of(rows, now, seed);
         if all {

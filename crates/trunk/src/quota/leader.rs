@@ -17,17 +17,18 @@ use std::collections::{BTreeMap, VecDeque};
 /// An input to the leader.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
-    /// A message of a member.
+    /// A quota request from a node.
     Request(Request),
-    /// All joined, unfenced members. One that is missing here but not fenced still counts, as dead.
+    /// The current list of nodes that have joined and are not fenced. A known node that is missing from it but not yet
+    /// fenced counts as dead, and keeps its quota.
     Members(Vec<Peer>),
-    /// This incarnation has ended and uses no more quota.
+    /// A node's incarnation (one run of its process) has been fenced and uses no more quota.
     Fenced {
-        /// The node.
+        /// The ID of the fenced node.
         node: u64,
-        /// The incarnation.
+        /// The incarnation (restart counter) that was fenced.
         incarnation: u64,
-        /// When it ended, by the leader's clock; never earlier than the fencing.
+        /// When the incarnation ended, by the leader's clock; never earlier than the fencing.
         at: Instant,
     },
 }
@@ -53,14 +54,15 @@ pub struct Leader {
     term: Term,
     limits: Limits,
     members: BTreeMap<Key, Entry>,
-    /// Members waiting for a reply, in order.
+    /// The nodes whose quota requests await a reply, in order.
     queue: VecDeque<Key>,
-    /// The latest query round. Every round after the initial count of all members' quota (the census) recalls idle
-    /// quota.
+    /// The number of the latest round of quota queries to the nodes. The first rounds count all nodes' quota; every
+    /// later one recalls idle quota.
     round: u64,
-    /// Nothing is granted until all members have answered the latest round.
+    /// Whether the leader is still counting the nodes' quota. Nothing is granted until all have answered the latest
+    /// round of queries.
     counting: bool,
-    /// A node failed with unknown usage, so nothing is granted before this time.
+    /// Set after a node failed with unknown channel usage: no quota is granted before this time.
     unsettled_until: Option<Instant>,
     settling: Option<Settling>,
     /// Whether no call can have started in the second before the initial count of members' quota ended.

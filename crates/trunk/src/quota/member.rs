@@ -13,7 +13,7 @@ use clock::Instant;
 use model::WithoutLeader;
 use std::collections::VecDeque;
 
-/// Identifies a waiting call, uniquely within its member.
+/// Identifies a call that waits for quota, uniquely among a trunk's waiting calls on this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
 pub struct Ticket(u64);
 
@@ -32,13 +32,13 @@ pub enum Acquire {
 /// An input to the member.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
-    /// A message of a leader.
+    /// A message from the leader of the trunk's limits.
     Reply(Reply),
-    /// The tables name a new leader.
+    /// The tables name a new leader for the trunk's limits.
     Leader {
-        /// The node.
+        /// The ID of the new leader's node.
         node: u64,
-        /// Its term.
+        /// The new leader's term.
         term: Term,
     },
 }
@@ -67,8 +67,8 @@ struct Waiter {
     until: Instant,
 }
 
-/// A node's part of a trunk's limits. Each call that got its channel, or was adopted, is matched by one
-/// [`Member::release`].
+/// A node's part of a trunk's limits. Each call that acquired a channel, or was restored with one after a takeover, is
+/// matched by one [`Member::release`].
 #[derive(Clone, Debug)]
 pub struct Member {
     node: u64,
@@ -79,11 +79,12 @@ pub struct Member {
     term: Term,
     /// The leader has not answered for too long.
     lost: bool,
-    /// The limits while isolated, set by the first call without a lease.
+    /// The limits that apply while this node is isolated from the cluster. Set by the first call that arrives without
+    /// the node's lease.
     alone: Option<Alone>,
-    /// The leader has reported that more is held than the limit allows.
+    /// The leader has reported that the nodes together hold more channels than the trunk's limit allows.
     over: bool,
-    /// Channels of adopted calls that no leader has counted yet: they may be above the limit.
+    /// The channels of calls taken over from another node that no leader has counted yet. They may exceed the limit.
     adopted: u32,
     used: u32,
     granted: u32,
@@ -97,9 +98,9 @@ pub struct Member {
     sequence: u64,
     round: u64,
     open: Option<Open>,
-    /// When to report to the leader, even if nothing is needed.
+    /// When to report this node's quota to the leader, even if it needs no more.
     tell_at: Option<Instant>,
-    /// The pool was empty, so no spare quota is requested before this time.
+    /// No spare quota is requested before this time, because the leader had none left.
     no_stock_until: Instant,
     /// The end of the idle period, and the fewest free channels during it.
     idle: Option<(Instant, u32)>,
@@ -139,7 +140,8 @@ impl Member {
         }
     }
 
-    /// Takes a channel, within the rate, for a new call on a node that has its lease.
+    /// Acquires a channel and a CPS token for a new call. For a node that holds its cluster lease; an isolated node
+    /// uses `try_alone`.
     pub fn try_acquire(&mut self, now: Instant) -> Acquire {
         self.alone = None;
         let cut_off = self.is_cut_off();
@@ -288,7 +290,7 @@ impl Member {
         self.limits
     }
 
-    /// True while the leader is unknown or does not answer.
+    /// Whether the leader of the trunk's limits is unknown or does not answer.
     #[must_use]
     pub const fn is_cut_off(&self) -> bool {
         (self.lost || self.leader.is_none()) && !self.limits.is_none()
@@ -322,7 +324,8 @@ impl Member {
         }
     }
 
-    /// Returns idle quota. The outstanding request overstates what is held, so it is replaced.
+    /// Returns idle quota to the leader. Any outstanding request is replaced, because it now overstates this node's
+    /// quota.
     fn give_up_idle(&mut self) {
         self.open = None;
         self.granted = self.used;
@@ -355,7 +358,7 @@ impl Member {
         }
     }
 
-    /// Returns quota that has been idle for a while.
+    /// Returns quota that has been idle for a while to the leader.
     fn rest(&mut self, now: Instant) {
         if self.starts > 0 && self.starts_back_at() <= now {
             self.starts = 0;

@@ -42,23 +42,24 @@ pub struct Request {
     pub term: Term,
     /// The requesting node.
     pub node: u64,
-    /// Its incarnation.
+    /// The requesting node's incarnation, which increases with each start of its process.
     pub incarnation: u64,
-    /// Increases with each new request of this incarnation.
+    /// The request's sequence number, which increases with each new request since the node started.
     pub sequence: u64,
-    /// The greatest [`Notice::Ask`] that the member has seen in this term.
+    /// The latest query round ([`Notice::Ask`]) that the node has seen from this leader.
     pub round: u64,
-    /// Used and free channels, and unspent CPS tokens. Any quota not included is returned.
+    /// The quota that the node holds: used and free channels, and unspent CPS tokens. Any quota not included returns to
+    /// the leader.
     pub held: Amount,
     /// Channels in use, for listings.
     pub used: u32,
-    /// Calls started in this incarnation, excluding those without a limit.
+    /// The number of calls started since the node's process started, excluding those without a limit.
     pub started: u64,
-    /// Time since the last of those calls started.
+    /// The time since the last call counted in `started` began.
     pub last_start: Option<Duration>,
     /// Quota needed by waiting calls.
     pub need: Amount,
-    /// Spare quota requested beyond that.
+    /// The spare quota requested in addition to `need`.
     pub stock: Amount,
 }
 
@@ -69,7 +70,7 @@ pub struct Reply {
     pub term: Term,
     /// The leader's node.
     pub leader: u64,
-    /// The addressed member's incarnation.
+    /// The incarnation (restart counter) of the node that the reply is for.
     pub incarnation: u64,
     /// The content.
     pub notice: Notice,
@@ -78,18 +79,18 @@ pub struct Reply {
 /// A leader's notice to a member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum Notice {
-    /// The one answer to a request.
+    /// The decision on a quota request. Each request gets exactly one.
     Answer {
         /// The request's sequence number.
         sequence: u64,
         /// Quota granted in addition to what the request reported.
         granted: Amount,
-        /// Why the rest of the need cannot be met, if so.
+        /// The limit that was reached, if less quota was granted than the request needed.
         short: Option<Refusal>,
-        /// The leader's round at the time of the decision. A later round overrides `over`.
+        /// The leader's query round at the time of the decision. A notice from a later round overrides `over`.
         round: u64,
-        /// More channels are held than the limit allows, so freed ones must not be reused. `None` while the leader is
-        /// still counting the members' quota.
+        /// Whether the nodes hold more channels than the limit allows, so freed ones must not be reused. `None` while
+        /// the leader is still counting the members' quota.
         over: Option<bool>,
     },
     /// The request was received but is not decided yet.
@@ -103,7 +104,7 @@ pub enum Notice {
         round: u64,
         /// Idle quota must be returned.
         recall: bool,
-        /// As in `Answer`; `false` if the leader does not know.
+        /// Whether the nodes hold more channels than the limit allows; `false` if the leader does not know.
         over: bool,
     },
 }

@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 pub struct Read {
     /// The number in the switch's internal format.
     pub number: String,
-    /// The rule that matched; `None` for a number with `+`, a short number or a name.
+    /// The dialling rule that matched; `None` for a number with `+`, a short number or a name.
     pub way: Option<Dials>,
 }
 
@@ -165,7 +165,7 @@ pub(super) fn service_code(text: &str, notation: &Notation) -> Result<Read, Unre
     Ok(Read { number: normalised, way: None })
 }
 
-/// Without a configured country, digits are assumed to include the country code.
+/// Parses digits from a caller without a configured country, assuming that they include the country code.
 fn anywhere(text: &str, notation: &Notation) -> Result<Read, Unread> {
     if let Some(number) = text.strip_prefix("00").and_then(marked) {
         return Ok(Read { number, way: Some(Dials::International) });
@@ -187,7 +187,8 @@ pub(super) fn shown(text: &str, notation: &Notation) -> Option<String> {
     read.map(|read| read.number).filter(|number| marked(&number[1..]).is_some()).or_else(bare)
 }
 
-/// Numbers marked as international are accepted even if short. Routing needs at least three digits.
+/// Normalises digits that were marked as international. They are accepted even if short, but routing needs at least
+/// three digits.
 fn marked(digits: &str) -> Option<String> {
     plausible(digits, 3)
 }

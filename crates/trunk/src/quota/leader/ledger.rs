@@ -5,14 +5,14 @@ use crate::quota::{Amount, MISSED, Notice, Reply, Request, SETTLE, VALID};
 use clock::Instant;
 use std::time::Duration;
 
-/// Node ID and incarnation.
+/// Identifies one run of a node: its node ID and its incarnation (restart counter).
 pub(super) type Key = (u64, u64);
 
-/// The query round that settles a failed node's quota.
+/// A round of queries in which the other nodes report their quota, before a failed node's quota is reallocated.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settling {
     round: u64,
-    /// Whether this is the second of the two rounds.
+    /// Whether this is the second of the two query rounds that all nodes must answer.
     is_last: bool,
 }
 
@@ -21,17 +21,18 @@ impl Settling {
     pub(super) const FIRST: Self = Self { round: 1, is_last: false };
 }
 
-/// One incarnation of a member.
+/// The leader's record of the quota held by one incarnation (process run) of a node.
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) alive: bool,
-    /// Until when requests that need this member's quota wait for it, after it has become unreachable.
+    /// Until when quota requests wait for this node's quota, after the node has become unreachable.
     pub(super) missed_until: Option<Instant>,
-    /// When it was fenced. Its quota is not reallocated until [`SETTLE`] has passed.
+    /// When the node was fenced. Its quota is not reallocated until [`SETTLE`] has passed.
     pub(super) fenced_at: Option<Instant>,
-    /// The query rounds that settle a fenced member's quota. All members must answer two consecutive rounds.
+    /// For a fenced node: the current round of queries to the other nodes. All must answer two consecutive rounds
+    /// before its quota is reallocated.
     settling: Option<Settling>,
-    /// The sequence number of its latest request.
+    /// The sequence number of the node's latest quota request.
     pub(super) sequence: u64,
     /// Upper bound on the channels that the member holds.
     pub(super) held: u32,
@@ -41,14 +42,16 @@ pub(super) struct Entry {
     pub(super) lent: u32,
     pub(super) lent_until: Instant,
     started: u64,
-    /// The last round it was asked, and the last it answered.
+    /// The last query round in which the leader asked this node for its quota. The next field is the last round that it
+    /// answered.
     pub(super) asked: u64,
     pub(super) answered: u64,
-    /// The needed and spare amounts of its latest request, and the round that decides it (0 for none yet).
+    /// The quota that the node's latest request needs. The next fields are the spare quota that it asks for, and the
+    /// query round that decides the request (0 for none yet).
     pub(super) need: Amount,
     pub(super) stock: Amount,
     pub(super) round: u64,
-    /// The answer to its newest request.
+    /// The leader's answer to the node's latest quota request.
     pub(super) answer: Option<Reply>,
 }
 
@@ -84,12 +87,12 @@ impl Entry {
         self.alive = alive;
     }
 
-    /// Whether its quota is about to be reclaimed, unless it becomes reachable again.
+    /// Whether the node's quota is about to be reclaimed, unless the node becomes reachable again.
     pub(super) const fn is_uncertain(&self) -> bool {
         self.held > 0 && (self.fenced_at.is_some() || self.missed_until.is_some())
     }
 
-    /// When the round that settles its quota is due.
+    /// When the queries that release this fenced node's quota are due to start.
     pub(super) fn settles_at(&self) -> Option<Instant> {
         self.fenced_at.filter(|_| self.settling.is_none()).map(|at| at + SETTLE)
     }
@@ -99,13 +102,13 @@ impl Entry {
         self.fenced_at.is_none() && self.asked > self.answered
     }
 
-    /// Whether it may have idle quota of the kind that is lacking.
+    /// Whether this node may hold idle quota of the kind that is lacking: channels or CPS tokens.
     pub(super) const fn could_give(&self, lack: Amount) -> bool {
         let holds = lack.channels > 0 && self.held > 0 || lack.starts > 0 && self.lent > 0;
         holds && self.alive && self.fenced_at.is_none()
     }
 
-    /// Whether it has a grant that it may not have received yet.
+    /// Whether this node was granted quota that it may not have received yet.
     fn has_grant_under_way(&self) -> bool {
         self.answer.as_ref().is_some_and(|answer| match answer.notice {
             Notice::Answer { granted, .. } => !granted.is_none(),
@@ -172,7 +175,7 @@ impl Leader {
         }
     }
 
-    /// Replaces the member's record with a newer request's figures.
+    /// Replaces the leader's record of a node's quota with the amounts in a newer request.
     fn replace(&mut self, now: Instant, key: Key, request: &Request) {
         let Some(entry) = self.members.get_mut(&key) else { return };
         let first = entry.sequence == 0;
@@ -224,13 +227,15 @@ impl Leader {
         }
     }
 
-    /// A node failed without reporting its quota, and others may be taking over its calls right now.
+    /// Suspends grants, because a node failed without reporting its quota and other nodes may be taking over its calls
+    /// right now.
     fn wait_for_the_unknown(&mut self, at: Instant) {
         self.unsettled_until = self.unsettled_until.max(Some(at + SETTLE));
         self.rested = false;
     }
 
-    /// Removes settled fenced members, expired waits for unreachable ones, and expired CPS tokens.
+    /// Removes state that has expired: fenced nodes whose quota was released, waits for unreachable nodes, and CPS
+    /// tokens.
     pub(super) fn forget(&mut self, now: Instant) {
         self.settle(now);
         for entry in self.members.values_mut() {
@@ -245,8 +250,9 @@ impl Leader {
         }
     }
 
-    /// Once there has been time for takeovers, queries all members, which reply after handing on the failed node's
-    /// calls. Then queries again, since a recipient may have replied before the handover.
+    /// Asks all nodes for their quota once they have had time to take over a failed node's calls. Each replies after it
+    /// has handed on those calls. Then asks a second time, because a node that received calls may have replied before
+    /// the handover.
     fn settle(&mut self, now: Instant) {
         let due = |entry: &Entry| entry.settles_at().is_some_and(|at| at <= now);
         let unknown = self.unsettled_until.take_if(|until| *until <= now).is_some();

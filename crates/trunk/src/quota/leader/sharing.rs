@@ -54,7 +54,8 @@ impl Leader {
         }
     }
 
-    /// Recalls idle quota and stops its reuse when more is held than the limit allows.
+    /// Recalls idle quota, and stops nodes from reusing freed channels, when together they hold more than the trunk's
+    /// limit.
     fn watch_limit(&mut self, now: Instant) {
         let held = self.members.values().filter(|entry| entry.fenced_at.is_none()).map(|entry| u64::from(entry.held));
         let over = !self.counting && self.limits.channels.is_some_and(|limit| held.sum::<u64>() > u64::from(limit));
@@ -99,14 +100,14 @@ impl Leader {
         Some(Verdict { key, granted, short: (!lack.is_none()).then_some(refusal) })
     }
 
-    /// Whether no other member has idle quota of the lacking kind, by replies given after the request arrived.
+    /// Whether no other node has idle quota of the lacking kind, according to replies given after this request arrived.
     fn is_exhausted(&self, key: Key, lack: Amount, round: u64) -> bool {
         let silent = |entry: &Entry| entry.could_give(lack) && (round == 0 || entry.answered < round);
         let waits_for = |entry: &Entry| lack.channels > 0 && entry.is_uncertain();
         !self.members.iter().any(|(other, entry)| waits_for(entry) || *other != key && silent(entry))
     }
 
-    /// Adds requested spare quota from the remainder, at most a fair share each.
+    /// Adds the spare quota that nodes requested to their grants, from what is left, at most a fair share each.
     fn add_stock(&self, verdicts: &mut [Verdict], mut left: Amount) {
         let alive = self.members.values().filter(|entry| entry.alive).count();
         let alive = u32::try_from(alive).unwrap_or(u32::MAX).max(1);
@@ -162,7 +163,7 @@ impl Leader {
         }
     }
 
-    /// Starts a new query round with these members.
+    /// Starts a new round of quota queries to the nodes that `whom` selects.
     pub(super) fn open_round(&mut self, now: Instant, whom: impl Fn(&Key, &Entry) -> bool) {
         self.round += 1;
         self.put(now, self.round, whom);

@@ -14,7 +14,7 @@ use model::WithoutLeader;
 /// A node's limits while it is isolated.
 #[derive(Clone, Debug)]
 pub(super) struct Alone {
-    /// Channels that it may use; `None` for no limit.
+    /// The channels that the isolated node may use; `None` for no limit.
     channels: Option<u32>,
     starts: Option<Bucket>,
 }

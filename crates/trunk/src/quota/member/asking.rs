@@ -5,7 +5,7 @@ use crate::quota::{Amount, Notice, PATIENCE, PROBE, RETRY, Refusal, Request, TEL
 use clock::Instant;
 use std::time::Duration;
 
-/// After a reply without spare quota, no request is made for spare quota alone for this long.
+/// After the leader granted no spare quota, a node waits this long before it sends a request only for spare quota.
 const NO_STOCK: Duration = Duration::from_secs(1);
 
 /// The outstanding request.
@@ -17,7 +17,7 @@ pub(super) struct Open {
     /// The time of the leader's last message, or `sent`.
     heard: Instant,
     pub(super) retry_at: Instant,
-    /// The last waiting call that the request covers.
+    /// The last of the waiting calls for which this request asks for quota.
     through: Option<Ticket>,
 }
 
@@ -123,7 +123,7 @@ impl Member {
             && (!self.waiting.is_empty() || self.tell_at.is_some_and(|at| at <= now) || self.wants_stock(now))
     }
 
-    /// Whether half the spare quota is used and the pool was not empty at the last request.
+    /// Whether to request more spare quota: half of it is used, and the leader still had some at the last request.
     fn wants_stock(&self, now: Instant) -> bool {
         let stock = self.limits.stock();
         self.used > 0
@@ -134,7 +134,8 @@ impl Member {
                 || self.last_start == Some(now) && self.starts < stock.starts.div_ceil(2))
     }
 
-    /// Sends a new request with all held quota. Replies to earlier requests are then ignored.
+    /// Sends the leader a new request that reports all quota held by this node. Replies to earlier requests are then
+    /// ignored.
     pub(super) fn ask(&mut self, now: Instant) {
         let waiting = u32::try_from(self.waiting.len()).unwrap_or(u32::MAX);
         let held = self.held();
