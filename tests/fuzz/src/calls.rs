@@ -47,7 +47,7 @@ fn act(agent: &mut Agent, now: clock::Now, action: u8, choice: u8) {
         }
         4 => agent.request(now, pick(&["INVITE", "UPDATE", "INFO", "OPTIONS", "NOTIFY", "PRACK", "MESSAGE"]), "", b""),
         5 => agent.refer(now, pick(&["<sip:+4930123456@h>", "<sip:+33123456789@h>", "<sip:7495@h>", "<sip:h>"])),
-        6 => agent.cancel_reinvite(now),
+        6 => agent.request(now, "INFO", "application/dtmf-relay", b"Signal=5\r\nDuration=160\r\n"),
         _ => agent.hang_up(now),
     }
 }
