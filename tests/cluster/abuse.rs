@@ -196,7 +196,7 @@ async fn mute_streams(raw: &Raw) {
     let streams: Vec<_> = (0..STREAMS).map(open).collect();
     for stream in streams {
         let told = tokio::time::timeout(Duration::from_secs(30), stream).await.expect("it ends").expect("no fault");
-        is(&told.expect_err("it was never opened"), Code::DeadlineExceeded, "opening");
+        is(&told.expect_err("it was never opened"), Code::DeadlineExceeded, "identifies its sender");
     }
 }
 
