@@ -81,6 +81,31 @@ struct Phone {
 }
 
 impl Phone {
+    fn new(lab: &Lab, host: u8, node: &Member, domain: &'static str) -> Self {
+        let socket = UdpSocket::bind((lab.host(host), 5060)).expect("a free address");
+        socket.set_read_timeout(Some(WAIT)).expect("a timeout");
+        Self { socket, node: node.sip(), domain }
+    }
+
+    /// The last headers and the body of an INVITE.
+    fn offer(&self) -> String {
+        let ip = self.socket.local_addr().expect("an address").ip();
+        let sdp = format!("v=0\r\no=- 1 1 IN IP4 {ip}\r\ns=-\r\nc=IN IP4 {ip}\r\nt=0 0\r\nm=audio 4000 RTP/AVP 0\r\n");
+        format!("Content-Type: application/sdp\r\nContent-Length: {}\r\n\r\n{sdp}", sdp.len())
+    }
+
+    /// Acknowledges a 200 to the second attempt of an INVITE.
+    fn acknowledge(&self, answer: &str) {
+        let is_of_dialog = |line: &&str| ["From:", "To:", "Call-ID:"].iter().any(|name| line.starts_with(name));
+        let dialog = answer.lines().filter(is_of_dialog).collect::<Vec<_>>().join("\r\n");
+        let (node, here) = (&self.node, self.socket.local_addr().expect("an address"));
+        let ack = format!(
+            "ACK sip:{node} SIP/2.0\r\nVia: SIP/2.0/UDP {here};branch=z9hG4bKack\r\nMax-Forwards: 70\r\n{dialog}\r\n\
+             CSeq: 2 ACK\r\nContent-Length: 0\r\n\r\n"
+        );
+        self.socket.send_to(ack.as_bytes(), node.as_str()).expect("it is sent");
+    }
+
     /// Waits for a message that starts with `start` and contains `part`.
     #[track_caller]
     fn receive(&self, start: &str, part: &str) -> String {
@@ -94,7 +119,7 @@ impl Phone {
         }
     }
 
-    /// Sends a request with credentials. Returns the challenge and the Call-ID with the CSeq of the second attempt.
+    /// Sends a request with credentials. Returns the challenge and the CSeq header of the second attempt.
     #[track_caller]
     fn request(&self, method: &str, (from, to): (&str, &str), password: &str, rest: &str) -> (String, String) {
         let (domain, here) = (self.domain, self.socket.local_addr().expect("an address"));
@@ -133,17 +158,8 @@ fn two_customers_both_have_a_reception() {
     expect(201, at, "POST users?account=zeta", json!({ "name": "reception@zeta.test", "password": PASSWORD }));
     expect(201, at, "POST users?account=zeta", json!({ "name": "sales@zeta.test", "password": PASSWORD }));
     cluster.wait_revision(at.own_revision(), WAIT);
-    let phone = |host: u8, node: usize, domain| {
-        let socket = UdpSocket::bind((lab.host(host), 5060)).expect("a free address");
-        socket.set_read_timeout(Some(WAIT)).expect("a timeout");
-        Phone { socket, node: cluster.members()[node].sip(), domain }
-    };
+    let phone = |host, node: usize, domain| Phone::new(&lab, host, &cluster.members()[node], domain);
     let (own, empty) = (("reception", "reception"), "Content-Length: 0\r\n\r\n");
-    let sdp = format!(
-        "v=0\r\no=- 1 1 IN IP4 {0}\r\ns=-\r\nc=IN IP4 {0}\r\nt=0 0\r\nm=audio 4000 RTP/AVP 0\r\n",
-        lab.host(132)
-    );
-    let offer = format!("Content-Type: application/sdp\r\nContent-Length: {}\r\n\r\n{sdp}", sdp.len());
     let customers =
         [(130, "acme.test", "asterisk", ["old", PASSWORD]), (131, "zeta.test", "zeta.test", [PASSWORD, "old"])];
     let receptions = customers.map(|(host, domain, realm, [password, others])| {
@@ -158,9 +174,32 @@ fn two_customers_both_have_a_reception() {
         let sales = phone(host, 1, reception.domain);
         sales.request("SUBSCRIBE", ("sales", "reception"), PASSWORD, &format!("Event: dialog\r\n{empty}"));
         sales.receive("NOTIFY", &format!("entity=\"sip:reception@{}\"", reception.domain));
-        sales.request("INVITE", ("sales", "reception"), PASSWORD, &offer);
+        sales.request("INVITE", ("sales", "reception"), PASSWORD, &sales.offer());
         reception.receive("INVITE sip:reception@", "sip:sales@");
     }
+}
+
+#[test]
+fn call_of_a_user_in_a_domain_is_taken_over() {
+    let lab = Lab::shared();
+    let mut cluster = Cluster::serving(&lab);
+    let _carrier = Agent::bind(&lab, ALPHA, CARRIER_PORT);
+    let at = &cluster.members()[0];
+    expect(200, at, "PATCH accounts/acme", json!({ "domain": "acme.test" }));
+    expect(201, at, "POST users?account=acme", json!({ "name": "sales@acme.test", "password": PASSWORD }));
+    cluster.wait_revision(at.own_revision(), WAIT);
+    let sales = Phone::new(&lab, 130, at, "acme.test");
+    let (_, cseq) = sales.request("INVITE", ("sales", "+442079460000"), PASSWORD, &sales.offer());
+    sales.acknowledge(&sales.receive("SIP/2.0 200", &cseq));
+    let call = |at: &Member| send(at, "GET calls", None, &Value::Null).1["calls"][0].clone();
+    wait_until("the call is connected", WAIT, || call(at)["state"] == "connected");
+    let owner = at.name().to_owned();
+    cluster.kill(&owner);
+    let survivor = cluster.other_than(&owner);
+    wait_until("another node has the call of that user", 2 * WAIT, || {
+        let call = call(survivor);
+        call["ingress_user"] == "sales@acme.test" && call["ingress_account"] == "acme"
+    });
 }
 
 /// The median and the 99th percentile.
