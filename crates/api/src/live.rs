@@ -500,6 +500,9 @@ pub struct CdrFilter {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = crate::LIMIT_MAX))]
     pub limit: Option<usize>,
+    /// Show each CDR as `account` itself may see it. Set by the server, never by a request.
+    #[serde(skip)]
+    pub customer_view: bool,
 }
 
 /// A page of CDRs.

@@ -121,3 +121,27 @@ pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
     row.iter_mut().filter(|(column, _)| hidden.contains(&column.as_str())).for_each(|(_, value)| value.clear());
     Some(row)
 }
+
+/// The row as an account may see it in its own call history; `None` if the call is not its own. A call that is charged
+/// to it appears as in the export for a payer. Any other call from or to it has only its own side, and no amounts.
+#[must_use]
+pub fn customer_row(account: &str, mut columns: Columns) -> Option<Columns> {
+    let filter = Filter { payer: Some(account.to_owned()), ..Filter::default() };
+    if let Some(charged) = row(&filter, columns.clone()) {
+        return Some(charged);
+    }
+    let is = |column: &str, value: &str| columns.get(column).is_some_and(|found| found == value);
+    // Earlier attempts would show how our carriers respond.
+    let own: &[&str] = if is("ingress_account", account) && is("final", "true") {
+        &["ingress_trunk", "ingress_account", "caller_in", "called_in", "ingress_call_id"]
+    } else if is("egress_account", account) {
+        // A row does not record whether its caller ID was withheld.
+        &["called_out"]
+    } else {
+        return None;
+    };
+    columns.retain(|column, _| has_column(&filter, column));
+    let is_shown = |column: &str| NEUTRAL.contains(&column) || own.contains(&column);
+    columns.iter_mut().filter(|(column, _)| !is_shown(column)).for_each(|(_, value)| value.clear());
+    Some(columns)
+}

@@ -75,7 +75,10 @@ impl Control {
         let api::CdrFilter { trunk, account, payer, carrier, .. } = filter.clone();
         let parties = Filter { trunk, account, payer, carrier, ..Filter::default() };
         for recorded in told.iter_mut().flat_map(|(_, page)| &mut page.rows) {
-            recorded.row = recorded.row.take().and_then(|row| export::row(&parties, row));
+            recorded.row = recorded.row.take().and_then(|row| match &parties.account {
+                Some(account) if filter.customer_view => export::customer_row(account, row),
+                Some(_) | None => export::row(&parties, row),
+            });
         }
         let collected =
             told.iter().filter_map(|(_, page)| page.rows.last()?.collected.clone()).filter(is_asked_for).max();

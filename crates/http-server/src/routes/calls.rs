@@ -138,9 +138,9 @@ async fn cdrs(
     if filter.carrier.is_some() {
         principal.require_staff("a carrier's export").map_err(|problem| problem.field("carrier"))?;
     }
-    principal.account_filter(filter.account.take())?;
-    // The export for a payer has only the columns that a customer may see.
-    filter.payer = principal.account_filter(filter.payer.take())?;
+    filter.account = principal.account_filter(filter.account.take())?;
+    principal.account_filter(filter.payer.clone())?;
+    filter.customer_view = true;
     let number = filter.number.clone();
     let mut page = state.control.cdrs(filter).await?;
     page.cdrs.retain(|cdr| number.as_deref().is_none_or(|number| shows_number(cdr, number)));

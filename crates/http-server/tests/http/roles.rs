@@ -190,7 +190,7 @@ fn customer_sees_and_ends_what_is_its_own() {
     assert_eq!((&only("accounts")["balance"], &only("registrations")["name"]), (&json!("5.00"), &json!("alice")));
     assert_eq!((&only("numbers")["to"], &only("numbers")["on_failure"]), (&json!("user:alice"), &json!("other")));
     assert_eq!(
-        (&only("cdrs")["payer"], &only("accounts/acme/payments")["reference"]),
+        (&only("cdrs")["account"], &only("accounts/acme/payments")["reference"]),
         (&json!("acme"), &json!("first"))
     );
     assert_eq!(server.ask("DELETE", "/api/v1/registrations/alice", None).0, 204);

@@ -185,9 +185,9 @@ impl ControlPlane for FakeControl {
         let text = |name: &str, value: Option<String>| (name.to_owned(), value.unwrap_or_default());
         let asked =
             [("since", filter.since), ("until", filter.until), ("trunk", filter.trunk), ("after", filter.after)];
-        // Like the real export, it has the carrier's columns unless it is for a payer.
-        let carrier = filter.payer.is_none().then(|| "carrier-trunk".to_owned());
-        let parties = [("payer", filter.payer), ("egress_trunk", carrier)];
+        // Like the real export, it has the carrier's columns unless it is for a customer.
+        let carrier = (!filter.customer_view).then(|| "carrier-trunk".to_owned());
+        let parties = [("account", filter.account), ("egress_trunk", carrier)];
         let row = asked.into_iter().chain(parties).map(|(name, value)| text(name, value)).collect();
         answer(api::Cdrs { cdrs: vec![row], next: "there".into(), ..api::Cdrs::default() })
     }

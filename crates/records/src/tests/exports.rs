@@ -138,3 +138,29 @@ fn other_charges_are_stored_behind_all_that_an_older_release_reads() {
     assert!(bytes.starts_with(&known));
     assert_eq!(Finished::read(&bytes).expect("decodes").row, row);
 }
+
+#[test]
+fn customer_sees_only_its_own_side_of_a_call_that_is_not_charged_to_it() {
+    let row = |is_final: &str| -> read::Columns {
+        let columns = [
+            ("final", is_final),
+            ("ingress_account", "acme"),
+            ("caller_in", "withheld"),
+            ("called_in", "dialled"),
+            ("egress_account", "callee"),
+            ("egress_trunk", "trunk"),
+            ("called_out", "+sent"),
+            ("payer", "forwarder"),
+            ("sell_amount", "1"),
+            ("buy_amount", "2"),
+        ];
+        columns.into_iter().map(|(column, value)| (column.to_owned(), value.to_owned())).collect()
+    };
+    let seen = |account: &str, is_final: &str| {
+        let values = export::customer_row(account, row(is_final))?.into_values().filter(|value| !value.is_empty());
+        Some(values.collect::<Vec<_>>().join(" "))
+    };
+    assert_eq!(seen("acme", "true").as_deref(), Some("dialled withheld acme"));
+    assert_eq!(seen("callee", "false").as_deref(), Some("+sent"));
+    assert_eq!((seen("acme", "false"), seen("rival", "true")), (None, None));
+}
