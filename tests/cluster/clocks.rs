@@ -132,7 +132,7 @@ impl World<'_> {
 
 #[test]
 fn a_wall_clock_that_jumps_by_an_hour_changes_nothing() {
-    let lab = Lab::shared();
+    let lab = Lab::alone();
     let mut cluster = Cluster::new(&lab, topology::bundled::three_sites().expect("valid"));
     let clock = WallClock::of(&mut cluster, &lab, JUMPER);
     cluster.serve();
