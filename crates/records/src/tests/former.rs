@@ -131,8 +131,12 @@ fn what_an_earlier_release_adds_later_is_taken_over_as_well() {
 
 /// The node was killed with two finished calls that were not yet exported, and one active call.
 #[test]
-fn cdr_log_of_format_version_2_opens_with_its_prices() {
-    let dir = left_by("28cfe83");
+fn cdr_logs_of_format_versions_2_and_3_open_with_their_prices() {
+    ["28cfe83", "5f502b7"].into_iter().for_each(opens_with_its_prices);
+}
+
+fn opens_with_its_prices(release: &str) {
+    let dir = left_by(release);
     finish(dir.path());
     let mut rows: Vec<_> =
         all(dir.path()).iter().map(|row| format!("{} {}", row["reason"], row["sell_amount"])).collect();
