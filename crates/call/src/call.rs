@@ -28,9 +28,10 @@ use std::time::Duration;
 pub struct Call {
     pub(crate) core: Core,
     pub(crate) state: State,
-    /// Progress of moving both legs to this node after a takeover. Only set in [`State::Connected`].
+    /// Progress of the re-INVITEs that move both legs to this node after a takeover. Only set in [`State::Connected`].
     pub(crate) moving: Option<Box<Moving>>,
-    /// In-flight operations that a restored call still has to roll back.
+    /// The requests and transfers that were in progress at the checkpoint, which the restored call still has to roll
+    /// back.
     pub(crate) undone: Option<Box<Undone>>,
 }
 
@@ -203,8 +204,9 @@ impl Call {
         self.handle_input(cx, now, Input::Hangup { reason: "ended elsewhere" });
     }
 
-    /// Sends our certificate fingerprint in a re-INVITE to a party that wants to replace DTLS keys negotiated by
-    /// another node.
+    /// Schedules a re-INVITE with this node's certificate fingerprint to the party on `side`, which wants to replace
+    /// the DTLS keys that it negotiated with another node. Returns the event that triggers the re-INVITE, if one was
+    /// scheduled.
     fn renew_keys(&mut self, side: MediaSide, now: Now) -> Option<Event> {
         let core = &mut self.core;
         // If another re-INVITE is pending, skip this one: the request will be repeated.
@@ -214,7 +216,7 @@ impl Call {
         is_told.then_some(Event::Alarm)
     }
 
-    /// Counts the legs from which no media has been received since the answer.
+    /// Emits a no-audio metrics event for each answered leg except `heard`, the side from which media was received.
     fn count_unheard(&mut self, heard: Option<MediaSide>) {
         let Some(call) = self.state.connected() else { return };
         let unheard = answered_legs(&self.core, call).filter(|(side, ..)| Some(*side) != heard);
@@ -223,7 +225,7 @@ impl Call {
         self.core.out.extend(events);
     }
 
-    /// Rolls back in-flight operations of a call that resumes on the node that checkpointed it.
+    /// Rolls back the operations that were in progress at the checkpoint, for a call that is restored on the same node.
     fn take_back(&mut self, env: &Env<'_>) {
         if let Some(undone) = self.undone.take() {
             undone.take_back(&mut self.core, env, Restored::Here);
@@ -317,7 +319,8 @@ impl Call {
         matches!(self.state, State::Clearing(_) | State::Over)
     }
 
-    /// Whether the call is answered or has failed, so that all decisions that depend on the tables have been made.
+    /// Whether call setup is over, because the call was answered or has failed. All decisions that depend on the
+    /// configuration tables have then been made.
     #[must_use]
     pub const fn is_set_up(&self) -> bool {
         match self.state {

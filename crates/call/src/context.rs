@@ -47,7 +47,7 @@ impl Locals {
         beside.or_else(|| fitting.next())
     }
 
-    /// The host and port to advertise to the remote end of a flow.
+    /// Returns our `host:port` as advertised in Via and Contact to the remote end of `flow`.
     #[must_use]
     pub fn told(&self, flow: &Flow) -> Cow<'_, str> {
         let is_itself = self.is_local(flow.remote.ip()) && !flow.local.ip().is_unspecified();
@@ -76,7 +76,7 @@ impl Locals {
     }
 }
 
-/// The node's state, passed with every input.
+/// The configuration and listeners of the node, which are passed to a call with every input.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
     /// The configuration tables.
@@ -87,7 +87,7 @@ pub struct Context<'a> {
     pub locals: &'a Locals,
 }
 
-/// The context of one input, with its time.
+/// The node's `Context` together with the current time, as seen while a call processes one input.
 #[derive(Clone, Copy)]
 pub(crate) struct Env<'a> {
     pub(crate) view: &'a routing::View,

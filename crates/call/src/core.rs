@@ -41,14 +41,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The most CSeq numbers and SDP versions skipped on account of a checkpoint's age. CSeq numbers must stay below 2^31
-/// (RFC 3261 §8.1.1.5).
+/// The upper limit on how many CSeq numbers and SDP versions a node skips when it takes a call over. It skips more the
+/// older the checkpoint is, to avoid numbers that another node may have used since. The limit keeps CSeq numbers below
+/// 2^31 (RFC 3261 §8.1.1.5).
 const MOST_SPARE: u32 = 1_000_000;
 
 /// How many branch and transaction numbers a takeover skips, because the previous owner may have used them.
 const NUMBER_GAP: u32 = 1_000;
 
-/// The largest effect buffer that is kept for reuse after an input has been processed.
+/// The largest capacity, in effects, at which the thread's effect buffer is kept for the next input. A larger buffer is
+/// freed.
 const USUAL_EFFECTS: usize = 64;
 
 thread_local! {
@@ -57,7 +59,7 @@ thread_local! {
     static ROOM: Cell<VecDeque<Effect>> = const { Cell::new(VecDeque::new()) };
 }
 
-/// State shared by all call states.
+/// The data that a call keeps in every state: its ID, transactions, legs, media and queued effects.
 #[derive(Clone, Debug)]
 pub(crate) struct Core {
     pub(crate) id: CallId,
@@ -93,17 +95,17 @@ pub(crate) struct Core {
     staleness: u32,
     /// The transferor's leg, until its dialog ends.
     pub(crate) transferor: Option<Box<Transferor>>,
-    /// The pending re-INVITE that sends a leg its new peer's SDP.
+    /// The pending re-INVITE that sends one party the SDP of its new peer, for example after a transfer.
     pub(crate) reinvite: Option<TransferReinvite>,
     /// The attended transfer in progress, which asks another call for one of its parties.
     pub(crate) attended: Option<Box<AttendedTransfer>>,
     /// The leg that was replaced while processing the current input, and its side.
     pub(crate) replaced: Option<(MediaSide, Box<Leg>)>,
-    /// The event whose SDP offer is waiting for a port allocation.
+    /// An event with an SDP offer, deferred until the relay ports for that offer are allocated.
     pub(crate) delayed: Option<Box<Event>>,
-    /// A party's request, deferred until the other party has acknowledged an answer.
+    /// A party's request, deferred until the pending ACK of our 2xx has arrived.
     pub(crate) held: Option<Box<Event>>,
-    /// The call only remains to answer retransmissions.
+    /// The call has ended and freed its state, and only remains to answer retransmissions.
     pub(crate) rests: bool,
     /// The call was ended because credit ran out.
     pub(crate) has_run_dry: bool,
@@ -154,7 +156,7 @@ impl Core {
         }
     }
 
-    /// Returns the next ID for a branch, send effect or transaction. Never returns 0.
+    /// Allocates the call's next number for a Via branch, a send effect or a transaction ID. Never returns 0.
     pub(crate) fn number(&mut self) -> u32 {
         self.last_number = self.last_number.wrapping_add(1).max(1);
         self.last_number
@@ -182,15 +184,15 @@ impl Core {
         self.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MOST_SPARE);
     }
 
-    /// How many CSeq numbers and SDP versions to skip, in case another node took the call over after this checkpoint
-    /// was written and then failed too. The count grows with the checkpoint's age, so a later takeover always skips
-    /// more than an earlier one.
+    /// How many CSeq numbers and SDP versions this node skips when it takes the call over. Another node may have taken
+    /// the call over from the same checkpoint, used further numbers and then failed too. The count grows with the
+    /// checkpoint's age, so a later takeover always skips more than an earlier one.
     pub(crate) const fn spare(&self) -> u32 {
         self.staleness
     }
 
-    /// Like [`Self::spare`], but summed over all takeovers, for a dialog that is in no checkpoint. Each node that took
-    /// the call over skipped ahead of its predecessor, so the skips add up.
+    /// How many CSeq numbers to skip in a dialog that no checkpoint contains. This is [`Self::spare`] summed over all
+    /// takeovers, because each node that took the call over skipped ahead of its predecessor.
     pub(crate) const fn spare_of_all(&self) -> u32 {
         self.last_number.saturating_sub(NUMBER_GAP)
     }
@@ -238,7 +240,8 @@ impl Core {
         self.contact_as(env, flow, is_sips)
     }
 
-    /// Our Contact when the leg does not exist yet.
+    /// Builds our Contact header value for `flow`, without needing a leg. It is a `sips:` URI if `is_sips` is set and
+    /// the transport is secure.
     pub(crate) fn contact_as(&self, env: &Env<'_>, flow: &Flow, is_sips: bool) -> String {
         let here = advertised(env, flow);
         let is_sips = is_sips && flow.transport.is_secure();
@@ -274,8 +277,8 @@ impl Core {
         self.offer = None;
     }
 
-    /// Frees the call's unused buffer capacity. That of its queues is freed at once, because transactions outlive the
-    /// answer by half a minute and most calls are in that phase. Transaction storage is released when they end.
+    /// Frees the unused capacity of the event queue and the transaction lists. The queue is freed without waiting for
+    /// the transactions to end, because they outlive the answer by half a minute and most calls are in that phase.
     pub(crate) fn shrink(&mut self) {
         self.events = VecDeque::new();
         self.tx.shrink();
@@ -288,7 +291,7 @@ impl Core {
         }
     }
 
-    /// Returns the effect buffer to this thread for reuse, once all effects are executed.
+    /// Gives the borrowed effect buffer back to this thread for reuse, once all effects have been polled.
     pub(crate) fn leave_room(&mut self) {
         let room = std::mem::take(&mut self.out);
         if (1..=USUAL_EFFECTS).contains(&room.capacity()) {
@@ -325,7 +328,7 @@ impl Core {
         self.out.push_back(Effect::Send { bytes, to, mark, outline });
     }
 
-    /// Sends the request that begins a transaction.
+    /// Adds the client transaction `client` to the call and sends its request, `bytes`.
     pub(crate) fn begin(&mut self, client: Client, bytes: Bytes) {
         let (outline, to, id) = (client.outline, client.to, client.id);
         self.tx.clients.push(Box::new(client));
@@ -348,7 +351,8 @@ impl Core {
         id
     }
 
-    /// Starts building a response. Returns `None` once the final response has been sent.
+    /// Starts building a response to the request of transaction `server`. Returns `None` once the final response has
+    /// been sent.
     pub(crate) fn reply(&mut self, server: u32, code: u16, tag: &str) -> Option<Builder> {
         self.reply_as(server, code, b"", tag)
     }
@@ -372,13 +376,15 @@ impl Core {
         self.perform(action, outline, to);
     }
 
-    /// Sends a response without a body or extra headers.
+    /// Answers the request of transaction `server` with status `code`, without a body or extra headers. Despite the
+    /// name, `code` may be a 2xx.
     pub(crate) fn refuse(&mut self, env: &Env<'_>, server: u32, code: u16) {
         let Some(reply) = self.reply(server, code, "") else { return };
         self.respond(env, server, code, reply.finish());
     }
 
-    /// Builds and sends an in-dialog request on a leg. `fill` adds extra headers; the body may be empty.
+    /// Builds and sends an in-dialog request on the leg of `side`, and returns its client transaction's ID. `fill` adds
+    /// extra headers; the body may be empty.
     pub(crate) fn request(
         &mut self,
         env: &Env<'_>,

@@ -19,8 +19,9 @@ pub enum Dependence {
 }
 
 impl Call {
-    /// Records that the flows of an answered call use the sockets of `node`, and whether that node `is_running`. Call
-    /// it before [`Self::take_over`] on another node, or before writing the checkpoint for a hand-over.
+    /// Prepares an answered call for moving off `node`: legs that need that node's sockets keep signalling through it,
+    /// depending on whether it `is_running`. Call it before [`Self::take_over`] on another node, or before writing the
+    /// checkpoint for a hand-over.
     pub fn leave_node(&mut self, node: u64, is_running: bool) {
         if !self.is_answered() {
             return;

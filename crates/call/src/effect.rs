@@ -107,7 +107,8 @@ pub enum Effect {
     Ended,
 }
 
-/// A registered party that does not respond to an in-dialog request.
+/// Describes a registered party that does not respond to an in-dialog request, so that the driver can watch for its
+/// next registration.
 #[derive(Clone, Debug)]
 pub struct Absent {
     /// The ID (`mark`) that the request had in its [`Effect::Send`].
@@ -134,7 +135,7 @@ pub struct Reservation {
     pub account: Arc<str>,
     /// The minimum credit that the call needs to continue.
     pub least: Money,
-    /// The amount to reserve if it is available.
+    /// The preferred amount, which is reserved if the account has that much credit.
     pub most: Money,
 }
 
@@ -206,12 +207,12 @@ pub struct Steer {
     pub side: MediaSide,
     /// The offer/answer stage of the side's SDP.
     pub stage: Stage,
-    /// The side's SIP source address. Behind NAT, its media usually comes from there too. `None` while several forks
-    /// might answer.
+    /// The source IP address of the party's SIP messages. Behind NAT, its media usually comes from there too. `None`
+    /// while several forks might answer.
     pub host: Option<IpAddr>,
     /// The RTP destination from the side's SDP; `None` if it is unknown or the stream is rejected.
     pub remote: Option<SocketAddr>,
-    /// Set instead of `remote` if the SDP does not give an IP address.
+    /// The media host name and port, set instead of `remote` if the SDP does not give an IP address.
     pub unknown: Option<Unknown>,
     /// The RTCP destination; `None` for the RTP port plus one.
     pub rtcp: Option<SocketAddr>,
@@ -227,7 +228,7 @@ pub struct Steer {
     pub protection: Protection,
     /// The DTLS-SRTP parameters. The handshake supplies the keys and then the peer's address. `None` without DTLS-SRTP.
     pub handshake: Option<Arc<Terms>>,
-    /// Set right after the takeover of an answered call.
+    /// The stream continues one that another node relayed. Set right after the takeover of an answered call.
     pub resumes: bool,
     /// After a takeover: the previous node's SRTP state for the packets sent to this side and for those received from
     /// it.
@@ -267,7 +268,7 @@ pub enum Stage {
     },
 }
 
-/// A media host that must be resolved by DNS, or found by latching.
+/// A media destination whose IP address is not in the SDP, so it must be resolved by DNS or found by latching.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unknown {
     /// The host name; `None` if the SDP has no address at all.
@@ -290,7 +291,8 @@ pub struct Payload {
     pub is_event: bool,
 }
 
-/// A caller whose call was offered to an account.
+/// The record that a call with a given caller ID was offered to an account. It lets the account's PBX forward the call
+/// with that caller ID.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, serde::Serialize, serde::Deserialize)]
 pub struct Delivery {
     /// The called account.
@@ -314,7 +316,7 @@ pub enum Outcome {
     Tls(sip::TlsFault),
 }
 
-/// The points at which a call is checkpointed.
+/// The points in a call's life at which its state is checkpointed for the standby node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Point {
     /// An INVITE is about to be sent on leg B.
@@ -335,7 +337,7 @@ pub enum Point {
 }
 
 impl Point {
-    /// Whether the call is still being set up, so that another checkpoint will follow soon.
+    /// Whether this checkpoint is taken during call setup, so that another one will soon supersede it.
     #[must_use]
     pub const fn is_passing(self) -> bool {
         matches!(self, Self::C0 | Self::C1 | Self::C2)
@@ -431,7 +433,7 @@ pub enum Event {
     },
 }
 
-/// A party's response to a takeover re-INVITE. It controls the pace of further takeovers.
+/// A party's response to a takeover re-INVITE. The node uses it to pace further takeovers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 pub enum Moved {
     /// The party accepted.

@@ -21,18 +21,19 @@ pub enum Input {
         /// The flow on which it arrived.
         flow: Flow,
     },
-    /// Answers [`crate::Effect::AcquireIngress`].
+    /// The result of the ingress channel request, [`crate::Effect::AcquireIngress`].
     Admitted(Result<(), Refused>),
-    /// Answers [`crate::Effect::CheckDelivery`] with the caller, if the delivery is confirmed.
+    /// The result of [`crate::Effect::CheckDelivery`]: the original caller's number if the delivery is confirmed,
+    /// otherwise `None`.
     DeliveryChecked(Option<model::E164>),
-    /// Answers [`crate::Effect::AcquireEgress`].
+    /// The result of an egress channel request, [`crate::Effect::AcquireEgress`].
     Seized {
         /// The attempt number.
         attempt: u32,
         /// The next hops, best first and never empty, or the reason for refusal.
         result: Result<SmallVec<[Hop; 1]>, Refused>,
     },
-    /// Answers [`crate::Effect::Reserve`].
+    /// The result of a credit reservation, [`crate::Effect::Reserve`].
     Reserved {
         /// The attempt number.
         attempt: u32,
@@ -51,11 +52,11 @@ pub enum Input {
         /// The side that sent media, if any.
         heard: Option<MediaSide>,
     },
-    /// Sent instead of [`Input::MediaUnheard`] if this side sends media that cannot be decrypted.
+    /// This side sends media that cannot be decrypted. Reported instead of [`Input::MediaUnheard`].
     MediaUnreadable(MediaSide),
     /// RTP timeout: no side that should send has done so within the relay's limit.
     MediaSilent {
-        /// Time since the last packet. It is not billed.
+        /// The time since the last media packet, which is not billed.
         quiet: std::time::Duration,
     },
     /// Answers [`crate::Effect::FreeMedia`] with the final statistics.
@@ -102,7 +103,7 @@ pub enum Input {
         /// The cause, if TLS failed.
         tls: Option<sip::TlsFault>,
     },
-    /// Answers [`crate::Effect::AwaitReconnect`].
+    /// A party awaited with [`crate::Effect::AwaitReconnect`] has registered over a new flow.
     Returned {
         /// The ID (`mark`) of the request that is waiting for the party to reconnect.
         mark: u32,

@@ -51,7 +51,8 @@ impl Call {
         self.core.caller.as_ref().is_some_and(|caller| caller.emergency)
     }
 
-    /// Whether the call is established with nothing in progress, so that its checkpoint is complete.
+    /// Whether the call is established with no transaction or re-INVITE in progress, so that its checkpoint is
+    /// complete. This is unrelated to call hold.
     #[must_use]
     pub fn is_held(&self) -> bool {
         self.is_connected() && self.core.tx.is_empty() && self.core.reinvite.is_none()
@@ -98,14 +99,15 @@ impl Call {
         matches!(self.state, State::Answering(_) | State::Connected(_) | State::Transferring(_))
     }
 
-    /// One metrics event per active answered leg, for a call that moved to or from this node.
+    /// Returns the metrics events for a call that moved to this node (`here`) or away from it: one per active answered
+    /// leg.
     pub fn carried(&self, here: bool) -> SmallVec<[Event; 2]> {
         let core = &self.core;
         let legs = self.state.connected().into_iter().flat_map(move |call| answered_legs(core, call));
         legs.map(|(_, trunk, direction)| Event::Carried { trunk, direction, here }).collect()
     }
 
-    /// The addresses that [`Self::take_over`] will send to.
+    /// The addresses of the parties that [`Self::take_over`] will send SIP messages to.
     #[must_use]
     pub fn peers(&self) -> SmallVec<[SocketAddr; 2]> {
         match self.core.paths.first() {

@@ -41,7 +41,8 @@ impl Call {
         }
     }
 
-    /// The calling SIP user, and the one that is ringing.
+    /// The BLF states of a call that is not answered yet: the caller if it is a SIP user, and the SIP user that
+    /// `attempt` is ringing, if any.
     fn calling(&self, attempt: Option<&Try>) -> Lines {
         let caller = self.core.caller.as_ref().and_then(|caller| line(&caller.source));
         let rings =

@@ -39,7 +39,7 @@ pub(crate) type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
 /// The most streams relayed per call. Further streams are rejected.
 const MAX_STREAMS: usize = 8;
 
-/// An offer that may still be answered.
+/// An SDP offer that has been forwarded and may still be answered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Offer {
     from: MediaSide,
@@ -48,8 +48,8 @@ struct Offer {
     /// A reliable provisional response carried an SDP answer to this offer. UPDATE is now allowed, and other forks may
     /// still answer (RFC 3262 §5).
     settled: bool,
-    /// The SDP previously sent to the other side, which applies again if it rejects the offer. Not checkpointed: a
-    /// takeover sends new SDP anyway.
+    /// The SDP sent to the other side before this offer, which applies again if that side rejects the offer. Not
+    /// checkpointed: a takeover sends new SDP anyway.
     #[serde(skip)]
     former: Option<Bytes>,
     /// An answer was already applied to the relay, so a repetition needs no update.
@@ -89,13 +89,13 @@ pub(crate) struct Media {
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,
-    /// The SRTP state; `None` if keys pass end to end. Stored separately, at the end of a checkpoint.
+    /// The SRTP state; `None` if keys pass end to end. A checkpoint stores it after the other fields.
     #[serde(skip)]
     pub(crate) security: Option<Box<Security>>,
 }
 
-/// The media state of a leg that may replace one side of the call. Kept separate from the call's media until the leg
-/// answers.
+/// The media state of a new leg that may replace one party of the call, as in a transfer. Kept separate from the call's
+/// media until the new leg answers.
 #[derive(Clone, Debug)]
 pub(crate) struct Handover {
     side: MediaSide,
@@ -220,7 +220,8 @@ impl Media {
         Ok(())
     }
 
-    /// Offers one side's last SDP to the other again. `None` if it has sent none.
+    /// Makes a new offer from the last SDP received from side `from`, and returns it rewritten for the other side.
+    /// `None` if `from` has sent no SDP or the rewrite fails.
     pub(crate) fn offer_again(&mut self, from: MediaSide, codecs: &Codecs) -> Option<Bytes> {
         let said = self.said(from)?;
         self.offer_read(from, Arc::new(said), codecs).ok()
@@ -262,7 +263,8 @@ impl Media {
         Ok(out)
     }
 
-    /// Like [`Self::offer`], for SDP that is already parsed and whose `m=` lines match the call's streams.
+    /// Processes an offer like [`Self::offer`], for SDP that is already parsed and whose `m=` lines match the call's
+    /// streams.
     pub(crate) fn offer_read(
         &mut self,
         from: MediaSide,
@@ -328,8 +330,8 @@ impl Media {
         Ok(description)
     }
 
-    /// Closes the offer after a final response without SDP. An early answer stays in effect, or else the previous
-    /// session does.
+    /// Closes the open offer when no final SDP answer will arrive. An early answer stays in effect; without one, the
+    /// previous session applies again.
     pub(crate) fn close_offer(&mut self) {
         if let Some(Offer { from, settled: false, former: Some(former), .. }) = self.take_offer() {
             self.local[from.other().index()].take_back(&former);

@@ -14,7 +14,7 @@ pub enum Note {
         /// How the sender was identified.
         by: By,
     },
-    /// The sender is unknown or not allowed to call.
+    /// The call was challenged or rejected, because its sender is unknown or not allowed to call.
     TurnedAway {
         /// The final status: 401 is a digest challenge, and 0 means no response.
         code: u16,

@@ -38,7 +38,7 @@ impl KeySecret {
     }
 }
 
-/// Never shows the secret.
+/// Prints a placeholder instead of the secret, so that it never appears in logs.
 impl fmt::Debug for KeySecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("KeySecret(..)")

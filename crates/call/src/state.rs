@@ -73,7 +73,8 @@ impl State {
         }
     }
 
-    /// The current attempt's untried hops, in addition to those in [`crate::core::attempt::Try`].
+    /// The next hops of the current attempt that have not been sent an INVITE yet. These are not in
+    /// [`crate::core::attempt::Try`].
     pub(crate) fn rest(&self) -> impl Iterator<Item = &Hop> {
         let trying = if let Self::Trying(state) = self { Some(state) } else { None };
         trying.into_iter().flat_map(|state| state.rest())
@@ -118,7 +119,7 @@ impl State {
         }
     }
 
-    /// When the state's own timer needs [`Event::Alarm`].
+    /// When the current state's next timer expires, so that the state needs an [`Event::Alarm`].
     pub(crate) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         match self {
             Self::Arriving | Self::Over => None,

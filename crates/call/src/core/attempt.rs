@@ -20,11 +20,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use trunk::Failure;
 
-/// How long an emergency call waits for any response, and for ringing after 100, before failing over. A live peer sends
-/// 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE has been retransmitted once by then.
+/// The two timeouts after which an emergency call fails over to its next route: for any response, and for ringing after
+/// a 100. A live peer sends 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE is retransmitted once within the
+/// first timeout.
 const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
 
-/// The routes left to try.
+/// The attempts that routing has planned for a call and that are still to be tried, and the results of those made so
+/// far.
 #[derive(Clone, Debug)]
 pub(crate) struct Route {
     pub(crate) attempts: VecDeque<Attempt>,
@@ -78,7 +80,8 @@ impl Route {
         self.put_off += 1;
     }
 
-    /// Returns the next attempt, and whether it may be skipped: it was not deferred already and others remain.
+    /// Removes and returns the next attempt. The flag says whether it may be deferred if its trunk is unavailable,
+    /// which requires that it was not deferred before and that other attempts remain.
     pub(crate) fn next(&mut self) -> Option<(Attempt, bool)> {
         let is_spared = self.attempts.len() > self.put_off;
         let next = self.attempts.pop_front()?;
@@ -87,7 +90,7 @@ impl Route {
     }
 }
 
-/// The state of one attempt.
+/// The state of one attempt to reach the callee through one trunk or SIP user.
 #[derive(Clone, Debug)]
 pub(crate) struct Try {
     /// The attempt number, starting at 1.
@@ -95,7 +98,7 @@ pub(crate) struct Try {
     pub(crate) plan: Attempt,
     /// The next hops, best first. The first is in use.
     pub(crate) hops: VecDeque<Hop>,
-    /// When the INVITE was sent or, for the first attempt, when the caller's INVITE arrived.
+    /// When the attempt started: when its INVITE was sent or, for the first attempt, when the caller's INVITE arrived.
     pub(crate) started: Now,
     /// When the caller started waiting, across all attempts.
     pub(crate) since: Instant,
@@ -119,18 +122,19 @@ pub(crate) struct Try {
     pub(crate) seq: u32,
     /// Our session timer policy for this attempt.
     pub(crate) session: Policy,
-    /// Whether we request a session timer on our own initiative.
+    /// Whether the attempt's INVITE requests a session timer (RFC 4028) on our own initiative.
     pub(crate) asks_session: bool,
-    /// The current hop's digest challenges, and the headers that answer them in the next INVITE.
+    /// The digest challenges received from the current hop. `credentials` holds the headers that answer them in the
+    /// next INVITE.
     pub(crate) login: Option<Box<Credentials>>,
     pub(crate) credentials: Headers,
     /// The session interval was raised after a 422.
     pub(crate) raised: bool,
     /// The target's configured SRTP policy.
     pub(crate) srtp: Srtp,
-    /// The hop rejected keys offered with plain RTP, so SRTP is now offered as mandatory.
+    /// The next hop rejected an offer of optional SRTP (SDES keys on plain RTP), so SRTP is now offered as mandatory.
     pub(crate) insists: bool,
-    /// The hop rejected mandatory SDES too, so DTLS-SRTP is offered.
+    /// The next hop rejected both optional and mandatory SDES-keyed SRTP, so it is now offered DTLS-SRTP.
     pub(crate) offers_handshake: bool,
     /// The hop rejected DTLS-SRTP with the feedback profile (SAVPF), so SAVP is offered instead.
     pub(crate) refuses_feedback: bool,
@@ -146,7 +150,7 @@ pub(crate) fn trunk_of(target: &Target) -> Option<&Arc<Trunk>> {
     }
 }
 
-/// The account that owns the target.
+/// The name of the account that owns the target; empty if it has none.
 pub(crate) fn account_of(target: &Target) -> Arc<str> {
     let account = match target {
         Target::Trunk(trunk) | Target::Registered(trunk) => trunk.account.clone(),
@@ -209,7 +213,8 @@ impl Try {
         }
     }
 
-    /// Why keys cannot be negotiated with a hop that requires SRTP.
+    /// Returns why SRTP keys cannot be negotiated with the current hop although its policy requires SRTP; `None` if
+    /// there is no such problem. `is_secured` says whether this node can terminate SRTP for the call.
     pub(crate) fn unfit(&self, env: &Env<'_>, is_secured: bool) -> Option<Unfit> {
         let way = self.way(env);
         let why = match is_secured {
@@ -225,7 +230,7 @@ impl Try {
         if self.insists { Srtp::Required } else { self.srtp }
     }
 
-    /// The attempt's label in metrics.
+    /// The value of the `trunk` metrics label for this attempt: the trunk's name, or `user` for a SIP user.
     pub(crate) fn metric(&self) -> Arc<str> {
         trunk_of(&self.plan.target).map_or_else(|| Arc::from("user"), |trunk| trunk.name.clone())
     }
@@ -235,7 +240,7 @@ impl Try {
         trunk_of(&self.plan.target).and_then(|trunk| trunk.egress.as_ref())
     }
 
-    /// The gateway in use, for health tracking.
+    /// The name of the current hop's gateway, for health tracking; `None` for a registered contact.
     pub(crate) fn gateway(&self) -> Option<Arc<str>> {
         self.hops.front().and_then(|hop| hop.gateway.clone())
     }

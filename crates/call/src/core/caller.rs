@@ -21,7 +21,7 @@ pub(crate) fn codecs_of(trunk: Option<&Trunk>) -> Codecs {
     (!codecs.is_empty()).then(|| codecs.iter().map(|name| Arc::from(codec_name(name).unwrap_or(name))).collect())
 }
 
-/// The caller's side of a call.
+/// The details of a call's caller and its INVITE: source, numbers, identity and supported options.
 #[derive(Clone, Debug)]
 pub(crate) struct Caller {
     pub(crate) source: Source,
@@ -52,8 +52,8 @@ pub(crate) struct Caller {
     pub(crate) emergency: bool,
     /// The caller requested privacy, which also applies towards parties that a transfer connects later.
     pub(crate) hidden: bool,
-    /// Our To tags of early dialogs that we have ended without notifying the caller: those of the call's previous node
-    /// and of failed attempts.
+    /// Our To tags of the early dialogs that we have ended without notifying the caller, which may still send requests
+    /// in them. They belong to failed attempts or to the call's previous node.
     pub(crate) told: Box<[Box<str>]>,
 }
 
@@ -125,7 +125,7 @@ impl Caller {
     }
 }
 
-/// Why the dialled string is not a valid number, if it is not.
+/// Returns why the string that the caller dialled could not be read as a number; `None` if it is valid or empty.
 pub(crate) fn unread(env: &Env<'_>, caller: &Caller) -> Option<Unread> {
     let is_unread = caller.called.is_empty() && !caller.called_in.is_empty();
     if is_unread { numbers::called(env, &caller.source, &caller.called_in).err() } else { None }

@@ -3,8 +3,9 @@
 use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher13;
 
-/// SipHash keyed with a secret counter. An output does not reveal the state, so a peer cannot compute the other leg's
-/// tag or Call-ID from its own (RFC 3261 §19.3). The state is 64 bits because checkpoints store it by position.
+/// A call's pseudo-random generator: SipHash keyed with a secret counter. An output does not reveal the state, so a
+/// peer cannot compute the other leg's tag or Call-ID from its own (RFC 3261 §19.3). The state is 64 bits because the
+/// checkpoint format has a fixed field for it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Chance(u64);
 

@@ -14,7 +14,8 @@ const MOST: u8 = 4;
 /// Authorization and Proxy-Authorization headers.
 pub(crate) type Headers = SmallVec<[(Name, String); 1]>;
 
-/// The challenges to one request, and the trunk whose password answers them.
+/// The digest authentication state of one outgoing request: the challenges received, and the trunk whose password
+/// answers them.
 #[derive(Clone, Debug)]
 pub(crate) struct Credentials {
     trunk: Arc<Trunk>,

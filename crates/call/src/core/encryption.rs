@@ -13,11 +13,11 @@ use sip::{Builder, Flow, Name, Sent, Transport};
 /// Why the media of two parties is incompatible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Unfit {
-    /// An SDP body cannot be forwarded.
+    /// A party's SDP cannot be forwarded, because of this error.
     Said(Error),
     /// The callee rejects SRTP although it is required.
     Called,
-    /// SDES keys would be sent to the callee over an unencrypted transport.
+    /// The callee requires SRTP, but its signalling is unencrypted, so SDES keys must not be sent to it.
     Read,
 }
 
@@ -59,7 +59,8 @@ pub(crate) fn wish_of(party: &Source, is_emergency: bool) -> Srtp {
     }
 }
 
-/// Whether SDES keys must not be sent over this transport.
+/// Whether SDES keys sent over `transport` could be read by an eavesdropper and must be withheld: the transport is
+/// unencrypted, and the `clear_keys` setting does not allow keys in clear text.
 pub(crate) const fn is_read(env: &Env<'_>, transport: Transport) -> bool {
     !env.settings.clear_keys && !transport.is_secure()
 }
@@ -83,8 +84,8 @@ impl Core {
         Some(maker.known_by(env.settings.fingerprint.clone()))
     }
 
-    /// Selects the SDP offer of the INVITE being answered. With forking, several INVITEs are outstanding, each with its
-    /// own offer.
+    /// Makes the SDP offer in the INVITE of transaction `client` the one that the callee's answer is matched against.
+    /// With forking, several INVITEs are outstanding, each with its own offer.
     pub(crate) fn recall_offer(&mut self, client: u32) {
         // A later negotiation takes precedence.
         if !self.media.is_secured() || self.media.open_offer() != Some(MediaSide::A) {
@@ -100,7 +101,8 @@ impl Core {
         self.tx.client(client)?.request.as_ref().and_then(Sent::message)?.sdp()
     }
 
-    /// Restores the configured SRTP policy of the party on one side after its replacement failed.
+    /// Resets the SRTP policy of `side` to the one configured for its party, after an attempt to replace that party has
+    /// failed.
     pub(crate) fn restore_wish(&mut self, side: MediaSide) {
         let is_emergency = self.caller.as_ref().is_some_and(|caller| caller.emergency);
         if let Some(party) = self.party(side) {

@@ -49,8 +49,8 @@ pub(crate) enum Event {
         about: About,
         loss: Loss,
     },
-    /// The ACK of our 2xx arrived. With a late offer, `late` is the INVITE on the other leg, whose ACK must carry this
-    /// ACK's SDP answer.
+    /// The ACK of our 2xx arrived. If the ACK carries the SDP answer to a late offer, `late` is the ID of our INVITE
+    /// transaction on the other leg, whose ACK must forward that answer.
     Acknowledged {
         side: MediaSide,
         late: Option<u32>,

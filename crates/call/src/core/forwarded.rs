@@ -16,7 +16,7 @@ use std::sync::Arc;
 use trunk::caller::Names;
 use trunk::translate;
 
-/// The account of a trunk that may show only its own numbers.
+/// The trunk's account, if the trunk may present only that account's numbers as caller ID (`caller_policy = "owned"`).
 fn restricted_account(trunk: &Trunk) -> Option<&Arc<str>> {
     trunk
         .account
@@ -24,16 +24,16 @@ fn restricted_account(trunk: &Trunk) -> Option<&Arc<str>> {
         .filter(|_| trunk.ingress.as_ref().is_some_and(|ingress| ingress.caller_policy == CallerPolicy::Owned))
 }
 
-/// Builds the record that this caller was offered to the attempt's account. It later allows that account to forward the
-/// call with the caller's number.
+/// Builds the record that a call from `caller` was offered to the account of `target`. The record later allows that
+/// account to forward the call with the original caller ID. `None` unless the trunk is restricted to its own numbers.
 pub(crate) fn delivery(caller: &Caller, target: &Target) -> Option<Delivery> {
     let (Target::Trunk(trunk) | Target::Registered(trunk)) = target else { return None };
     let account = Arc::clone(restricted_account(trunk)?);
     Some(Delivery { account, caller: caller.identity.from.as_ref()?.parse().ok()? })
 }
 
-/// The earlier call that an INVITE claims to forward: From has a foreign number, and Diversion (RFC 5806) or
-/// History-Info (RFC 7044) has a number of the account.
+/// Returns the earlier call that `invite` claims to forward, if it makes that claim: From has a number that the account
+/// does not own, and Diversion (RFC 5806) or History-Info (RFC 7044) has one that it owns.
 pub(crate) fn claim(env: &Env<'_>, caller: &Caller, invite: &Message) -> Option<Delivery> {
     let account = restricted_account(caller.source.trunk()?)?;
     if caller.identity.privacy || env.view.is_emergency(&caller.called) {
@@ -48,7 +48,8 @@ pub(crate) fn claim(env: &Env<'_>, caller: &Caller, invite: &Message) -> Option<
     Some(Delivery { account: Arc::clone(account), caller: original })
 }
 
-/// Presents the original caller ID once a [`claim`] is confirmed.
+/// Sets the presented caller ID to `original`, the caller of a forwarded call, once the [`claim`] of forwarding is
+/// confirmed.
 pub(crate) fn show(caller: &mut Caller, original: E164) {
     let number = Some(original.to_string());
     caller.identity.asserted.clone_from(&number);

@@ -10,17 +10,19 @@ use sip::uri::{Scheme, Uri};
 use sip::{Flow, Message, Method, Name, Realm, Transport};
 use std::net::{IpAddr, SocketAddr};
 
-/// The attempt number of a party that joined through Replaces (RFC 3891). It holds no channel, has no CDR row and is
-/// not counted. Its actions are charged to the call that it joined.
+/// The placeholder attempt number of a party that joined the call through an INVITE with Replaces (RFC 3891). Such a
+/// party holds no channel, has no CDR row and is not counted in metrics. Its actions are charged to the call that it
+/// joined.
 pub(crate) const GUEST: u32 = u32::MAX;
 
-/// One leg.
+/// One leg of a call: the SIP dialog with one party, the flow that reaches it, and its session timer.
 #[derive(Clone, Debug)]
 pub(crate) struct Leg {
     pub(crate) dialog: Dialog,
     /// The flow for outgoing requests.
     pub(crate) flow: Flow,
-    /// The flow through the call's previous node, as a fallback until the party has followed the call.
+    /// The flow to the party through the call's previous node, kept as a fallback until the party has responded to this
+    /// node.
     pub(crate) previous: Option<Box<Flow>>,
     /// The peer is behind NAT, so `flow` follows the source address of its messages instead of its Contact.
     pub(crate) pinned: bool,
@@ -72,8 +74,9 @@ impl Leg {
         self.timer_since = now;
     }
 
-    /// The policy for answering a request without Session-Expires: the running timer. Otherwise the timer would stop at
-    /// the peer but not here (RFC 4028 §7.2).
+    /// The session timer policy for answering a `request` that has no Session-Expires: the interval of the running
+    /// timer. Otherwise the timer would stop at the peer but not here (RFC 4028 §7.2). `None` if the request has that
+    /// header or no timer runs.
     pub(crate) fn session(&self, request: &Message, min_seconds: u32) -> Option<Policy> {
         let timer = self.timer.filter(|_| request.session_expires().is_none())?;
         Some(Policy { seconds: timer.seconds(), min_seconds })
@@ -88,7 +91,8 @@ impl Leg {
         }
     }
 
-    /// Confirms the dialog with the 2xx to our initial INVITE, received from that INVITE's destination.
+    /// Confirms the leg's dialog with `answer`, the 2xx to our initial INVITE. `heard` is the flow that the INVITE was
+    /// sent on.
     pub(crate) fn confirm(&mut self, answer: &Message, heard: &Flow, locals: &Locals) {
         self.dialog.confirm_as_uac(answer);
         if !self.pinned {
@@ -119,9 +123,9 @@ impl Leg {
         }
     }
 
-    /// Adapts the leg after a takeover: CSeq numbers skip past those of the call's previous node, and requests are sent
-    /// from this node. A connection held by a third node outlives that node and stays in use. `returns` means that the
-    /// party reconnects by itself.
+    /// Adapts the leg after a takeover: skips the CSeq numbers that earlier owners may have used, plus `spare`, and
+    /// sends further requests from this node. A flow through another node's socket is unaffected by the takeover and
+    /// stays in use. `returns` means that the party reconnects by itself.
     pub(crate) fn take_over(&mut self, locals: &Locals, spare: u32, returns: bool) {
         self.dialog.take_over(spare);
         if self.flow.edge == 0 {
@@ -156,8 +160,8 @@ impl Leg {
         !self.takes_no_connection() || (is_certified && self.flow.transport == Transport::Tls)
     }
 
-    /// Whether we cannot open a connection to a registering party: a WebRTC client does not listen, and a phone has no
-    /// TLS server certificate. A proxy in the route set may have one.
+    /// Whether the leg's transport keeps us from opening a new connection to the party. A WebRTC client does not
+    /// listen, and a phone has no TLS server certificate, although a proxy in the route set may have one.
     fn takes_no_connection(&self) -> bool {
         match self.flow.transport {
             Transport::Udp | Transport::Tcp => false,
@@ -166,8 +170,8 @@ impl Leg {
         }
     }
 
-    /// Whether a registering party has no connection and we cannot open one. For WebRTC clients the transport reports
-    /// this itself.
+    /// Whether the party is unreachable until it reconnects: it has no connection to us, and we cannot open one. Always
+    /// `false` for WebSocket, where the transport reports a missing connection itself.
     pub(crate) fn is_away(&self) -> bool {
         let has_way = self.flow.connection != 0 || self.flow.edge != 0 || self.flow.transport.is_web();
         !has_way && self.takes_no_connection()
@@ -188,9 +192,9 @@ impl Leg {
         next.filter(|(meant, _)| *meant == transport).map_or(self.flow.remote, |(_, address)| address)
     }
 
-    /// Points the flow at the dialog's next hop (RFC 3261 §12.2.1.1). Falls back to the peer's source address if the
-    /// hop is a host name (not resolved here) or behind NAT. An existing connection to the hop's host is used while it
-    /// lasts; after that a new one is opened to the hop.
+    /// Sets the leg's flow so that requests go to the dialog's next hop (RFC 3261 §12.2.1.1). Falls back to `heard`,
+    /// the flow that the peer's message arrived on, if the hop is a host name (not resolved here) or behind NAT. An
+    /// existing connection to the hop's host is used while it lasts; after that a new one is opened to the hop.
     pub(crate) fn aim(&mut self, heard: &Flow, via: Option<IpAddr>, locals: &Locals) {
         if heard.is_between_calls() {
             (self.flow, self.pinned) = (*heard, true);
@@ -231,14 +235,15 @@ fn via_of(message: &Message) -> Option<IpAddr> {
     message.top_via().filter(|_| message.is_request()).and_then(|via| sip::uri::host_ip(via.host))
 }
 
-/// Whether a peer that advertises `hop` must be reached at its source address instead. This holds for a
-/// digest-authenticated peer (`roams`) unless it advertises its real address.
+/// Whether a peer appears to be behind NAT, so that it must be reached at its source address (`heard`) instead of the
+/// address that it advertises (`hop`). A digest-authenticated peer (`roams`) is assumed to be behind NAT unless its Via
+/// has its source address.
 fn is_natted(hop: IpAddr, heard: IpAddr, via: Option<IpAddr>, roams: bool) -> bool {
     let is_elsewhere = hop != heard && via == Some(hop) && !heard.is_loopback();
     is_elsewhere || hop.is_unspecified() || (roams && via != Some(heard)) || Realm::hides(hop, heard)
 }
 
-/// A dialog with the callee, and the corresponding dialog with the caller.
+/// A pair of legs that the B2BUA connects: a dialog with the callee, and the corresponding dialog with the caller.
 #[derive(Clone, Debug)]
 pub(crate) struct Path {
     pub(crate) legs: [Leg; 2],

@@ -17,7 +17,8 @@ pub(crate) struct Transferor {
     pub(crate) credentials: Option<Box<Credentials>>,
 }
 
-/// The re-INVITE that sends a party its new peer's SDP, or that peer's changes.
+/// A pending re-INVITE that sends a party the SDP of its new peer after a transfer, or reports a change in the peer's
+/// media.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TransferReinvite {
     /// The side to which the re-INVITE is sent.
@@ -43,13 +44,14 @@ impl TransferReinvite {
         Self { vital: false, ..Self::new(side, at) }
     }
 
-    /// The one re-INVITE that may follow this one, which carries its SDP answer to the other party.
+    /// Creates the follow-up re-INVITE that carries the SDP answer to this re-INVITE to the other party. There is at
+    /// most one follow-up.
     pub(crate) const fn back(self, at: Instant) -> Self {
         Self { answers: true, ..Self::news(self.side.other(), at) }
     }
 }
 
-/// An attended transfer that is waiting for the other call.
+/// An attended transfer that is waiting for the transferor's other call to accept our INVITE with Replaces.
 #[derive(Clone, Debug)]
 pub(crate) struct AttendedTransfer {
     /// The transferor's side, which will be replaced.

@@ -20,8 +20,8 @@ use std::time::Duration;
 /// How long a re-INVITE or session refresh waits for a party to reconnect. PBXs commonly retry a failed registration
 /// after 60 s, and RFC 5626 §4.5 lets a phone wait as long.
 const ABSENCE: Duration = Duration::from_secs(90);
-/// How long a BYE waits for a party to reconnect: two registration retries. It delays no other party, and is shorter
-/// than the timeout for clearing a call.
+/// How long a BYE waits for its recipient to reconnect: long enough for two registration retries. The wait delays no
+/// other party, and is shorter than the timeout for clearing a call.
 const BYE_ABSENCE: Duration = Duration::from_secs(140);
 /// The shortest and longest interval between resending a request over all alternative flows.
 const INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
@@ -38,7 +38,7 @@ impl Core {
         self.party(side).filter(|party| leg.flow.transport.is_web() || (party.registers() && !is_gateway))
     }
 
-    /// Whether any node can open a TLS connection to the party on a side.
+    /// Whether the party on `side` has a known TLS certificate name, so that any node can open a TLS connection to it.
     pub(crate) fn is_certified(&self, side: MediaSide) -> bool {
         self.party(side).is_some_and(|party| party.is_certified())
     }
@@ -118,8 +118,8 @@ impl Core {
         }
     }
 
-    /// Starts watching the registrar for a new registration by a request's recipient. Returns `false` if that party
-    /// does not register.
+    /// Starts watching the registrar for a new registration by the recipient of the request with ID `mark`. Returns
+    /// `false` if the recipient does not register.
     pub(crate) fn seek(&mut self, now: Instant, mark: u32) -> bool {
         let Some(client) = self.tx.client(mark) else { return false };
         let Some((request, recovery)) = client.sent().zip(client.recovery.as_deref_mut()) else { return false };
@@ -161,7 +161,8 @@ impl Core {
         awaits_connection || (may_return && self.seek(now, mark))
     }
 
-    /// Handles a new flow on which the recipient of an unanswered request has registered or sent a request.
+    /// Resends the unanswered request with ID `mark` over `flow`, a new flow on which its recipient has just registered
+    /// or sent a request.
     pub(crate) fn on_return(&mut self, mark: u32, flow: Flow) {
         let Some(recovery) = self.tx.client(mark).and_then(|client| client.recovery.as_deref_mut()) else { return };
         recovery.searches_until = Instant::ORIGIN;

@@ -13,7 +13,7 @@ pub(crate) struct Resources {
     admitted: Option<Target>,
     seized: SmallVec<[(u32, Target); 1]>,
     anchored: bool,
-    /// Pending requests for the ingress channel, an egress channel and relay ports.
+    /// The trunk or SIP user for which an ingress channel has been requested, until the result arrives.
     admitting: Option<Target>,
     /// The pending egress channel requests: attempt number, target, and whether the result is no longer wanted.
     seizing: SmallVec<[(u32, Target, bool); 1]>,
@@ -23,7 +23,7 @@ pub(crate) struct Resources {
 }
 
 impl Resources {
-    /// Requests a channel of the ingress trunk or the calling SIP user.
+    /// Requests an ingress channel from the trunk or SIP user `from`.
     pub(crate) fn admit(&mut self, out: &mut VecDeque<Effect>, from: Target) {
         self.admitting = Some(from.clone());
         out.push_back(Effect::AcquireIngress { from });
@@ -46,7 +46,8 @@ impl Resources {
         out.push_back(Effect::AcquireEgress { attempt, target, seed, urge, wants });
     }
 
-    /// Abandons an egress channel request. If it is granted, the channel is released at once.
+    /// Marks the pending egress channel request of `attempt` as no longer wanted. A channel that is still granted is
+    /// released at once.
     pub(crate) fn forget_seizing(&mut self, attempt: u32) {
         for (number, _, stale) in &mut self.seizing {
             *stale |= *number == attempt;
@@ -115,7 +116,8 @@ impl Resources {
         self.leave(out);
     }
 
-    /// Frees any allocated ports, and returns whether statistics will follow.
+    /// Requests the release of any allocated relay ports, and returns whether the final media statistics are still to
+    /// arrive.
     pub(crate) fn free_media(&mut self, out: &mut VecDeque<Effect>) -> bool {
         if std::mem::take(&mut self.anchored) {
             self.freeing = true;
@@ -134,7 +136,7 @@ impl Resources {
         self.admitting.is_some() || !self.seizing.is_empty() || self.anchoring
     }
 
-    /// Whether no resources are held.
+    /// Whether the call holds no channels and no relay ports.
     pub(crate) fn is_balanced(&self) -> bool {
         self.admitted.is_none() && self.seized.is_empty() && !self.anchored
     }

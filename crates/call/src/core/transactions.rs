@@ -31,7 +31,7 @@ pub(crate) struct Server {
     /// The request, kept until its final response is built.
     pub(crate) request: Option<Arc<Message>>,
     machine: ServerMachine,
-    /// Summary of the last response sent.
+    /// A summary of the last response sent, which accompanies its send effects.
     pub(crate) outline: Outline,
     /// A failure response is still waiting for its ACK.
     unacknowledged: bool,
@@ -143,7 +143,7 @@ pub(crate) enum Purpose {
     Notify,
     /// An out-of-dialog MESSAGE.
     Page,
-    /// A probe that checks whether the caller is still waiting for an answer.
+    /// A request that checks whether the caller is still waiting for the call to be answered.
     StillWaits,
     /// The re-INVITE that sends this leg its new peer's SDP after a transfer.
     AfterTransfer(MediaSide),
@@ -186,7 +186,8 @@ impl Acked {
     }
 }
 
-/// Flow recovery of one request (`core/recovery.rs`), until its first response.
+/// The state of resending one unanswered request over alternative flows (`core/recovery.rs`). Kept until the first
+/// response.
 #[derive(Clone, Debug)]
 pub(crate) struct Recovery {
     /// The request's recipient, if it can be found by its registration.
@@ -242,8 +243,8 @@ pub(crate) struct Client {
     pub(crate) credentials: Option<Box<Credentials>>,
     /// Alternative flows to the recipient, kept until the first response.
     pub(crate) recovery: Option<Box<Recovery>>,
-    /// The attempt of an abandoned INVITE to a paid carrier, kept until its final response for the CDR of a late
-    /// answer.
+    /// For an abandoned INVITE to a carrier that charges us: its attempt, kept until the final response so that a late
+    /// answer still gets a CDR.
     pub(crate) abandoned: Option<Box<Try>>,
     machine: ClientMachine,
     answered: bool,
@@ -320,8 +321,9 @@ impl Client {
         }
     }
 
-    /// The sent request, if a challenge to it can be answered transparently. Excludes the setup INVITE, whose failures
-    /// call setup handles, and abandoned requests. A CANCEL is never resubmitted (RFC 3261 §22.1).
+    /// Returns the sent request if it can be repeated with credentials after a digest challenge, without involving the
+    /// state machine. That excludes the setup INVITE, whose failures call setup handles, and abandoned requests. A
+    /// CANCEL is never resubmitted (RFC 3261 §22.1).
     pub(crate) fn repeatable(&self) -> Option<Bytes> {
         let apart = matches!(self.purpose, Purpose::Setup | Purpose::Abandoned) || self.method == Method::Cancel;
         if apart || self.cancelling != Cancelling::No || self.credentials.is_none() {
@@ -412,8 +414,8 @@ pub(crate) struct Answer {
     pub(crate) outline: Outline,
     pub(crate) to: Flow,
     pub(crate) machine: AnswerRetransmit,
-    /// The INVITE on the other leg whose ACK must wait for the ACK of this 2xx, because the latter carries the SDP
-    /// answer to a late offer.
+    /// For a late offer: the ID of our INVITE transaction on the other leg. Its ACK must wait for the ACK of this 2xx,
+    /// which carries the SDP answer.
     pub(crate) late: Option<u32>,
 }
 
@@ -422,7 +424,7 @@ pub(crate) struct Answer {
 pub(crate) enum Due {
     /// Retransmit this message.
     Send(Outline, Bytes, Flow, u32),
-    /// An outgoing request timed out.
+    /// The client transaction with this ID timed out without a final response.
     Silence(u32),
     /// A 2xx of ours was never acknowledged by this leg.
     Unacknowledged(MediaSide),
@@ -461,8 +463,8 @@ impl Transactions {
         self.clients.iter_mut().find(|client| client.id == id).map(|client| &mut **client)
     }
 
-    /// Condenses an answered INVITE, which is kept while other forks may answer, to the parts that a dialog needs. An
-    /// INVITE with credentials is kept whole, because each ACK repeats them.
+    /// Saves memory once the INVITE of transaction `client` is answered, by keeping only the parts of it that are
+    /// needed if another fork answers too. An INVITE with credentials is kept whole, because each ACK repeats them.
     pub(crate) fn answered(&mut self, client: u32) {
         let Some(client) = self.client(client).filter(|client| client.credentials.is_none()) else { return };
         client.request = client.request.as_ref().map(Sent::condensed);
@@ -532,7 +534,8 @@ impl Transactions {
         self.answers.retain(|answer| !answer.machine.is_over());
     }
 
-    /// Keeps only the transactions that answer retransmissions. Non-INVITE client transactions are dropped.
+    /// Drops the non-INVITE client transactions of an ended call, keeping only the transactions that answer
+    /// retransmissions.
     pub(crate) fn rest(&mut self) {
         self.clients.retain(|client| matches!(client.machine, ClientMachine::Invite(_)));
         self.shrink();

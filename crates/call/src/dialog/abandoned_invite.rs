@@ -21,7 +21,8 @@ pub(crate) fn give_up(core: &mut Core, env: &Env<'_>, client: u32, reason: Optio
     send_cancel(core, env, client, reason);
 }
 
-/// Sends a requested CANCEL if that is allowed yet. Otherwise stores its reason for later.
+/// Sends the CANCEL for the INVITE of transaction `client`. If no provisional response has arrived yet, stores the
+/// request and its `reason` for later instead.
 pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: Option<&str>) {
     let id = core.number();
     let Some(entry) = core.tx.client(client) else { return };
@@ -61,7 +62,7 @@ pub(crate) fn on_lost(core: &mut Core, _env: &Env<'_>, about: About) {
     core.resources.surrender(&mut core.out, about.attempt);
 }
 
-/// Handles a late 2xx, or one from a second fork: sends ACK, then BYE.
+/// Ends the unwanted dialog that a late 2xx, or a 2xx from a second fork, has created: sends ACK, then BYE.
 pub(crate) fn end_fork(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) {
     let Some(entry) = core.tx.client(client) else { return };
     let (Some(request), flow, side) = (entry.request.clone(), entry.to, entry.side) else { return };

@@ -29,7 +29,8 @@ pub(crate) fn acknowledge(core: &mut Core, env: &Env<'_>, client: u32, path: usi
 }
 
 impl Core {
-    /// Copies the INVITE's credentials, if any, into the ACK of its 2xx (RFC 3261 §13.2.2.4).
+    /// Copies the credentials of the INVITE with transaction ID `invite` into the ACK of its 2xx (RFC 3261 §13.2.2.4).
+    /// Returns whether the INVITE had credentials.
     pub(crate) fn authorize_ack(&mut self, invite: u32, ack: &mut Builder) -> bool {
         let given = |client: &&mut Client| client.credentials.as_ref().is_some_and(|given| given.is_given());
         let invite = self.tx.client(invite).filter(given).and_then(|client| client.request.as_ref()?.message());

@@ -34,7 +34,8 @@ pub(crate) fn request(
     request_with(core, env, server, side, path, message, None);
 }
 
-/// As [`request`]; `refer_to` replaces the target of a REFER.
+/// Forwards an in-dialog request to the opposite leg like [`request`]. If `refer_to` is given, it replaces the Refer-To
+/// of a REFER.
 pub(crate) fn request_with(
     core: &mut Core,
     env: &Env<'_>,
@@ -110,7 +111,7 @@ pub(crate) fn request_with(
     });
 }
 
-/// Rewrites a request's SDP for the other leg.
+/// Rewrites the SDP in a request from `side` for the other leg. Returns `None` if the request has no SDP.
 fn describe(
     core: &mut Core,
     server: u32,
@@ -130,7 +131,8 @@ fn describe(
     core.media.offer(side, &body, &codecs).map(Some)
 }
 
-/// Rejects a session interval below our minimum (RFC 4028 §9).
+/// Returns whether the request's session interval is below our minimum, and if so rejects the request with 422 (RFC
+/// 4028 §9).
 fn is_too_short(core: &mut Core, env: &Env<'_>, server: u32, message: &Message) -> bool {
     let policy = sip::session_timer::Policy { seconds: env.settings.min_se, min_seconds: env.settings.min_se };
     if message.session_expires().is_none() || policy.answer(env.now.mono, message).is_ok() {
@@ -143,7 +145,8 @@ fn is_too_short(core: &mut Core, env: &Env<'_>, server: u32, message: &Message) 
     true
 }
 
-/// Rewrites RAck with the INVITE's CSeq number on the other leg.
+/// Returns the RAck value for forwarding a PRACK: the received one, with the CSeq number that the INVITE has on the
+/// other leg.
 fn rack_for(core: &mut Core, path: usize, message: &Message) -> Option<String> {
     let rack = RAck::parse(message.get(Name::RAck)?)?;
     let invite = core.paths.get(path)?.invite;
@@ -213,7 +216,8 @@ pub(crate) fn is_gone(core: &mut Core, about: About, message: &Message) -> bool 
     message.code() == Some(481) && core.tx.client(about.client).is_some_and(asks)
 }
 
-/// Rewrites the other side's SDP answer for the offerer.
+/// Takes the SDP answer from `message`, sent by side `from`, and returns it rewritten for the offerer. If the message
+/// has no SDP, that side's previous SDP is used.
 fn answered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     match message.sdp() {
         Some(body) => core.media.answer(&mut core.out, from, &body, true, true).map(Some),
@@ -221,7 +225,8 @@ fn answered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Optio
     }
 }
 
-/// The offer solicited by a re-INVITE without SDP. If the response has none, the peer's previous SDP is used.
+/// Takes the SDP offer from the response to an offerless re-INVITE, and returns it rewritten for the other side. If the
+/// response has no SDP, the previous SDP of side `from` is used.
 fn offered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option<Bytes>, sip::sdp::Error> {
     let codecs = core.codecs_to[from.other().index()].clone();
     match message.sdp() {
@@ -310,8 +315,8 @@ fn is_refresh(core: &Core, side: MediaSide, request: &Message) -> bool {
         && request.sdp().is_some_and(|body| core.media.is_no_news(side, &body))
 }
 
-/// Accepts an unchanged offer locally after the other party failed to accept it. The session timer and the media path
-/// belong to one leg, so we can confirm both, and the negotiated session stays valid.
+/// Answers a re-INVITE or UPDATE with 200 locally, after the other party failed to accept its unchanged offer. The
+/// session timer and the media path belong to one leg, so we can confirm both, and the negotiated session stays valid.
 pub(crate) fn renew(core: &mut Core, env: &Env<'_>, server: u32, path: usize, request: &Message) {
     let Some(side) = core.tx.server(server).map(|server| server.side) else { return };
     let sdp = match request.sdp() {
@@ -391,7 +396,8 @@ pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
     }
 }
 
-/// Handles the ACK of a 2xx to an offerless INVITE, which carries the answer for the leg that offered.
+/// Handles the ACK of our 2xx to an offerless INVITE. Its SDP answer is forwarded in our own ACK to the leg that made
+/// the offer.
 pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, message: &Message) {
     let answered = answered(core, side, message);
     if let Err(sip::sdp::Error::NoKeys) = answered {

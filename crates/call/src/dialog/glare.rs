@@ -7,8 +7,8 @@ use crate::core::transactions::{Answer, Purpose};
 use crate::effect::MediaSide;
 use sip::{Message, Method, Name};
 
-/// The status for rejecting a request whose offer would collide with another: 491 or 500 (RFC 3261 §14.2, RFC 3311
-/// §5.2).
+/// Detects glare: returns 491 or 500 if the request's offer would collide with a pending one, or `None` if it may
+/// proceed (RFC 3261 §14.2, RFC 3311 §5.2).
 pub(crate) fn glare(core: &Core, side: MediaSide, path: usize, message: &Message) -> Option<u16> {
     // The INVITE of a transfer belongs to another dialog.
     let invite_pending = core.tx.clients.iter().any(|client| {
@@ -59,9 +59,9 @@ fn comes_too_soon(core: &Core, side: MediaSide, message: &Message) -> bool {
 }
 
 impl Core {
-    /// Defers a request that arrives before the ACK of our 2xx, which it may have overtaken, until that ACK arrives.
-    /// Other events are returned unchanged. No response is sent meanwhile, so over UDP the request is retransmitted if
-    /// this node fails. A second such request is left to [`glare`].
+    /// Defers a request that has overtaken the ACK of our 2xx until that ACK arrives, and returns `None` for it. Other
+    /// events are returned unchanged. No response is sent meanwhile, so over UDP the request is retransmitted if this
+    /// node fails. Only one request is deferred; [`glare`] handles a second one.
     pub(crate) fn hold_back(&mut self, event: Event) -> Option<Event> {
         if self.held.is_some() || !self.is_too_soon(&event) {
             return Some(event);

@@ -50,7 +50,8 @@ impl Core {
         }
     }
 
-    /// Handles a transferor that hung up before the transfer completed.
+    /// Handles the transferor on `side` hanging up before its transfer completed: ends the pending requests and marks
+    /// its leg as gone.
     pub(crate) fn left(&mut self, env: &Env<'_>, side: MediaSide) {
         self.drop_pending(env);
         self.depart(env, side);

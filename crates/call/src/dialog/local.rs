@@ -82,7 +82,8 @@ fn refresh(core: &mut Core, env: &Env<'_>, server: u32, side: MediaSide, path: u
     });
 }
 
-/// Sends 200, with the session timer if the request is a refresh.
+/// Answers a request locally with 200. If it is a session refresh (`refreshed`), the response also negotiates the
+/// session timer.
 fn accept(core: &mut Core, env: &Env<'_>, server: u32, path: usize, refreshed: Option<(MediaSide, &Message)>) {
     let Some((to, side)) = core.tx.server(server).map(|server| (server.to, server.side)) else { return };
     let Some(mut reply) = core.reply(server, 200, "") else { return };
@@ -99,9 +100,10 @@ fn accept(core: &mut Core, env: &Env<'_>, server: u32, path: usize, refreshed: O
     core.respond(env, server, 200, reply.finish());
 }
 
-/// Maps one party's failure status to the status sent to the other. A challenge is not forwarded (RFC 3261 §22),
-/// because the party has no credentials for the other side. A status that ends a dialog (RFC 5057 §5.1) is replaced,
-/// because it would end this leg's dialog too. Responses about subscriptions, which are end to end, keep their status.
+/// Returns the status to send to a party whose forwarded request failed with `code` on the other leg. A challenge is
+/// not forwarded (RFC 3261 §22), because the party has no credentials for the other side. A status that ends a dialog
+/// (RFC 5057 §5.1) is replaced, because it would end this leg's dialog too. Responses about subscriptions, which are
+/// end to end, keep their status.
 pub(crate) const fn told(method: Method, code: u16) -> u16 {
     match code {
         401 | 407 => 403,

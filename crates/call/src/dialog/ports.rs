@@ -10,8 +10,8 @@ use sip::{Message, Method};
 use std::net::IpAddr;
 
 impl Core {
-    /// Passes an event through, unless its offer needs more ports. In that case requests the ports and defers the
-    /// event.
+    /// Ensures that the call has the relay ports for the SDP offer in `event`, if it has one. Returns the event if it
+    /// can be handled now. Otherwise requests the ports, defers the event and returns `None`.
     pub(crate) fn make_room(&mut self, event: Event) -> Option<Event> {
         let hosts = self.media.hosts().filter(|_| !self.resources.is_anchoring());
         let Some(mut peers) = hosts else { return Some(event) };
@@ -29,8 +29,8 @@ impl Core {
         None
     }
 
-    /// Handles the result of a port request. The event whose SDP offer needed the ports proceeds whether or not ports
-    /// were granted.
+    /// Handles the result of a relay port request. Returns the event that was deferred for these ports, whether or not
+    /// they were granted, or `Event::Anchored` if none was deferred.
     pub(crate) fn room_made(&mut self, ports: Option<Ports>) -> Option<Event> {
         let Some(event) = self.delayed.take() else { return Some(Event::Anchored(ports)) };
         if let Some(ports) = ports {

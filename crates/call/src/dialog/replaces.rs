@@ -19,7 +19,7 @@ use sip::{Flow, Message, Method, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
-/// Whether a request wants to replace a party of this call.
+/// Whether `message` is an INVITE whose Replaces header refers to this call.
 pub(crate) fn is_meant(core: &Core, message: &Message) -> bool {
     let tag = message.get(Name::Replaces).and_then(Replaces::parse).map(|replaces| replaces.to_tag);
     let call = tag.and_then(|tag| crate::id::CallId::in_tag(tag.as_bytes()));
@@ -79,12 +79,12 @@ fn find(core: &Core, replaces: &Replaces<'_>) -> Result<MediaSide, u16> {
     }
 }
 
-/// The side that a request wants to replace, if it is an INVITE with Replaces.
+/// The side whose party the request of transaction `server` would replace; `None` unless it is an INVITE with Replaces.
 pub(crate) fn wants(core: &mut Core, server: u32) -> Option<MediaSide> {
     core.tx.server(server).filter(|server| is_replacing(server)).map(|server| server.side)
 }
 
-/// Whether this party is about to be replaced.
+/// Whether an INVITE with Replaces is pending for the party on `side`.
 pub(crate) fn is_under_way(core: &Core, side: MediaSide) -> bool {
     core.tx.servers.iter().any(|server| server.side == side && server.is_open() && is_replacing(server))
 }
@@ -94,8 +94,8 @@ fn is_replacing(server: &Server) -> bool {
     server.method == Method::Invite && request.is_some_and(|request| request.to_tag().is_none())
 }
 
-/// Replaces a party with the sender of `request` once the other party has accepted, and ends the old leg. Returns the
-/// new dialog's tag.
+/// Replaces the party on `side` with the sender of `request`, an INVITE with Replaces that the other party has
+/// accepted, and ends the old leg. Returns our tag in the new dialog.
 pub(crate) fn take_place(
     core: &mut Core,
     env: &Env<'_>,

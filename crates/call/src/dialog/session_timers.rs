@@ -50,7 +50,8 @@ pub(crate) fn on_alarm(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
     None
 }
 
-/// Sends an UPDATE or, if the peer does not allow it, a re-INVITE that repeats our SDP.
+/// Refreshes the session on `side` with an UPDATE or, if the peer does not allow UPDATE, with a re-INVITE that repeats
+/// our SDP.
 fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
     let body = core.media.last(side);
     let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(side)) else { return };

@@ -13,7 +13,8 @@ use std::fmt::Write as _;
 /// Most identities that a message may assert: one `sip:` and one `tel:` (RFC 3325 §9.1).
 const MAX_ASSERTED: usize = 2;
 
-/// Details about the caller and the called number in an INVITE that are passed on unchanged.
+/// The details of an incoming INVITE that are copied to the outgoing one: the caller's display names and category, and
+/// the called number's parameters.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Said<'a> {
     /// The display name in From, as written.
@@ -59,7 +60,8 @@ pub(crate) fn asserted(message: &Message) -> SmallVec<[NameAddr<'_>; MAX_ASSERTE
     remote_party(message).into_iter().collect()
 }
 
-/// Remote-Party-ID of the sender (draft-ietf-sip-privacy-04): Cisco's and older Asterisk's P-Asserted-Identity.
+/// The Remote-Party-ID value that describes the message's sender (draft-ietf-sip-privacy-04). Cisco and older Asterisk
+/// use this header in place of P-Asserted-Identity.
 fn remote_party(message: &Message) -> Option<NameAddr<'_>> {
     let other = if message.is_request() { "called" } else { "calling" };
     let is_sender = |address: &NameAddr<'_>| {
@@ -105,8 +107,8 @@ pub(crate) fn wants_privacy(message: &Message) -> bool {
         || message.is_request() && message.from().is_some_and(by_name)
 }
 
-/// Adds the identity headers that a peer is configured to read besides From. `party` is the Remote-Party-ID role:
-/// `calling` or `called`.
+/// Adds `address` to a message in each identity header that the recipient (`reader`) is configured to read besides
+/// From. `party` is the Remote-Party-ID role: `calling` or `called`.
 pub(crate) fn assert_identity(builder: &mut Builder, reader: &Notation, address: &str, party: &str, hidden: bool) {
     if reader.reads(Identity::Asserted) {
         builder.add_pieces(Name::PAssertedIdentity, &[address]);
@@ -145,8 +147,8 @@ pub(crate) fn host_of(address: &str) -> &str {
     split_host_port(address).map_or(address, |(host, _)| host)
 }
 
-/// The `;user=phone` suffix, if the user part is a global number. A number without `+` would need a context (RFC 3966
-/// §5.1.4).
+/// Returns `;user=phone` if `user` is a global number, and otherwise an empty string. A number without `+` would need a
+/// context (RFC 3966 §5.1.4).
 pub(crate) fn phone_mark(user: &str) -> &'static str {
     let number = user.split(';').next().and_then(|user| user.strip_prefix('+')).unwrap_or("");
     if !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit()) { ";user=phone" } else { "" }
@@ -190,7 +192,7 @@ pub(crate) struct Retold<'a> {
 }
 
 impl Retold<'_> {
-    /// Converts the user part of a URI, keeping its parameters.
+    /// Converts the number in a URI's user part to the recipient's notation, keeping its parameters.
     fn user(&self, user: &str) -> String {
         let (number, parameters) = user.split_at(user.find(';').unwrap_or(user.len()));
         [&*trunk::translate::restated(number, &self.from, &self.to), parameters].concat()

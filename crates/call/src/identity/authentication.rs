@@ -29,7 +29,7 @@ pub(crate) enum Verdicted {
     Refused(u16),
     /// A wrong password or an unknown user name.
     Wrong,
-    /// An unknown source.
+    /// The sender matches no trunk or SIP user and is not challenged.
     Stranger,
 }
 
@@ -73,8 +73,9 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> V
     verdict
 }
 
-/// The sender's SIP domain, from From or else the Request-URI, because From may be anonymous. A trunk may pass on a
-/// call with any From, so at a trunk's address only an existing user is in a domain.
+/// The SIP domain in which the sender is authenticated. It comes from the From header or, because From may be
+/// anonymous, from the Request-URI. A trunk may pass on calls with any From, so at a trunk's address the default domain
+/// applies unless From names an existing SIP user.
 fn domain_of<'v>(view: &'v View, invite: &Message, trunks: &[Arc<Trunk>]) -> AuthDomain<'v> {
     let uris = [invite.from().and_then(|from| from.parsed_uri()), Uri::parse(invite.uri())];
     let domain = view.auth_domain(from_user(invite), uris.iter().flatten().map(|uri| uri.host));
@@ -105,7 +106,7 @@ fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [A
     Cow::Owned(trunks.iter().filter(is_proven).cloned().collect())
 }
 
-/// Whether a certificate with these names belongs to a trunk.
+/// Whether a TLS certificate with the names `proven` belongs to a configured trunk.
 #[must_use]
 pub fn is_partner(view: &View, proven: &[Box<str>]) -> bool {
     !by_certificate(view, proven).is_empty()

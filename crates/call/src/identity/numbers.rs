@@ -19,7 +19,8 @@ pub(crate) fn dialled(invite: &Message) -> Option<String> {
     if uri.is_emergency() { Some(invite.uri().to_owned()) } else { uri.number() }
 }
 
-/// Our account with a carrier, if `dialled` is its registered user name or Contact.
+/// Returns the trunk's outbound registration if `dialled` is its user name or Contact, meaning that the carrier called
+/// our account name instead of a number.
 pub(crate) fn account_called<'a>(trunk: &'a Trunk, dialled: &str) -> Option<&'a Registration> {
     let register = trunk.egress.as_ref()?.register.as_ref()?;
     (*trunk.name == *dialled || *register.username == *dialled).then_some(register)
@@ -54,7 +55,7 @@ pub(crate) fn called(env: &Env<'_>, source: &Source, dialled: &str) -> Result<St
     translate::called(env.view, origin(source), dialled).map(|read| read.number)
 }
 
-/// The caller ID received in the INVITE, and the identity presented to the callee.
+/// Returns the caller ID received in the INVITE, and the identity to present to the callee under the caller ID policy.
 pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (String, Identity) {
     let from = invite.from().and_then(|from| from.parsed_uri()).and_then(|uri| uri.number()).unwrap_or_default();
     let notation = notation(env, source);

@@ -15,7 +15,7 @@ pub(crate) enum Source {
 }
 
 impl Source {
-    /// The party's name for the SIP trace.
+    /// The trunk or SIP user, as identified in the SIP trace.
     pub(crate) fn party(&self) -> Party {
         match self {
             Self::Trunk(trunk) => Party::Trunk(trunk.name.clone()),
@@ -23,7 +23,7 @@ impl Source {
         }
     }
 
-    /// Converts a call's target to a source.
+    /// Creates the `Source` for the trunk or SIP user of an attempt's `target`.
     pub(crate) fn at(target: &Target) -> Self {
         match target {
             Target::Trunk(trunk) | Target::Registered(trunk) => Self::Trunk(trunk.clone()),
@@ -31,7 +31,7 @@ impl Source {
         }
     }
 
-    /// The trunk, if it is one.
+    /// The party's trunk; `None` for a SIP user.
     pub(crate) fn trunk(&self) -> Option<&Arc<Trunk>> {
         match self {
             Self::Trunk(trunk) => Some(trunk),
@@ -39,8 +39,8 @@ impl Source {
         }
     }
 
-    /// The trunk or SIP user against which the party's channels are counted. A SIP user may have its own limit, or
-    /// share its account's.
+    /// The trunk or SIP user against which the party's channels are counted. `None` for a SIP user that has no channel
+    /// limit of its own and shares none with its account.
     pub(crate) fn place(&self, view: &View) -> Option<Target> {
         let shares = |user: &User| user.account.as_ref().is_some_and(|account| view.pool(account).is_some());
         match self {
@@ -75,7 +75,8 @@ impl Source {
         }
     }
 
-    /// Whether any node can open a TLS connection to the party, because its certificate name is configured.
+    /// Whether the party is a trunk with a known TLS certificate name (configured, or that of a TLS gateway), so that
+    /// any node can open a TLS connection to it.
     pub(crate) fn is_certified(&self) -> bool {
         let Some(trunk) = self.trunk() else { return false };
         let is_secure = |egress: &Egress| egress.gateways.iter().any(|gateway| gateway.transport == Transport::Tls);
@@ -91,7 +92,7 @@ impl Source {
         }
     }
 
-    /// The party's account.
+    /// The name of the party's account; empty if it has none.
     pub(crate) fn account(&self) -> Arc<str> {
         let account = match self {
             Self::Trunk(trunk) => trunk.account.clone(),

@@ -16,7 +16,8 @@ pub(crate) struct Term {
     flows: [bool; 2],
     /// The names of the common codecs, sorted alphabetically.
     codecs: Vec<Box<str>>,
-    /// The media addresses of leg A and leg B, if the other leg needs them.
+    /// The media addresses of leg A and leg B. Only set if the media bypasses the relay, because otherwise neither
+    /// party sees the other's address.
     places: [Option<SocketAddr>; 2],
 }
 

@@ -19,13 +19,13 @@ pub(super) fn is_shaken(stream: &Stream<'_>) -> bool {
     stream.protocol() == Protocol::DtlsSrtp
 }
 
-/// The audio of a leg that uses DTLS-SRTP.
+/// The session's active audio stream, if it uses DTLS-SRTP.
 pub(super) fn audio(session: &Session) -> Option<Stream<'_>> {
     session.live_audio().map(|(_, audio)| audio).filter(is_shaken)
 }
 
-/// The part of our SDP that describes stream `index` of the call, whose audio is stream `audio_index`. A DTLS leg gets
-/// only the audio, so its `m=` lines are not numbered like the streams of the call.
+/// Finds the `m=` section for stream `index` of the call in `told`, the SDP that we sent. A DTLS leg gets only the
+/// audio (stream `audio_index`), so its `m=` lines are not numbered like the streams of the call.
 pub(super) fn section(told: &Session, index: usize, audio_index: Option<usize>) -> Option<Stream<'_>> {
     match audio(told) {
         Some(audio) => (audio_index == Some(index)).then_some(audio),

@@ -29,9 +29,9 @@ pub(super) fn lines<'a>(stream: &Stream<'a>) -> impl Iterator<Item = Line> + use
     })
 }
 
-/// Our key and the peer's, as negotiated by a leg's local and remote SDP. The answer should repeat the tag of the
-/// accepted line (RFC 4568 §5.1.2), but many peers renumber it; the suite then decides. Some answer twice, with and
-/// without an MKI.
+/// Returns the negotiated SDES keys, ours and then the peer's, from a leg's local and remote SDP. The answer should
+/// repeat the tag of the accepted line (RFC 4568 §5.1.2), but many peers renumber it; the suite then decides. If a peer
+/// answers both with and without an MKI, the line without is preferred.
 pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]> {
     if ours.is_rejected() || theirs.is_rejected() {
         return None;
@@ -45,7 +45,8 @@ pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]
     theirs.iter().find_map(|their| pair(their, true)).or_else(|| theirs.iter().find_map(|their| pair(their, false)))
 }
 
-/// The attributes for a stream with these key lines, when rewriting the other party's SDP `said`.
+/// Builds the protocol and `a=crypto` attributes that carry our key `lines` in an outgoing stream. `said` is the other
+/// party's stream, which is being rewritten.
 pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = Line>, said: &Stream<'_>) -> Keying {
     let attribute = |line: Line| format!("crypto:{} {} {}", line.tag, line.keys.suite(), line.keys.to_sdes());
     // The relay may send a stream under another SSRC than its sender announces.

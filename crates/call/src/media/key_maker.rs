@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// The longest master key with its salt, in bytes: AEAD_AES_256_GCM.
 const LONGEST: usize = 44;
 
-/// Generates the keys of one call, without repeating any.
+/// Generates the SRTP keys and ICE credentials of one call, never the same one twice.
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct KeyMaker {
     seed: [u8; 32],

@@ -21,13 +21,13 @@ use srtp::{Keys, Progress, Suite};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The suites offered to a new party. Most peers pick the first that they support, so the universal one comes first.
-/// The last is only for old phones.
+/// The SRTP crypto suites offered to a new party, in order. Most peers pick the first that they support, so the
+/// universally supported one comes first. The last is only for old phones.
 const OFFERED: [Suite; 4] =
     [Suite::AesCm128HmacSha1_80, Suite::AeadAes256Gcm, Suite::AeadAes128Gcm, Suite::AesCm128HmacSha1_32];
 
-/// The most times per call that this node's fingerprint is offered to parties that want new DTLS keys. A party may
-/// reject the offer or not answer.
+/// The limit on re-INVITEs per call that offer this node's certificate fingerprint to a party that wants new DTLS keys.
+/// A limit is needed because a party may reject or ignore the offer and then ask again.
 const MOST_TOLD_ANEW: u8 = 6;
 
 /// A call's encryption state, if SRTP may terminate on this node.
@@ -36,10 +36,11 @@ pub(crate) struct Security {
     /// The configured SRTP policy of each party.
     wishes: [Srtp; 2],
     maker: KeyMaker,
-    /// The next offer to this party needs a new key, because it has a new peer and the previous peer's key must not be
-    /// reused.
+    /// For each side, whether the next offer to it needs a new SRTP key: the party has a new peer, and the key used
+    /// with its previous peer must not be reused.
     renews: [bool; 2],
-    /// The SRTP state of each side of each stream.
+    /// The latest SRTP packet indices that the relay reported for each side of each stream, from which a takeover
+    /// continues.
     reached: Vec<Reached>,
     ways: [Way; 2],
     /// The keys from completed DTLS handshakes.
@@ -47,7 +48,8 @@ pub(crate) struct Security {
     /// How many times this node's certificate fingerprint was offered to a party that wanted a new DTLS handshake.
     #[serde(skip)]
     told_anew: u8,
-    /// The unanswered SDP offer as its sender wrote it. The answer to a DTLS leg takes its `m=` lines from this.
+    /// The unanswered SDP offer as its sender wrote it, before reordering. Our answer to a DTLS leg copies its `m=`
+    /// line order.
     #[serde(skip)]
     pub(super) received: Option<Arc<Session>>,
 }
@@ -57,7 +59,8 @@ pub(crate) struct Security {
 pub(crate) struct Way {
     /// The party is a WebRTC client and uses DTLS-SRTP.
     pub(crate) shakes: bool,
-    /// The party's signalling is unencrypted, so it must not carry SDES keys.
+    /// SDES keys must not be exchanged with the party, because an eavesdropper could read them: its signalling is
+    /// unencrypted, and the `clear_keys` setting is off.
     pub(crate) is_read: bool,
     /// The party is connected over WebSocket, so it is presumably a browser. Only used until it has sent SDP.
     #[serde(skip)]
@@ -77,7 +80,7 @@ struct Shaken {
     keys: [Keys; 2],
 }
 
-/// The SRTP state of one side of one stream.
+/// The SRTP packet indices that one side of one stream has reached, for sending and receiving.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 struct Reached {
     side: MediaSide,
@@ -95,13 +98,14 @@ pub(super) struct Keyed {
     pub(super) session: SmallVec<[String; 2]>,
     /// Bit mask of the streams to reject.
     refused: u16,
-    /// Strip end-to-end keys, because the signalling is unencrypted.
+    /// Whether to strip the parties' own SDES keys from forwarded SDP, because unencrypted signalling would expose
+    /// them.
     hides: bool,
     /// The DTLS parameters for the SDP; `None` unless the leg uses DTLS-SRTP.
     pub(super) dtls: Option<DtlsPeer>,
 }
 
-/// The owned parts of a [`sip::sdp::DtlsLeg`].
+/// The data needed to write SDP for a DTLS-SRTP peer: an owned version of [`sip::sdp::DtlsLeg`].
 pub(super) struct DtlsPeer {
     pub(super) layout: Option<Session>,
     pub(super) said: Option<Session>,
@@ -116,7 +120,7 @@ impl Keyed {
         Self { hides, ..Self::default() }
     }
 
-    /// Forwards SDP unchanged, except for stripped keys.
+    /// Returns an SDP body for forwarding as it is, except that its SDES keys are removed if `hides` is set.
     pub(super) fn pass(&self, body: &Bytes) -> Bytes {
         if self.hides { without_keys(body).into() } else { body.clone() }
     }
@@ -195,8 +199,9 @@ impl Security {
         self.wish(to) == Srtp::Off && !self.ways[to.index()].shakes
     }
 
-    /// The streams of a party's offer to reject: encrypted ones without a usable key and, if encryption is required,
-    /// those that cannot be encrypted.
+    /// Returns a bit mask of the streams to reject in a party's offer: encrypted ones without a usable key, unencrypted
+    /// ones if encryption is required, duplicates, and all but the audio in a WebRTC call. Fails if no stream would
+    /// remain.
     fn refused(&self, from: MediaSide, offer: &Session) -> Result<u16, Error> {
         let (wish, is_read) = (self.wish(from), self.ways[from.index()].is_read);
         let has_keys = |stream: &Stream<'_>| !is_read && lines(stream).next().is_some();
@@ -350,7 +355,8 @@ impl Media {
         }
     }
 
-    /// Selects the offer being answered, among several outstanding to one side.
+    /// Makes `offer` the last SDP sent to `side`, so that an answer is matched against it. Needed when several offers
+    /// to that side are outstanding, as with forking.
     pub(crate) fn recall(&mut self, side: MediaSide, offer: &Bytes) {
         if self.local[side.index()].last() != Some(offer) {
             self.local[side.index()].recall(compact(offer));
@@ -378,7 +384,8 @@ impl Media {
         }
     }
 
-    /// Stores the keys from a DTLS handshake. Returns whether the stream belongs to the current session.
+    /// Stores the keys from a DTLS handshake. Returns `false`, and stores nothing, if the stream does not use DTLS-SRTP
+    /// in the current session.
     pub(crate) fn note_keys(&mut self, side: MediaSide, stream: usize, keys: [Keys; 2]) -> bool {
         let [told, said] = self.in_force(side);
         let (told, said) =
@@ -390,8 +397,9 @@ impl Media {
         true
     }
 
-    /// Discards the keys of a handshake with another node, because the party has dropped them. Returns whether to offer
-    /// it our fingerprint. A party that rejects or ignores that offer will start another handshake.
+    /// Discards the DTLS keys that the party on `side` negotiated with another node and has now dropped. Returns
+    /// whether to offer the party this node's fingerprint, which is done a limited number of times. A party that
+    /// rejects or ignores that offer will start another handshake.
     pub(crate) fn forget_keys(&mut self, side: MediaSide) -> bool {
         let Some(security) = &mut self.security else { return false };
         security.shaken.retain(|shaken| shaken.side != side);
@@ -400,7 +408,8 @@ impl Media {
         is_told
     }
 
-    /// Stores the SRTP state that the relay reports for one side of a stream. Returns whether the call needs it.
+    /// Stores the SRTP state that the relay reports for one side of a stream. Returns `false`, and stores nothing, if
+    /// the call does not terminate SRTP.
     pub(crate) fn note_progress(&mut self, side: MediaSide, stream: usize, progress: [Progress; 2]) -> bool {
         let Some(security) = &mut self.security else { return false };
         security.reached.retain(|reached| (reached.side, reached.stream) != (side, stream));
@@ -419,13 +428,14 @@ impl Media {
         Session::from_bytes(self.local[side.index()].last()?.clone()).ok()
     }
 
-    /// The last SDP sent to each side, if it may contain our keys.
+    /// The last SDP sent to each side, from which our SRTP keys are read. Both are `None` if keys pass end to end.
     pub(super) fn told_keys(&self) -> [Option<Session>; 2] {
         let told = |side| self.security.as_ref().and_then(|_| self.told(side));
         [told(MediaSide::A), told(MediaSide::B)]
     }
 
-    /// The SDP last sent to and received from a side, if it may contain our keys.
+    /// The SDP last sent to `side` and the SDP last received from it, which hold the SRTP keys in use. Both are `None`
+    /// unless SRTP may terminate on this node.
     pub(super) fn in_force(&self, side: MediaSide) -> [Option<Session>; 2] {
         if self.is_secured() { [self.told(side), self.said(side)] } else { [None, None] }
     }
@@ -504,7 +514,7 @@ impl Media {
         Protected::new(Protocol::Rtp, protection)
     }
 
-    /// Whether media may be relayed before this offer is answered, which requires that it cannot be encrypted.
+    /// Whether the media of `offer` is certain to be unencrypted, so that it may be relayed before side `to` answers.
     pub(super) fn is_plain(&self, to: MediaSide, offer: &Session) -> bool {
         let has_keys = || is_shaken(offer) || offer.medias().any(|stream| stream.cryptos().next().is_some());
         self.security.as_ref().is_none_or(|security| security.offers_plain(to) && !has_keys())
@@ -536,7 +546,8 @@ impl Handover {
         }
     }
 
-    /// Selects the offer being answered, among several sent to the new party's phones.
+    /// Makes `offer` the last SDP sent to the new party, so that an answer is matched against it. Each of the party's
+    /// phones may have received a different offer.
     pub(crate) fn recall(&mut self, offer: &Bytes) {
         if self.is_secured() && self.local.last() != Some(offer) {
             self.local.recall(compact(offer));

@@ -9,9 +9,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 impl Media {
-    /// Adapts the media state after a takeover. SDP versions skip past those of the call's previous node, and an
-    /// unanswered offer is discarded, unless it is a callee's offer that `waits` for its answer. Returns the ports to
-    /// allocate, in the address families used so far.
+    /// Adapts the media state after a takeover, and returns the relay ports to allocate, in the address families used
+    /// so far. SDP versions skip past those of the call's previous node. An unanswered offer is discarded unless
+    /// `waits` is set, which means that it is the callee's offer and its answer is still expected.
     pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> Wanted {
         self.local.iter_mut().for_each(|local| local.take_over(spare));
         self.offer.take_if(|_| !waits);
@@ -43,8 +43,8 @@ impl Media {
         narrowed.or_else(|_| self.write_offer(to, &session, &None)).ok()
     }
 
-    /// Applies the answer to [`Self::repeat`] or to our session refresh. If it also answers the other side's offer,
-    /// returns the SDP for that side.
+    /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. If
+    /// it also answers a pending offer of the other side, returns the SDP for that side.
     pub(crate) fn repeated(
         &mut self,
         out: &mut VecDeque<Effect>,
@@ -73,7 +73,7 @@ impl Media {
         Session::from_bytes(self.remote[side.index()].clone()?).ok()
     }
 
-    /// The names of the common codecs of all streams, in the order of the last answer.
+    /// The names of the negotiated codecs of all streams, in the order of the last answer.
     fn agreed_codecs(&self) -> Codecs {
         let (offer, answer) = (self.said(self.offerer)?, self.said(self.offerer.other())?);
         let mut names: Vec<Arc<str>> = Vec::new();

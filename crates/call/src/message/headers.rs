@@ -15,7 +15,8 @@ pub(crate) enum Treatment {
     Signature,
     /// The forwarding history, with hosts replaced (RFC 5806, RFC 7044).
     Forwarders,
-    /// Another address of the sender. Forwarded with its host replaced, and only without privacy (RFC 3323 §4.1).
+    /// The header has another address of a person, such as Reply-To or Referred-By. It is forwarded with its host
+    /// replaced, and dropped if the sender requests privacy (RFC 3323 §4.1).
     People,
     /// The header has the URI of a resource hosted by the sender.
     Places,
@@ -73,7 +74,7 @@ const fn is_identity(name: Name) -> bool {
     matches!(name, Name::PAssertedIdentity | Name::PPreferredIdentity | Name::RemotePartyId | Name::Privacy)
 }
 
-/// Headers of one hop or one dialog, which we write ourselves or leave out.
+/// Whether a header belongs to one hop or one dialog, so that we regenerate or drop it instead of forwarding it.
 const fn is_ours(name: Name) -> bool {
     matches!(
         name,

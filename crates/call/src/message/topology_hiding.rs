@@ -17,8 +17,8 @@ use sip::{Builder, Flow, Message, Name};
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
-/// How many trailing digits of a withheld number to search headers for. These digits are the same in every number
-/// format.
+/// How many trailing digits of a withheld number are searched for in forwarded headers, to keep the number from
+/// leaking. These digits are the same in every number format.
 const TELLING_DIGITS: usize = 8;
 
 /// The rules for forwarding one message's headers.
@@ -38,7 +38,8 @@ pub(crate) struct TopologyHiding<'a> {
     secrets: SmallVec<[String; 2]>,
     /// The presented caller ID is the one covered by the caller's Identity signature.
     is_signed: bool,
-    /// Emergency services may fetch additional data about the caller (RFC 7852), even with privacy.
+    /// The message is from the caller of an emergency call. Its URIs for additional caller data (RFC 7852) are then
+    /// forwarded even with privacy.
     is_emergency: bool,
     /// The value to send in place of the message's Refer-To header.
     refer_to: Option<String>,
@@ -253,14 +254,15 @@ fn place(value: &str, to: &Retold<'_>, rings: bool) -> Option<String> {
     rings.then(|| [before, "<", scheme, "://anonymous.invalid", path, ">", after].concat())
 }
 
-/// The last digits of a number; `None` if it is too short to be distinctive.
+/// Returns the last digits of a withheld `number`, by which it is recognised in headers; `None` if it is too short to
+/// be distinctive.
 fn telling(number: &str) -> Option<String> {
     let digits: String = number.chars().filter(char::is_ascii_digit).collect();
     (digits.len() >= trunk::translate::MIN_INTERNATIONAL)
         .then(|| digits[digits.len().saturating_sub(TELLING_DIGITS)..].to_owned())
 }
 
-/// Whether the caller itself is on this side.
+/// Whether the party on `side` is the call's original caller, rather than a callee or a party connected by a transfer.
 fn is_caller(core: &Core, side: MediaSide) -> bool {
     core.paths.first().map_or(side == MediaSide::A, |path| path.leg(side).attempt == 0)
 }
@@ -270,9 +272,9 @@ fn party(core: &Core, side: MediaSide) -> Option<Source> {
         .or_else(|| core.caller.as_ref().filter(|_| side == MediaSide::A).map(|caller| caller.source.clone()))
 }
 
-/// Whether a party may receive withheld numbers. RFC 3325 §2.3 has one trust domain for both asserting identities and
-/// honouring privacy: here, carriers and trunks whose caller ID is passed unchecked. A party that registers with us is
-/// treated as a phone.
+/// Whether a party is in our trust domain and may therefore receive withheld numbers. RFC 3325 §2.3 uses one trust
+/// domain for both asserting identities and honouring privacy. Here it consists of carriers, and of trunks whose caller
+/// ID is passed unchecked. A party that registers with us is treated as a phone, and is not trusted.
 pub(crate) fn is_trusted(party: &Source) -> bool {
     match party {
         Source::User(_) => false,
@@ -283,7 +285,8 @@ pub(crate) fn is_trusted(party: &Source) -> bool {
     }
 }
 
-/// The host in our addresses for a party: its configured `domain` or, if we register with it, its registrar's host.
+/// The host name that we put in From and similar headers sent to a party. It is the `domain` configured for the party's
+/// trunk or account, else the registrar's host if we register with it, else our advertised host.
 pub(crate) fn home<'a>(env: &Env<'a>, flow: &Flow, trunk: Option<&Trunk>) -> Cow<'a, str> {
     let of_account = || trunk.and_then(|trunk| env.view.account(trunk.account.as_ref()?)?.numbering.as_deref());
     let own = trunk.and_then(|trunk| trunk.numbering.as_deref());

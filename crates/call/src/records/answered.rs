@@ -8,7 +8,7 @@ use crate::records::charging::Callee;
 use clock::{Instant, Now};
 use std::sync::Arc;
 
-/// An answered call.
+/// The state of an answered call: its open CDR rows, and its answer and end times.
 #[derive(Clone, Debug)]
 pub(crate) struct Connected {
     /// The most recently opened CDR row, which becomes the call's final row.
@@ -23,7 +23,7 @@ pub(crate) struct Connected {
     pub(crate) answered: Instant,
     /// The side that hung up during a transfer, and when.
     pub(crate) left: Option<(MediaSide, Now)>,
-    /// The actual end time, if the call ended before we noticed.
+    /// The actual end time, if the call ended earlier than the switch detected, as with an RTP timeout.
     pub(crate) over_since: Option<Box<Now>>,
 }
 
@@ -37,7 +37,7 @@ impl Connected {
         if side == self.side { Some(&self.callee) } else { self.other.as_deref() }
     }
 
-    /// The CDR rows of the legs whose INVITE we sent.
+    /// Returns the CDR rows of leg A and leg B; `None` for a leg whose INVITE we did not send.
     pub(crate) fn into_callees(self) -> [Option<Box<Callee>>; 2] {
         let last = Some(Box::new(self.callee));
         match self.side {
@@ -69,7 +69,8 @@ impl Core {
         self.out.push_back(Effect::Event(Count::Ended { trunk, direction, duration }));
     }
 
-    /// The metrics labels of an answered leg.
+    /// Returns the `trunk` and direction metrics labels of an answered leg, with its CDR row if we called it. `None`
+    /// for a leg that is not counted.
     pub(crate) fn counted<'a>(
         &self,
         leg: &Leg,

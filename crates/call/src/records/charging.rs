@@ -30,8 +30,8 @@ impl Ending {
     }
 }
 
-/// The party that requested a transfer. It originates the attempts to the transfer target, and its account pays for
-/// them.
+/// The ingress fields of a CDR row, which identify the party that pays. After a transfer this is the transferor, which
+/// originates the attempts to the transfer target.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) struct Payer {
     trunk: Arc<str>,
@@ -75,13 +75,13 @@ pub(crate) struct Callee {
     pub(crate) call_id: Arc<str>,
     /// The transferor that pays; `None` if the caller pays.
     pub(crate) payer: Option<Box<Payer>>,
-    /// The rates, set at the answer. Stored separately, at the end of a checkpoint.
+    /// The rates that apply to the leg, looked up when it is answered. A checkpoint stores them after the other fields.
     #[serde(skip)]
     pub(crate) deal: Option<Arc<Deal>>,
     /// The leg's credit reservations from the paying accounts that have a credit limit.
     #[serde(skip)]
     pub(crate) meters: Meters,
-    /// The called SIP user, for listings. Stored in a checkpoint's extension block.
+    /// The name of the called SIP user, for lists of active calls. Stored in a checkpoint's extension block.
     #[serde(skip)]
     pub(crate) user: Option<Arc<str>>,
 }
@@ -141,8 +141,8 @@ impl Callee {
         env.view.deal(&attempt.plan.sale(&payer, at)).map(Arc::new)
     }
 
-    /// Like [`Self::deal_of`], but for a call taken over from an older release, whose checkpoint has no rates. They are
-    /// looked up again, as far as the tables still have them. `called` is the called number.
+    /// Looks up the rates for a call taken over from an older release, whose checkpoint has none. The result is that of
+    /// [`Self::deal_of`], as far as the tables still have those rates. `called` is the called number.
     pub(crate) fn deal_again(&self, env: &Env<'_>, caller: &Caller, called: &str) -> Option<Arc<Deal>> {
         if self.payer.is_some() || self.answered.is_none() || caller.emergency {
             return None;

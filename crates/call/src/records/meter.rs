@@ -13,9 +13,9 @@ use std::time::Duration;
 
 /// How many seconds of talk time each credit request covers, rounded up to whole billing increments.
 const STRETCH: u64 = 60;
-/// More credit is requested this long before the reservation runs out, or after half of the remaining time if that is
-/// later. This covers small reservations, and retries after a request got nothing, because a payment may arrive
-/// meanwhile.
+/// How long before a reservation runs out more credit is requested. If half of the remaining time is later than that,
+/// the request waits until then. That rule covers small reservations, and retries after a request got nothing, because
+/// a payment may arrive meanwhile.
 const LEAD: Duration = Duration::from_secs(15);
 /// The minimum interval between credit requests.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -70,16 +70,16 @@ impl Price {
         Some(paid)
     }
 
-    /// The total credit to request after `seconds` of talk time: enough for at least one more second, and at most
-    /// [`STRETCH`] more.
+    /// The total credit to request after `seconds` of talk time: at least enough for one more second, and at most
+    /// enough for [`STRETCH`] more seconds.
     pub(crate) fn wants(&self, seconds: u64) -> Reservation {
         let least = self.cost(seconds + 1);
         Reservation { account: self.account.clone(), least, most: self.cost(seconds + STRETCH).max(least) }
     }
 }
 
-/// A leg's credit reservations, as one `Meter` per account under credit control. Most legs have none, so this is a
-/// single pointer.
+/// A leg's credit reservations, as one `Meter` per account under credit control. Boxed so that it takes only one
+/// pointer in the many legs that have none.
 #[derive(Clone, PartialEq, Debug, Default)]
 pub(crate) struct Meters(Option<Box<SmallVec<[Meter; 1]>>>);
 
@@ -154,12 +154,14 @@ impl Meter {
         self.ask_at.is_some_and(|at| at <= now)
     }
 
-    /// Schedules a credit request now, and lets the call continue until the response arrives.
+    /// Makes a credit request due now and clears the expiry time, so that the call continues until the response
+    /// arrives.
     pub(crate) const fn look(&mut self, now: Instant) {
         (self.ask_at, self.until) = (Some(now), None);
     }
 
-    /// The next reservation to request, for a call that has lasted `talked` seconds.
+    /// Returns the next reservation to request for a call that has lasted `talked` seconds, and schedules a repeat in
+    /// case the request gets no response.
     pub(crate) fn next(&mut self, now: Instant, talked: u64) -> Reservation {
         self.ask_at = Some(now + PATIENCE);
         let paid = self.price.lasts(self.reserved).unwrap_or(talked);

@@ -37,7 +37,7 @@ impl Callee {
 }
 
 impl Connected {
-    /// The CDR rows of the legs that we called.
+    /// The CDR rows of the legs whose INVITE we sent.
     pub(crate) fn callees(&self) -> impl Iterator<Item = &Callee> {
         std::iter::once(&self.callee).chain(self.other.as_deref())
     }
@@ -46,7 +46,7 @@ impl Connected {
         std::iter::once(&mut self.callee).chain(self.other.as_deref_mut())
     }
 
-    /// When [`Self::pay`] is due.
+    /// When [`Self::pay`] must next run, to request more credit or because a reservation runs out.
     pub(crate) fn pays_at(&self) -> Option<Instant> {
         self.callees().flat_map(|callee| callee.meters.iter()).flat_map(Meter::deadlines).min()
     }
@@ -88,7 +88,8 @@ impl Connected {
         }
     }
 
-    /// After a takeover, keeps the call from ending for lack of credit before this node has requested some.
+    /// After a takeover, schedules new credit requests from this node. The call is not ended for lack of credit before
+    /// they are answered.
     pub(crate) fn pay_here(&mut self, now: Instant) {
         self.callees_mut().flat_map(|callee| callee.meters.iter_mut()).for_each(|meter| meter.look(now));
     }

@@ -36,7 +36,8 @@ impl Core {
         Some(Try { urge, ..Try::new(number, plan, env.now, since) })
     }
 
-    /// The flags for the current attempt, given the remaining ones.
+    /// Computes the `AttemptFlags` of the current attempt: whether other attempts remain, and whether this is an
+    /// emergency call.
     pub(crate) fn urge(&self) -> AttemptFlags {
         AttemptFlags {
             has_others: self.route.as_ref().is_some_and(|route| !route.attempts.is_empty()),
@@ -59,21 +60,22 @@ impl Core {
         }
     }
 
-    /// Keeps a rejection before failover, because it may be more informative than the next attempt's failure.
+    /// Stores a rejection that concerns the callee or the number before failing over, because it may be more
+    /// informative to the caller than the next attempt's failure.
     pub(crate) fn keep_refusal(&mut self, failure: Failure, message: Option<&Message>) {
         if let (Some(route), Some(message), true) = (&mut self.route, message, failure.is_telling()) {
             route.refusal = Some((failure, Box::new(message.clone())));
         }
     }
 
-    /// The earlier rejection to send to the caller, if the last failure does not concern the callee or the number (RFC
-    /// 3261 §16.7 step 6).
+    /// Takes the stored earlier rejection, to send to the caller in place of the `last` failure. `None` if there is
+    /// none, or if `last` itself concerns the callee or the number (RFC 3261 §16.7 step 6).
     pub(crate) fn take_refusal(&mut self, last: Failure) -> Option<(Failure, Box<Message>)> {
         self.route.as_mut()?.refusal.take().filter(|_| !last.is_telling())
     }
 
-    /// Whether to fail over to another attempt after this failure. Attempts that could only repeat it are dropped.
-    /// `dialled` is the originally called number.
+    /// Returns whether the call fails over to another attempt after this failure, and drops the planned attempts that
+    /// could only repeat the failure. `dialled` is the originally called number.
     pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &Try, failure: Failure) -> bool {
         let Some(route) = &mut self.route else { return false };
         if attempt.urge.is_emergency {

@@ -18,7 +18,7 @@ pub(crate) fn add_cause(builder: &mut Builder, q850: u16) {
     }
 }
 
-/// Rejects the call for a local reason.
+/// Rejects the caller's INVITE with a response of our own, with status `code` and Q.850 cause `q850`.
 pub(crate) fn refuse(core: &mut Core, env: &Env<'_>, code: u16, q850: u16) {
     let Some((server, tag)) = core.caller.as_ref().map(|caller| (caller.server, caller.tag.clone())) else { return };
     let Some(mut reply) = core.reply(server, code, &tag) else { return };
@@ -36,7 +36,8 @@ fn warn(core: &Core, env: &Env<'_>, reply: &mut Builder, code: u16) {
     }
 }
 
-/// Forwards the callee's failure, possibly with another status.
+/// Forwards the callee's failure response to the caller. If `code` differs from its status, a response of our own is
+/// sent instead.
 pub(crate) fn pass_failure(core: &mut Core, env: &Env<'_>, message: &Message, code: u16, q850: u16) {
     if message.code() != Some(code) {
         return refuse(core, env, code, q850);

@@ -54,7 +54,7 @@ fn make(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Opt
     Some(Path { legs: [a, b], early: None, attempt: attempt.number, invite: attempt.client, is_told: false })
 }
 
-/// Creates the early dialog with the caller, with our tag.
+/// Creates an early dialog with the caller from its `invite`, with `tag` as our To tag.
 pub(crate) fn with_caller(core: &Core, invite: &Message, tag: &str) -> Option<Dialog> {
     let mut dialog = Dialog::uas(invite, tag)?;
     // Previous owners may have used the same tag, and their CSeq numbers were not checkpointed.
@@ -71,8 +71,8 @@ pub(crate) fn is_covered(core: &Core, path: usize) -> bool {
     !own.is_told && core.paths.iter().any(|other| other.is_told && other.invite != own.invite)
 }
 
-/// Sends a fork's answer in the caller's existing early dialog instead of a new one, if that dialog has carried only
-/// ringing.
+/// Prepares the answer of the fork at index `path` to be sent in the caller's existing early dialog instead of a new
+/// one, if that dialog has carried only ringing.
 pub(crate) fn reveal(core: &mut Core, path: usize) {
     let (Some(invite), Some(tag)) = (core.invite.clone(), core.caller.as_ref().map(|caller| caller.tag.clone())) else {
         return;
@@ -96,7 +96,7 @@ impl Path {
 }
 
 impl Core {
-    /// Removes the early dialogs of one of several parallel INVITEs.
+    /// Removes the early dialogs created by `invite`, the client transaction of one of several parallel INVITEs.
     pub(crate) fn forget_fork(&mut self, env: &Env<'_>, invite: u32) {
         let caller = self.invite.clone();
         let is_gone = |path: &Path| path.invite == invite;

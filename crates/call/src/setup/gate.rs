@@ -47,15 +47,16 @@ pub(crate) fn query<'a>(env: &'a Env<'_>, origin: Origin<'a>, called: &'a str, s
     Query { origin, called, caller: "", at: env.now.wall, seed, explain: false, quality: Some(&*env.settings.quality) }
 }
 
-/// The target of a REFER or redirect in normalised form. It may be written as dialled, with any tech prefix, or as a
-/// caller ID that the phone received.
+/// Normalises the target `number` of a REFER or redirect from `source`; `None` if it cannot be read. It may be written
+/// as dialled, with any tech prefix, or as a caller ID that the phone received.
 pub(crate) fn target(env: &Env<'_>, source: &Source, number: &str) -> Option<String> {
     let notation = numbers::notation(env, source);
     let shown = || trunk::translate::shown(number, &notation);
     numbers::called(env, source, number).ok().or_else(shown)
 }
 
-/// The normalised target, and the routes that the sender would get by dialling it.
+/// Normalises the target `number` of a REFER or redirect, and returns it with the routes that `sender` would get by
+/// dialling it.
 pub(crate) fn plan_target(env: &Env<'_>, sender: &Source, number: &str) -> Result<(String, Plan), Refusal> {
     let called = target(env, sender, number).ok_or(Refusal::UnknownNumber)?;
     let plan = env.view.plan(&query(env, numbers::origin(sender), &called, 0))?;
@@ -68,7 +69,7 @@ pub(crate) fn is_metered(env: &Env<'_>, party: &Source) -> bool {
     env.view.account(&party.account()).is_some_and(|account| account.sell_deck.is_some() && account.is_limited())
 }
 
-/// Whether a party is a customer, whose outgoing calls come to this switch.
+/// Whether a party is one of our customers, so that any call that it places is routed through this switch.
 pub(crate) fn dials_through_us(party: &Source) -> bool {
     party.trunk().is_none_or(|trunk| {
         trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some())

@@ -27,7 +27,7 @@ use trunk::Failure;
 /// The CANCEL reason that keeps a SIP user's other phones from logging a missed call (RFC 3326).
 const ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
 
-/// An attempt in progress.
+/// The outstanding INVITEs of one attempt, with the hops not tried yet and the ringing timeouts.
 #[derive(Clone, Debug)]
 pub(crate) struct OutgoingInvite {
     /// One branch per hop being called. The last one is kept after it ends.
@@ -54,7 +54,8 @@ struct Branch {
     progress_until: Instant,
     /// The hop has sent a response.
     heard: bool,
-    /// An earlier 480, which may really have been a rejection of the offered SRTP keys.
+    /// The hop's earlier 480 response, kept while another key exchange is tried because it may have been a rejection of
+    /// the offered SRTP keys.
     absent: Option<Box<Message>>,
 }
 
@@ -112,7 +113,8 @@ impl Branch {
         answers
     }
 
-    /// Adopts the session interval that a 422 requests (RFC 4028 §7.3), if it has one.
+    /// Adopts the session interval that a 422 response requests (RFC 4028 §7.3). Returns whether the response had a
+    /// usable one.
     fn lengthen(&mut self, message: &Message) -> bool {
         let Some(session) = self.attempt.session.after_422(message) else { return false };
         self.attempt.session = session;
@@ -120,16 +122,16 @@ impl Branch {
         true
     }
 
-    /// Whether an immediate 480 may mean a rejection of SDES: the hop requires SRTP, was offered SDES, and gave no
-    /// Q.850 cause.
+    /// Whether an immediate 480 may be an unexplained rejection of our SDES keys: the hop requires SRTP, was offered
+    /// SDES, and gave no Q.850 cause.
     fn is_mute_on_keys(&self, message: &Message) -> bool {
         let attempt = &self.attempt;
         attempt.srtp == Srtp::Required && !attempt.shakes() && message.q850().is_none()
     }
 
-    /// Selects the next key exchange to try after a rejection. A hop that accepts only SRTP rejects keys on plain RTP
-    /// (RFC 8643 §4), so it is offered mandatory SDES. If it rejects that too, it may want DTLS-SRTP. A hop that
-    /// rejects DTLS-SRTP is offered its configured policy.
+    /// Selects the next SRTP key exchange to offer after the hop rejected the last one, and returns whether one is
+    /// left. A hop that accepts only SRTP rejects keys on plain RTP (RFC 8643 §4), so it is offered mandatory SDES. If
+    /// it rejects that too, it may want DTLS-SRTP. A hop that rejects DTLS-SRTP is offered its configured policy.
     fn insist(&mut self, env: &Env<'_>) -> bool {
         let may_shake = env.settings.fingerprint.is_some();
         let attempt = &mut self.attempt;
@@ -200,12 +202,13 @@ impl OutgoingInvite {
         &self.branches[self.current].attempt
     }
 
-    /// Like [`Self::attempt`], discarding the other branches.
+    /// Returns the attempt of the branch that responded last, discarding the other branches.
     pub(crate) fn into_attempt(mut self) -> Try {
         self.branches.swap_remove(self.current).attempt
     }
 
-    /// Records on all branches that the attempt is ringing, which it is as soon as one branch rings.
+    /// Records `now` as the time of first ringing in every branch, because the attempt rings as soon as one branch
+    /// does.
     pub(crate) fn rings(&mut self, now: Now) {
         for branch in &mut self.branches {
             branch.attempt.ringing.get_or_insert(now);
@@ -227,7 +230,7 @@ impl OutgoingInvite {
         silences.fold(self.ring_until, Instant::min)
     }
 
-    /// Forks to all contacts with the same q-value as the current one.
+    /// Sends the INVITE in parallel to all remaining registered contacts with the same q-value as the current one.
     fn call_beside(
         &mut self,
         core: &mut Core,
@@ -249,7 +252,8 @@ impl OutgoingInvite {
         }
     }
 
-    /// Sends the INVITE of [`Step::Again`].
+    /// Sends a new INVITE for the current branch, as requested by [`Step::Again`]: for example with credentials, or to
+    /// the next hop.
     pub(crate) fn again(
         &mut self,
         core: &mut Core,
@@ -403,7 +407,7 @@ impl OutgoingInvite {
         }
     }
 
-    /// The response that goes with [`Step::Refused`].
+    /// Takes the callee's failure response to forward to the caller, after [`Step::Refused`].
     pub(crate) fn take_refusal(&mut self) -> Option<Box<Message>> {
         self.refusal.take()?.message
     }
@@ -495,7 +499,8 @@ impl Refusal {
     }
 }
 
-/// Abandons one INVITE. With `keeps_channel`, the attempt keeps its channel.
+/// Abandons the attempt's current INVITE. With `keeps_channel`, the attempt's egress channel is not released when that
+/// INVITE ends.
 fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, reason: Option<&str>) {
     if let Some(client) = core.tx.client(attempt.client) {
         if keeps_channel {

@@ -12,7 +12,7 @@ use crate::setup::fork;
 use bytes::Bytes;
 use sip::{Message, Name};
 
-/// Forwards an 18x.
+/// Forwards the callee's provisional response (18x) to the caller.
 pub(crate) fn relay(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
     let code = message.code().unwrap_or(180);
     let path = fork::path_of(core, env, attempt, message);

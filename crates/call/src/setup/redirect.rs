@@ -46,8 +46,8 @@ pub(crate) enum Followed {
     InCircles,
 }
 
-/// Follows a 3xx, or leaves it to be forwarded to the caller. A customer's targets are screened even then, as for a
-/// forwarded REFER.
+/// Decides whether a 3xx is followed with new attempts, forwarded to the caller or refused. The targets of a customer's
+/// 3xx are screened even if it is forwarded, as for a forwarded REFER.
 pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
     let is_passed = trunk_of(&attempt.plan.target).is_some_and(|trunk| trunk.redirect != Redirect::Follow);
     let is_customer = is_customer(env, &attempt.plan, attempt.urge.is_emergency);
@@ -125,7 +125,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
     Followed::Yes
 }
 
-/// The Contacts in descending order of `q` (RFC 3261 §8.1.3.4).
+/// The Contacts of a 3xx to follow: at most `MOST`, in descending order of `q` (RFC 3261 §8.1.3.4).
 fn preferred(message: &Message) -> impl Iterator<Item = NameAddr<'_>> {
     let mut contacts: Vec<_> = message.values(Name::Contact).filter_map(NameAddr::parse).collect();
     let q = |contact: &NameAddr<'_>| contact.params.get("q").and_then(|q| q.parse().ok()).unwrap_or(1.0_f32);
@@ -175,8 +175,8 @@ fn is_customer(env: &Env<'_>, attempt: &Attempt, is_emergency: bool) -> bool {
     has_plan && !is_emergency && (attempt.plan.is_none() || only_buys())
 }
 
-/// Routes a redirection by a SIP user or PBX, which pays for the new call. Carriers need the DID that forwarded it (RFC
-/// 5806), because we may not otherwise present the original caller's number.
+/// Routes a redirection by a SIP user or PBX, which pays for the new call. The resulting attempts name the DID that
+/// forwarded the call (RFC 5806), because carriers would not otherwise let us present the original caller's number.
 fn plan(env: &Env<'_>, originator: &Source, dialled: &str, seed: u64, by: &Attempt) -> Result<Vec<Attempt>, Refusal> {
     let origin = by.target.as_origin();
     let called = trunk::translate::called(env.view, origin, dialled).map_err(|_| Refusal::InvalidNumber)?.number;
@@ -207,7 +207,8 @@ fn number_of(called: &str) -> &str {
     called.split_once(';').map_or(called, |(number, _)| number)
 }
 
-/// The Identity headers for a call to a number; none if the callee may not see the caller ID.
+/// The stored Identity headers (RFC 8224) for a call to the number `called`. Empty unless `is_known`, which means that
+/// the callee may see the caller ID.
 pub(crate) fn signatures(core: &Core, called: &str, is_known: bool) -> Vec<Box<str>> {
     let route = core.route.iter().filter(|_| is_known);
     let all = route.flat_map(|route| &route.signatures).filter(|signature| *signature.called == *number_of(called));
@@ -215,7 +216,8 @@ pub(crate) fn signatures(core: &Core, called: &str, is_known: bool) -> Vec<Box<s
 }
 
 impl Route {
-    /// Stores the Identity headers for a number, and returns whether it had none before.
+    /// Stores the Identity headers for the number `called`, replacing earlier ones. Returns whether they are the first
+    /// for that number.
     fn sign(&mut self, called: &str, identities: Vec<Box<str>>) -> bool {
         if identities.is_empty() {
             return false;

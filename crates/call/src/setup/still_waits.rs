@@ -12,7 +12,7 @@ use clock::Instant;
 use sip::{Method, Name};
 use std::time::Duration;
 
-/// The delay before the first probe, which gives the re-called phone time to ring.
+/// The delay before the caller is first probed, which gives the callee's phone time to ring again after the takeover.
 const FIRST: Duration = Duration::from_secs(1);
 
 /// The interval between probes. A caller whose CANCEL is unanswered gives up after 32 s, and only then responds
@@ -31,8 +31,8 @@ const ACK_GRACE: Duration = Duration::from_secs(1);
 pub(crate) struct Vigil {
     /// When to probe next; `None` if the caller's responses are uninformative.
     at: Option<Instant>,
-    /// How many early dialogs that the call's previous node had with the caller were probed, after a 481 in the current
-    /// dialog.
+    /// How many of the caller's earlier dialogs, such as those of the call's previous node, have been probed since the
+    /// current dialog returned 481.
     asked: usize,
 }
 
@@ -92,10 +92,10 @@ impl Vigil {
     }
 }
 
-/// Handles a caller that does not acknowledge the 2xx after a takeover. The failed node may have sent it a final
-/// response after its last checkpoint. If that was a failure, the caller has ended the call and the callee would hear
-/// silence for 32 s. If it was a 2xx, the caller still sends to the failed node. A re-INVITE resolves both cases. With
-/// a late offer no re-INVITE is possible, so the caller is only probed with OPTIONS.
+/// The check on a caller that does not acknowledge our 2xx after a takeover. The failed node may have sent the caller a
+/// final response after its last checkpoint. If that was a failure, the caller has ended the call and the callee would
+/// hear silence for 32 s. If it was a 2xx, the caller still sends to the failed node. A re-INVITE resolves both cases.
+/// With a late offer no re-INVITE is possible, so the caller is only probed with OPTIONS.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Doubt {
     at: Option<Instant>,
@@ -114,7 +114,8 @@ impl Doubt {
         self.at
     }
 
-    /// Sends the probe when due, or returns `true` if a re-INVITE is due instead.
+    /// Checks whether the wait for the caller's ACK has expired, and returns `true` if the caller must now be
+    /// re-invited. With a late offer it sends an OPTIONS probe instead.
     pub(crate) fn on_alarm(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
         let is_due = self.at.take_if(|at| env.now.mono >= *at).is_some();
         if is_due && self.is_late_offer {
@@ -123,7 +124,7 @@ impl Doubt {
         is_due && !self.is_late_offer
     }
 
-    /// Whether a response shows that the caller does not know the call.
+    /// Whether a response is a 481 to our OPTIONS probe, which shows that the caller does not know the call.
     pub(crate) fn is_confirmed(&self, client: u32, code: Option<u16>) -> bool {
         self.question == Some(client) && code == Some(481)
     }
@@ -142,8 +143,8 @@ fn ask_in(core: &mut Core, env: &Env<'_>, path: usize) -> Option<u32> {
     core.request(env, MediaSide::A, request, |options| Core::sign(env, options, Name::UserAgent))
 }
 
-/// One of the early dialogs that a node that had the call before a takeover created with the caller, other than the
-/// current one.
+/// Rebuilds the leg for one of the caller's earlier dialogs, such as those created before a takeover, so that it can be
+/// probed. `at` is its index among them; the current dialogs are not counted.
 fn former_dialog(core: &Core, env: &Env<'_>, at: usize) -> Option<Leg> {
     let (caller, invite) = (core.caller.as_ref()?, core.invite.as_ref()?);
     let is_ours = |tag: &str| core.paths.iter().any(|path| path.leg(MediaSide::A).dialog.local_tag() == tag);

@@ -158,7 +158,7 @@ pub(crate) const fn failure_of(error: &sip::sdp::Error) -> Failure {
     Failure::Response { code: error.status(), q850: None }
 }
 
-/// The contents of an INVITE other than its parties.
+/// The parts of an outgoing INVITE that do not describe caller or callee: its leg, Max-Forwards and body.
 pub(crate) struct Content<'a> {
     /// The side of the leg that the INVITE creates.
     pub(crate) side: MediaSide,

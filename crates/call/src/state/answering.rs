@@ -26,7 +26,8 @@ use trunk::Failure;
 #[derive(Clone, Debug)]
 pub(crate) struct Answering {
     pub(crate) call: Box<Connected>,
-    /// The number of egress channels held when the answer was checkpointed.
+    /// The number of egress channels held when the answer was checkpointed. If it has changed by the time of the ACK, a
+    /// full checkpoint is needed.
     channels: usize,
     doubt: Option<Box<Doubt>>,
 }

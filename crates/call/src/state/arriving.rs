@@ -18,7 +18,7 @@ use sip::session_timer::Policy;
 use sip::{Flow, Message, Method, Name};
 use std::sync::Arc;
 
-/// The metrics label for unknown sources.
+/// The value of the `trunk` metrics label for calls from unauthenticated sources.
 const STRANGER: &str = "unknown";
 
 pub(super) fn on_event(core: &mut Core, env: &Env<'_>, event: Event) -> State {
@@ -80,7 +80,8 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
     }
 }
 
-/// Rejects an INVITE that cannot become a call, regardless of its sender.
+/// Rejects an authenticated INVITE that cannot become a call, for example for an unsupported extension or an invalid
+/// number. Returns the next state if it was rejected.
 fn refuse_unfit(core: &mut Core, env: &Env<'_>, invite: &Message) -> Option<State> {
     if invite.max_forwards() == Some(0) {
         return Some(Clearing::refused(core, env, 483, 25, "too many hops"));

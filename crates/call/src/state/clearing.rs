@@ -30,7 +30,7 @@ pub(crate) struct Clearing {
     /// The final CDR row, held until the media statistics arrive or until `figures_until`.
     row: Option<Box<Row>>,
     figures_until: Instant,
-    /// Until when retransmissions are answered, if there were any transactions.
+    /// Until when the ended call stays to answer retransmissions, if it still has transactions.
     linger_until: Instant,
     patience_until: Instant,
     /// A BYE to the caller that must wait for the ACK of our 200 (RFC 3261 §15).
@@ -38,7 +38,8 @@ pub(crate) struct Clearing {
 }
 
 impl Clearing {
-    /// Ends a request that never became a call. Unknown sources and challenges produce no CDR.
+    /// Starts clearing without sending a response or writing a CDR. Used for requests that never became a call, such as
+    /// challenged INVITEs and those from unknown sources.
     pub(super) fn silent(core: &mut Core, env: &Env<'_>) -> State {
         Self::enter(core, env, None, None)
     }

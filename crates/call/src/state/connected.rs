@@ -20,12 +20,12 @@ use sip::{Message, Method};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long after the answer an RTP timeout may still stem from the ringing phase.
+/// How long after the answer an RTP timeout is ignored, because it may stem from silence during ringing.
 const RANG: Duration = Duration::from_secs(10);
 
 impl Connected {
-    /// Whether an RTP timeout may stem from the ringing phase and should be ignored. The relay reports it again if it
-    /// persists.
+    /// Whether the call was answered so recently that an RTP timeout may stem from the ringing phase and should be
+    /// ignored. The relay reports the timeout again if it persists.
     pub(super) fn has_just_begun(&self, env: &Env<'_>) -> bool {
         env.now.mono.since(self.answered) < RANG
     }
@@ -38,8 +38,8 @@ impl Connected {
         session_timers::poll_timeout(core).into_iter().chain(owed).chain([self.until]).min()
     }
 
-    /// Whether a party hung up because of a transfer that was then rolled back when the call was restored from its
-    /// checkpoint.
+    /// Whether the call has lost a party and must end: the party hung up because of a transfer, which was then rolled
+    /// back when the call was restored from its checkpoint.
     pub(crate) fn is_lost(&self, core: &Core) -> bool {
         self.left.is_none() && core.paths.first().is_some_and(|path| path.legs.iter().any(|leg| leg.gone))
     }
@@ -194,7 +194,8 @@ impl Connected {
         Clearing::release(core, env, &self, Some(side), &ending, Why::Passed(Arc::clone(message)))
     }
 
-    /// The status for rejecting a request while a party has hung up and its replacement is pending.
+    /// The status for rejecting a request from `side` while one party has hung up and its replacement is pending;
+    /// `None` if both parties are present.
     pub(super) fn unheard(&self, side: MediaSide, method: Method) -> Option<u16> {
         let (gone, _) = self.left?;
         let asks = matches!(method, Method::Invite | Method::Update | Method::Refer);
@@ -207,7 +208,8 @@ impl Connected {
         })
     }
 
-    /// Handles the other call's result in an attended transfer.
+    /// Handles the outcome of an attended transfer, which the transferor's other call has accepted, rejected or not yet
+    /// answered.
     fn on_joined(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, joined: Joined) -> State {
         match joined {
             Joined::Pending => State::Connected(self),
@@ -219,8 +221,8 @@ impl Connected {
         }
     }
 
-    /// Updates the state after a forwarded request. `replaces` is the side whose party the request replaces, which may
-    /// have succeeded or failed by now.
+    /// Completes or abandons the replacement of a party after a forwarded request got a response or timed out.
+    /// `replaces` is the side to replace, if the request was an INVITE with Replaces.
     fn settle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, replaces: Option<MediaSide>) -> State {
         let replaced = core.replaced.take();
         let is_replaced = replaced.is_some();
@@ -238,7 +240,7 @@ impl Connected {
         }
     }
 
-    /// Completes the replacement of a party.
+    /// Finishes the successful replacement of the party on `side`, by counting the end of its `old` leg in the metrics.
     fn succeeded(&mut self, core: &mut Core, env: &Env<'_>, side: MediaSide, old: &Leg) {
         core.count_end(&self.end_of(side, env), old, side, self);
         self.left = None;
@@ -318,7 +320,8 @@ impl Connected {
         Clearing::release(core, env, &self, None, &ending, Why::cause(q850))
     }
 
-    /// Ends the call with a reason text in the BYE, because neither party is at fault.
+    /// Ends the call on the switch's initiative, for example at an operator's request. The BYEs carry `reason` as text,
+    /// because neither party caused the end.
     fn cut_off(self: Box<Self>, core: &mut Core, env: &Env<'_>, reason: &str) -> State {
         let ending = Ending::new(200, 16, EndedBy::Switch, reason);
         let why = Why::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());

@@ -110,7 +110,8 @@ impl PagerMessage {
         }
     }
 
-    /// Responds with a failure once every phone has rejected the message.
+    /// Responds to the sender with a failure if no phone's response to the MESSAGE is outstanding any more. Otherwise
+    /// keeps waiting.
     fn settle(self, core: &mut Core, env: &Env<'_>) -> State {
         match self.awaited {
             0 => answer(core, env, &self.sender, self.refused.unwrap_or(480)),
@@ -157,7 +158,7 @@ fn plan(core: &mut Core, env: &Env<'_>, sender: &Caller) -> Result<Route, u16> {
     Ok(Route::new(attempts, env.now.mono))
 }
 
-/// Responds to the sender. After that, only retransmissions are answered.
+/// Sends the final response to the sender of the MESSAGE. After that, only retransmissions are answered.
 fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, code: u16) -> State {
     if let Some(mut reply) = core.reply(sender.server, code, &sender.tag) {
         Core::sign(env, &mut reply, Name::Server);

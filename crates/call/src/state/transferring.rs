@@ -325,7 +325,7 @@ impl Transferring {
     }
 }
 
-/// Closes the CDR row of an abandoned new leg.
+/// Closes the CDR row of the attempt to the transfer target as cancelled.
 fn close(core: &mut Core, env: &Env<'_>, transfer: &Transfer, stage: &Stage) {
     transfer.close_attempt(core, env, stage.attempt(), &Ending::new(487, 16, EndedBy::Caller, "cancelled"));
 }

@@ -21,7 +21,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use trunk::Failure;
 
-/// An attempt in progress.
+/// The state of a call whose INVITE to the callee is waiting for a final response.
 #[derive(Clone, Debug)]
 pub(crate) struct Trying {
     outgoing: OutgoingInvite,

@@ -198,7 +198,8 @@ fn leg_charges(progress: &Progress) -> Vec<LegCharges> {
     (0..).zip(std::iter::once(&held.callee).chain(held.other.as_deref())).filter_map(of_leg).collect()
 }
 
-/// The outstanding INVITEs.
+/// Collects the call's INVITEs to callees that have no final response yet, both current and abandoned, for a
+/// checkpoint.
 fn invites(core: &Core) -> Vec<Out> {
     let out = core.tx.clients.iter().filter_map(|client| {
         let given_up = match client.purpose {
@@ -220,8 +221,8 @@ fn invites(core: &Core) -> Vec<Out> {
     out.collect()
 }
 
-/// Like [`answer_out`], during a takeover: the 2xx that the call's previous node sent to the caller, whether or not
-/// this node has resent it yet.
+/// The unacknowledged 2xx to checkpoint during a takeover: the one that the call's previous node sent to the caller,
+/// whether or not this node has resent it yet. Outside a takeover, see [`answer_out`].
 fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
     let repeated = answer_out(core).and_then(|answer| {
         let (invite, late) = moving.owed()?;

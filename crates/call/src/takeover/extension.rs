@@ -7,12 +7,12 @@ use crate::record::StoredCharge;
 /// A tag is never reused. Each field's default must describe a call from a release that does not write the field.
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct Extension {
-    /// Payers of the forwarded and redirected attempts of an unanswered call. An attempt's payers are listed latest
-    /// first, because a node with protocol 8 reads only the first.
+    /// The paying accounts of the forwarded and redirected attempts of an unanswered call. An attempt's payers are
+    /// listed latest first, because a node with cluster protocol version 8 reads only the first.
     #[prost(message, repeated, tag = "25")]
     pub(crate) attempt_payers: Vec<AttemptPayer>,
-    /// The charges in addition to those in the checkpoint's fixed-order part, for each open CDR of an answered call
-    /// that has any.
+    /// The additional charges of each open CDR of an answered call: those that the checkpoint's fixed-order part has no
+    /// field for. CDRs without any are left out.
     #[prost(message, repeated, tag = "40")]
     pub(crate) leg_charges: Vec<LegCharges>,
     /// The SIP user that answered the call.
@@ -43,7 +43,7 @@ pub(crate) struct ReservedCredit {
     pub(crate) amount: i64,
 }
 
-/// One [`routing::BillTo`] of an attempt.
+/// The account that pays for a forwarded or redirected attempt: the stored form of one [`routing::BillTo`].
 #[derive(Clone, PartialEq, prost::Message)]
 pub(crate) struct AttemptPayer {
     /// The index of the attempt in the list of the current attempt followed by the remaining ones.

@@ -115,7 +115,7 @@ pub(crate) enum Progress {
     Established(Box<Established>),
 }
 
-/// An outstanding INVITE.
+/// An outgoing INVITE without a final response, as stored in a checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Out {
     /// The number at the end of the INVITE's Via branch.
@@ -138,8 +138,8 @@ pub(crate) struct Established {
     /// The side of the call that `callee` describes. `other` is the other leg's CDR row.
     pub(crate) side: MediaSide,
     pub(crate) other: Option<Box<Callee>>,
-    /// The time since the leg of `callee` was answered, since that of `other` was, and since the call was first
-    /// answered.
+    /// Three elapsed times: since the leg in `callee` was answered, since the leg in `other` was answered, and since
+    /// the call was first answered.
     pub(crate) talked: [Duration; 3],
     /// The time left until the call reaches its maximum duration.
     pub(crate) left: Duration,
@@ -189,7 +189,7 @@ pub(crate) enum TargetPart {
     User(Arc<str>),
 }
 
-/// A call that is not answered.
+/// The state of an unanswered call, as stored in a checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Setup {
     /// The caller's INVITE, with its Via stack.
@@ -212,7 +212,7 @@ pub(crate) struct Setup {
 }
 
 impl Setup {
-    /// Adds the checkpoint's age to its durations.
+    /// Adds `age`, the age of the checkpoint, to the stored times since the attempt started and began ringing.
     pub(crate) fn grow_older(&mut self, age: Duration) {
         if let Some(attempt) = &mut self.attempt {
             attempt.started.1 += age;
@@ -220,7 +220,7 @@ impl Setup {
         }
     }
 
-    /// The payers of the attempts that have one of their own, for the extension block.
+    /// Lists the paying accounts of the forwarded and redirected attempts, for the checkpoint's extension block.
     pub(crate) fn payers(&self) -> Vec<AttemptPayer> {
         let attempts = self.attempt.iter().map(|attempt| &attempt.plan).chain(&self.route.attempts);
         let mut payers = Vec::new();

@@ -44,8 +44,8 @@ pub(crate) struct Moving {
     legs: [TakeoverReinvite; 2],
     /// The 200 that the call's previous node sent, which the caller may not have received.
     answer: Option<Box<AnswerPart>>,
-    /// Set if the 200 to the caller was unacknowledged: the CSeq of the INVITE to the callee, and whether its ACK must
-    /// wait for the caller's SDP answer.
+    /// Set if the 200 to the caller was unacknowledged at the checkpoint, so that we may still owe the callee an ACK.
+    /// Holds the CSeq of the INVITE to the callee, and whether that ACK must wait for the caller's SDP answer.
     owed: Option<(u32, bool)>,
 }
 
@@ -119,7 +119,8 @@ impl Moving {
         self.answer.as_deref()
     }
 
-    /// The CSeq of the INVITE to the callee, and whether its ACK must wait for an SDP answer.
+    /// The ACK that we may still owe the callee: the CSeq of its INVITE, and whether the ACK must wait for the caller's
+    /// SDP answer.
     pub(crate) const fn owed(&self) -> Option<(u32, bool)> {
         self.owed
     }
@@ -186,8 +187,8 @@ impl Moving {
         }
     }
 
-    /// Resends the 200 from this node. If the caller missed the original 200, this one moves it to this node; otherwise
-    /// it is re-invited.
+    /// Resends from this node the 200 that the call's previous node sent to the caller. A caller that missed the
+    /// original moves to this node with this 200; otherwise it is re-invited.
     fn answer_again(&mut self, core: &mut Core, env: &Env<'_>) {
         let Some(former) = self.answer.take().and_then(|answer| Message::parse(answer.bytes).ok()) else { return };
         if let Some(leg) = core.paths.first().map(|path| path.leg(MediaSide::A)) {
@@ -209,7 +210,8 @@ impl Moving {
         }
     }
 
-    /// The leg that a re-INVITE transaction belongs to.
+    /// The takeover re-INVITE that transaction `client` belongs to; `None` if it is not the outstanding one of either
+    /// leg.
     fn leg(&mut self, purpose: Purpose, client: u32) -> Option<&mut TakeoverReinvite> {
         let Purpose::AfterTakeover(side) = purpose else { return None };
         Some(&mut self.legs[side.index()]).filter(|leg| leg.awaits(client))

@@ -31,7 +31,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(32);
 /// The time without a response after which a party is assumed to have had no audio since the takeover.
 const MISSING: Duration = Duration::from_secs(5);
 
-/// The takeover state of one leg.
+/// The state of the re-INVITE that moves one leg to the node that has taken the call over.
 #[derive(Clone, Debug)]
 pub(crate) struct TakeoverReinvite {
     side: MediaSide,
@@ -44,8 +44,8 @@ pub(crate) struct TakeoverReinvite {
     /// The party rejected a re-INVITE with only the negotiated codecs, so the next one has all codecs that the other
     /// side offered.
     broad: bool,
-    /// The INVITE's CSeq and the body of an ACK that the party may have missed. That ACK is sent before each takeover
-    /// re-INVITE, because a party still waiting for it accepts no other INVITE.
+    /// An ACK that the party may have missed: the CSeq of its INVITE, and its body. It is sent before each takeover
+    /// re-INVITE, because a party still waiting for the ACK accepts no other INVITE.
     owed: Option<(u32, Bytes)>,
     /// The party's answer to the other side's offer.
     pub(crate) answered: Option<Bytes>,
@@ -101,7 +101,8 @@ impl TakeoverReinvite {
         Self { stage: Stage::Done, ..Self::new(side, Instant::ORIGIN) }
     }
 
-    /// Records an ACK that the call's previous node may not have sent.
+    /// Records an ACK that the call's previous node may not have sent, so that it is sent before the re-INVITE.
+    /// `invite` is its CSeq number.
     pub(crate) fn owe(&mut self, invite: u32, body: Bytes) {
         self.owed = Some((invite, body));
     }
@@ -120,7 +121,8 @@ impl TakeoverReinvite {
         self.stage == Stage::Done
     }
 
-    /// Whether the party has been silent for too long to be merely slow.
+    /// Whether the party has left the re-INVITE unanswered for so long that it is assumed to have had no audio since
+    /// the takeover.
     pub(crate) fn is_missing(&self, now: Instant) -> bool {
         matches!(self.stage, Stage::Out { heard: false, .. }) && now.since(self.began) >= MISSING
     }
@@ -262,7 +264,8 @@ impl TakeoverReinvite {
         Step::Done
     }
 
-    /// Adopts the session interval that a 422 requests (RFC 4028 §7.3), if it has one.
+    /// Adopts the session interval that a 422 response requests (RFC 4028 §7.3). Returns whether the response had a
+    /// usable one.
     fn lengthen(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> bool {
         let Some(leg) = core.paths.first_mut().map(|path| path.leg_mut(self.side)) else { return false };
         let Some(timer) = leg.timer else { return false };

@@ -89,7 +89,8 @@ pub(crate) fn restore(snapshot: Snapshot, age: Duration, env: &Env<'_>) -> Parts
     Parts { core, state, undone }
 }
 
-/// The credit that a leg had reserved from an account. A leg that is not in `legs` has only one payer.
+/// Looks up the credit that the leg with index `leg` had reserved from `account` at the checkpoint. A leg that is not
+/// in `legs` has only one payer, whose amount is in `of_payers`.
 fn reserved(of_payers: &[Money], legs: &[LegCharges], leg: usize, account: &str) -> Money {
     let reserved = match legs.iter().find(|known| known.index as usize == leg) {
         Some(leg) => leg.reserved.iter().find(|credit| credit.account == account).map(|credit| Money(credit.amount)),

@@ -8,7 +8,7 @@ use crate::takeover::format::{AnswerPart, Out, Setup, TransferPart};
 use sip::{Builder, Flow, Message};
 use smallvec::SmallVec;
 
-/// The operations that were in progress at the checkpoint.
+/// The operations that were in progress at the checkpoint, which a restored call must roll back or restart.
 #[derive(Clone, Debug)]
 pub(crate) struct Undone {
     pub(crate) invites: Vec<Out>,
@@ -62,8 +62,9 @@ pub(crate) fn surrender_spare(core: &mut Core, invites: &[Out], attempt: Option<
     }
 }
 
-/// Restores an INVITE to a callee as abandoned. Retransmitting it elicits the last response, after which CANCEL, or ACK
-/// and BYE, can be sent. On another node that response would go to the old one, so CANCEL is sent at once.
+/// Restores an outstanding INVITE to a callee as abandoned, in order to cancel it. On the same node, retransmitting the
+/// INVITE elicits the last response, after which CANCEL, or ACK and BYE, can be sent. On another node that response
+/// would go to the old node, so CANCEL is sent at once.
 pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) {
     let flow = match place {
         Restored::Here => out.flow,
@@ -89,7 +90,8 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored) 
     }
 }
 
-/// The same flow from a listener of this node, unless a third node holds its connection.
+/// Returns a flow to the same remote address from a listener of this node. A flow through another node's socket, or
+/// between two calls, is returned unchanged.
 pub(crate) fn moved(flow: Flow, locals: &Locals) -> Flow {
     if flow.edge != 0 || flow.is_between_calls() {
         return flow;

@@ -23,11 +23,11 @@ use sip::session_timer::SessionTimer;
 use sip::{Builder, Flow, Message, Method, Name};
 use std::time::Duration;
 
-/// The timeout for the other call's response. Its party has about 32 s to answer, and a node that fails meanwhile sends
-/// nothing.
+/// How long an attended transfer waits for the other call to answer our INVITE with Replaces. That call's party has
+/// about 32 s to answer, and a node that fails meanwhile sends nothing.
 const PATIENCE: Duration = Duration::from_secs(40);
 
-/// The result of the INVITE with Replaces.
+/// The outcome of an attended transfer's INVITE with Replaces to the transferor's other call.
 pub(crate) enum Joined {
     /// The other call has not responded to the INVITE with Replaces yet.
     Pending,
@@ -101,7 +101,8 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
     number
 }
 
-/// Handles the other call's response.
+/// Handles the response to an attended transfer's INVITE with Replaces, and on a 2xx replaces the transferor with the
+/// other call.
 pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Joined {
     let code = message.code().unwrap_or(0);
     let Some(attended) = core.attended.take_if(|attended| code >= 200 && attended.client == client) else {

@@ -222,8 +222,8 @@ impl Transfer {
     }
 }
 
-/// The transferor as the caller of a new call. The caller ID is the remaining party's number, if the transferor's
-/// policy allows it.
+/// Builds the `Caller` for the new leg of a transfer from the transferor, which pays for that leg. The caller ID is the
+/// remaining party's number, if the transferor's policy allows it.
 fn payer(core: &Core, env: &Env<'_>, by: MediaSide, asked: &Asked, message: &Message) -> Option<Caller> {
     let source = core.party(by)?;
     let caller = core.caller.as_ref()?;
@@ -288,8 +288,9 @@ fn new_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> 
 }
 
 impl Core {
-    /// Replaces the transferor with the party that `client` called. The transferor is notified, unless it suppressed
-    /// the subscription, and its leg is ended. Returns that leg.
+    /// Replaces the transferor on `side` with `leg`, which the INVITE of transaction `client` created, and returns the
+    /// transferor's old leg. The transferor is notified, unless it suppressed the subscription, and its dialog is
+    /// ended.
     pub(crate) fn take_place(
         &mut self,
         env: &Env<'_>,

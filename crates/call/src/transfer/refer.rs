@@ -38,7 +38,7 @@ pub(crate) enum Refused {
     Unsupported(String),
 }
 
-/// Reads a REFER.
+/// Parses and validates a REFER, or returns why it must be rejected.
 pub(crate) fn read(message: &Message) -> Result<Asked, Refused> {
     let unknown = |tag: &&str| !KNOWN_OPTIONS.iter().any(|known| known.eq_ignore_ascii_case(tag));
     let unknown: Vec<&str> = message.values(Name::Require).filter(unknown).collect();
@@ -101,7 +101,8 @@ pub(crate) fn policy(core: &Core, side: MediaSide) -> Referral {
     of(side).or_else(|| of(side.other())).unwrap_or(Referral::Pass)
 }
 
-/// The status for rejecting a REFER before the answer, when the switch has no call to transfer yet.
+/// The status for rejecting a REFER that arrives before the answer, when the switch has no call to transfer yet; `None`
+/// if the policy is to forward it.
 pub(crate) fn early_refusal(core: &Core, side: MediaSide) -> Option<u16> {
     match policy(core, side) {
         Referral::Pass => None,

@@ -18,8 +18,8 @@ const MAX_TRIES: u8 = 6;
 /// How long to wait before checking again whether a pending offer/answer exchange has ended.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Applies the answer to our own repeated offer, like any other answer (RFC 3264 §8). Updates the relay, and re-invites
-/// the other party if the session changed for it.
+/// Applies the SDP answer from `side` to an offer that we repeated, as in a session refresh (RFC 3264 §8). Updates the
+/// relay, and re-invites the other party if the session changed for it.
 pub(crate) fn take_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, body: &Bytes) {
     let before = core.media.terms();
     let is_taken = core.media.repeated(&mut core.out, side, body).is_ok();

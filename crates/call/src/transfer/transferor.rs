@@ -8,7 +8,7 @@ use crate::core::transactions::{Client, Purpose};
 use clock::Instant;
 use sip::{Message, Method, Name};
 
-/// Whether a request is the transferor's BYE. If so, drops its leg.
+/// Returns whether `message` is a BYE from the detached transferor, and if so drops the transferor's leg.
 pub(crate) fn takes(core: &mut Core, message: &Message) -> bool {
     let takes = message.method() == Method::Bye
         && core.transferor.as_ref().is_some_and(|transferor| transferor.leg.dialog.matches(message));
