@@ -9,9 +9,10 @@ use std::time::Duration;
 
 /// The timer resolution.
 pub const TICK: Duration = Duration::from_millis(10);
-/// Slots per rotation, covering 40.96 s. Later deadlines go round again.
+/// The number of slots in a timing wheel. One rotation covers 40.96 s; a later deadline goes round again.
 const SLOTS: usize = 4096;
-/// The most emptied slot lists that a timing wheel keeps for reuse, and the largest capacity of such a list.
+/// The most emptied timer lists that a timing wheel keeps for reuse. `USUAL` is the largest capacity of a list that is
+/// kept.
 const SPARE: usize = 64;
 const USUAL: usize = 64;
 

@@ -55,7 +55,7 @@ use trace::{CallTrace, Ladder, LiveCalls};
 /// The number of call supervisors per node.
 const SHARDS: usize = 16;
 
-/// This node's calls and their dependencies. Code that works on calls refers to it as `here`.
+/// All calls of this node, and the components that they use. Code that works on calls refers to it as `here`.
 pub struct Calls {
     /// Maps messages to calls.
     pub directory: Directory,
@@ -89,7 +89,7 @@ pub enum NoCall {
     Full,
     /// The call's supervisor is restarting.
     NoSupervisor,
-    /// This node owns no cluster shard, either yet or any more.
+    /// This node owns no shard of the cluster (not yet, or no longer), so it cannot generate a call ID.
     NoShard,
 }
 
@@ -120,11 +120,12 @@ impl Calls {
         }
     }
 
-    /// Checks whether new calls are accepted.
+    /// Checks whether this node accepts new calls. It does not while it is stopping, has no shard, has incomplete
+    /// configuration tables or cannot store CDRs.
     ///
     /// # Errors
-    /// The reason, as a label for `tandem_sip_rejected_total{reason}`. A call is rejected if its CDR could not be
-    /// stored.
+    ///
+    /// Returns the reason, as a label for `tandem_sip_rejected_total{reason}`.
     pub fn takes_new(&self) -> Result<(), &'static str> {
         if self.stopping.load(Ordering::Relaxed) {
             return Err("stopping");
@@ -173,7 +174,8 @@ impl Calls {
         self.effects.records.abandon(id);
     }
 
-    /// Like [`Self::forget`], for use while the call itself is processing an input.
+    /// Removes a call and releases what it holds, like [`Self::forget`], for use while that call is processing an
+    /// input.
     fn forget_in_turn(self: &Arc<Self>, id: CallId, slot: &CallSlot, trace: &mut CallTrace) {
         self.directory.remove(id);
         self.replication.release(self, id, slot);
@@ -217,8 +219,9 @@ impl Calls {
         }
     }
 
-    /// Takes over a call from a failed node, which last carried it at `alive`. Returns the slot as an error if the call
-    /// cannot be carried here. An existing call is left unchanged.
+    /// Starts the actor for a call taken over from a failed node. `alive` is when that node was last known to carry the
+    /// call. Returns the call's `slot` as the error if the actor cannot start, or if the call already exists here; the
+    /// existing call is left unchanged.
     pub(crate) fn adopt(
         self: &Arc<Self>,
         id: CallId,
@@ -239,8 +242,8 @@ impl Calls {
         }
     }
 
-    /// Reports each SIP user in a call here, with its state. Waits for calls that are processing an input, so use a
-    /// thread that may block.
+    /// Runs `see` with the name and BLF state of each SIP user in a call on this node. Waits for calls that are
+    /// processing an input, so use a thread that may block.
     pub(crate) fn lines(&self, mut see: impl FnMut(&str, Engaged)) {
         for (_, call) in (0..self.directory.parts()).flat_map(|part| self.directory.part(part)) {
             if matches!(call.slot.stage(), Stage::Live | Stage::Leaving) {

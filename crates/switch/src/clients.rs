@@ -27,7 +27,7 @@ pub(crate) struct Clients {
     contexts: Arc<Contexts>,
 }
 
-/// No response arrived, or the request could not be sent.
+/// The error for a request outside a call that got no final response or could not be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct NoAnswer;
 

@@ -43,19 +43,20 @@ use std::time::Duration;
 pub struct Cluster {
     tables: tables::Handle,
     mesh: Option<mesh::Handle>,
-    /// The shards in which new call IDs may be generated.
+    /// The shards that this node owns, in which it may generate IDs for new calls.
     minting: ArcSwap<Minting>,
-    /// The shards in which this node last generated call IDs (the last non-empty value of `minting`), possibly before
-    /// it was fenced. IDs with those shards' epochs belong to this node permanently.
+    /// The last non-empty value of `minting`: the shards in which this node last generated call IDs. An isolated node
+    /// keeps using them, which is safe because no other node ever generates IDs with those shards' epochs.
     minted: ArcSwap<Minting>,
-    /// When this value was created.
+    /// When this view of the cluster was created, at node startup.
     began: Instant,
     epochs: absence::Epochs,
     /// This node's ID and the version of the cluster state when the shards for new call IDs were last computed.
     refreshed: Mutex<Option<(NodeId, u64)>>,
     /// Whether the node has served a shard since it started.
     settled: AtomicBool,
-    /// The lease is treated as invalid until this time, in microseconds.
+    /// Until when this node treats its lease as invalid after the machine may have been paused, in microseconds of the
+    /// monotonic clock.
     doubtful_until: AtomicU64,
     solitude: Solitude,
     pub(crate) reach: reach::Reach,
@@ -66,17 +67,18 @@ pub struct Cluster {
 pub(crate) enum Lease {
     /// The lease is held, so the node serves its shards.
     Held,
-    /// The lease was lost a moment ago, and deferrable work waits for it.
+    /// The lease was lost a moment ago. Work that can be deferred waits for it to return.
     Lost,
     /// The lease has been lost for a long time, so the node is isolated and continues alone.
     Alone,
 }
 
-/// How long this node treats its lease as invalid after the machine may have been paused. No lease lasts longer.
+/// How long this node treats its lease (its permission to serve shards) as invalid after the machine may have been
+/// paused. No lease lasts longer than this.
 const DOUBT: Duration = Duration::from_secs(1);
 
-/// A node that cannot get a lease finishes starting after this time anyway, and continues with its last configuration
-/// tables.
+/// How long a starting node waits for its lease (its permission to serve shards). After that it finishes starting
+/// anyway, and continues with its last configuration tables.
 pub(crate) const SETTLE: Duration = Duration::from_secs(10);
 
 /// Which node handles a call, registration or trunk, according to its shard.
@@ -145,8 +147,8 @@ impl Cluster {
         Some(CallId { shard, epoch, call: random.random() })
     }
 
-    /// Whether this node may create calls: it has shards, or had some and no other node that could take the calls is
-    /// reachable.
+    /// Whether this node may generate IDs for new calls. It may if it owns shards, or if it used to own some and no
+    /// other node that could take the calls is reachable.
     #[must_use]
     pub fn names_calls(&self) -> bool {
         !self.minting.load().shards().is_empty() || (!self.minted.load().shards().is_empty() && !self.has_others())
@@ -188,8 +190,8 @@ impl Cluster {
         self.epochs.follow(replicated, now);
     }
 
-    /// Whether this node has finished starting: it has served a shard, or timed out waiting to. Before that it would
-    /// reject phones.
+    /// Whether this node has finished starting: it has served a shard, or its wait for one has timed out. Before that
+    /// it would have to reject requests.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         if !self.settled.load(Ordering::Relaxed) {
@@ -201,13 +203,13 @@ impl Cluster {
         self.settled.load(Ordering::Relaxed) || self.rests()
     }
 
-    /// Whether this node is still starting and will be settled shortly.
+    /// Whether this node is still in its startup period and has not served a shard yet.
     pub(crate) fn is_starting(&self) -> bool {
         !self.is_settled() && supervise::now().mono.since(self.began) <= SETTLE
     }
 
-    /// Whether the node was drained before it started, and so has no shards to wait for. The calls from before its
-    /// restart are still closed and charged.
+    /// Whether this node is drained and its startup period is over. It then counts as started although it has no
+    /// shards, so that the calls from before its restart are still closed and charged.
     fn rests(&self) -> bool {
         let is_drained = |member: &Member| member.liveness == Liveness::Draining;
         self.replicated().member(self.me()).is_some_and(is_drained) && supervise::now().mono.since(self.began) > SETTLE
@@ -261,20 +263,21 @@ impl Cluster {
         self.solitude.is_long() && self.mesh.as_ref().is_none_or(mesh::Handle::is_whole)
     }
 
-    /// The number of nodes that share the trunk limits, including failed nodes.
+    /// The number of cluster members that share each trunk's limits: all except witnesses, including failed nodes.
     pub(crate) fn parts(&self) -> u32 {
         let carriers = self.replicated().members().values().filter(|member| !member.witness).count();
         u32::try_from(carriers).unwrap_or(u32::MAX).max(1)
     }
 
-    /// Whether this node serves a shard now.
+    /// Whether this node may serve `shard` right now, which requires that it owns the shard and holds a valid lease.
+    /// Always `true` for a standalone node.
     #[must_use]
     pub fn acts_for(&self, shard: u16, now: Instant) -> bool {
         self.mesh.as_ref().is_none_or(|mesh| mesh.acts_for(shard, now) && !self.is_doubtful(now))
     }
 
-    /// A hash of the shards that this node currently serves. The set changes with its lease, with ownership, and when
-    /// the wait for a previous owner ends.
+    /// A hash of the set of shards that this node currently serves, for detecting changes. The set changes with the
+    /// node's lease, with shard ownership, and when the wait for a previous owner ends.
     pub(crate) fn acting(&self, now: Instant) -> u64 {
         let mut sum = FxHasher::default();
         (0..SHARDS).filter(|shard| self.acts_for(*shard, now)).for_each(|shard| sum.write_u16(shard));
@@ -319,8 +322,8 @@ impl Cluster {
         self.reach.says(self.me(), |report| report.is_lost)
     }
 
-    /// Whether this node is about to get its shards or, if draining, to reach the nodes that take its calls. Until then
-    /// it would reject every request.
+    /// Whether this node is still starting and would reject every request: it is waiting for its shards or, if it is
+    /// drained, for a link to the nodes that take its calls.
     pub(crate) fn is_entering(&self) -> bool {
         let is_due =
             |member: &Member| !member.witness && (member.liveness != Liveness::Draining || !self.reaches_others());
@@ -341,7 +344,7 @@ impl Cluster {
         mesh.peers().iter().any(|peer| peer.id == node && peer.state == State::Dead)
     }
 
-    /// Sends an inter-node message without waiting; returns `false` if it could not be queued.
+    /// Sends a message to node `to` without waiting; returns `false` if it could not be queued.
     pub(crate) fn tell(&self, to: NodeId, kind: Kind, body: Bytes) -> bool {
         self.mesh.as_ref().is_some_and(|mesh| mesh.tell(to, Parcel { kind, body }).is_ok())
     }

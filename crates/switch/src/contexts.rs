@@ -22,8 +22,8 @@ impl Contexts {
         Self { tables, auth: Arc::new(Monitor::new(supervise::now())), settings: OnceLock::new(), locals }
     }
 
-    /// Sets the settings once the node has joined its cluster. A supervision tree restart repeats this with the same
-    /// values.
+    /// Stores the call settings once the node has joined its cluster. Later calls, as after a restart of the
+    /// supervision tree, have no effect.
     pub(crate) fn settle(&self, settings: Settings) {
         let _ = self.settings.set(settings);
     }
@@ -45,8 +45,8 @@ impl Contexts {
         with(&self.of(&self.tables.load()))
     }
 
-    /// Like `with`, but pins a call to the tables it first saw until it is set up, so that setup never mixes two
-    /// revisions.
+    /// Runs `with` on a call context, keeping the call on the configuration tables that it first saw (`pinned`) until
+    /// it `is_set_up`. Call setup therefore never mixes two revisions of the tables.
     pub(crate) fn with_pinned<R>(
         &self,
         pinned: &mut Option<Weak<View>>,

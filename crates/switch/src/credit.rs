@@ -51,9 +51,10 @@ pub struct Credit {
     cluster: Arc<Cluster>,
     run: OnceLock<Run>,
     purses: RwLock<FxHashMap<Name, Arc<Purse>>>,
-    /// The accounts whose credit state has a timer pending. This is locked while holding the account's `Purse` lock.
+    /// The accounts whose credit state has a timer pending. This lock is taken while the account's `Purse` lock is
+    /// held.
     busy: Mutex<FxHashMap<Name, Arc<Purse>>>,
-    /// The credit requests to submit next.
+    /// The credit requests waiting to be submitted to the ledger.
     wishes: Mutex<Vec<(Arc<Purse>, Wish)>>,
     wake: Notify,
     begun: Begun,
@@ -109,15 +110,15 @@ impl Credit {
         }
     }
 
-    /// This process's identity in the ledger; `None` until the node has joined its cluster. It never changes with the
-    /// node's membership, because its calls and their charges continue.
+    /// The ID by which the ledger knows this process of the node; `None` until the node has joined its cluster. It
+    /// stays the same if the node rejoins, because the process's calls and their charges continue.
     #[must_use]
     pub fn run(&self) -> Option<Run> {
         let node = self.cluster.me();
         (node > 0).then(|| *self.run.get_or_init(|| self.tables.books().next_run(node, supervise::now().wall)))
     }
 
-    /// The account's row, if it is subject to credit control.
+    /// The account's row in the configuration tables, if the account is subject to credit control.
     fn held(&self, account: &str) -> Option<Arc<Account>> {
         self.tables.load().account(account).filter(|row| Terms::may_hold(row)).map(Arc::clone)
     }
@@ -167,7 +168,8 @@ impl Credit {
         })
     }
 
-    /// Reserves credit for a call taken over from another node.
+    /// Records the credit that a call taken over from another node had reserved from `account`, and returns the
+    /// reservation.
     pub(crate) fn adopt(&self, account: &str, amount: Money) -> Stake {
         let Some(purse) = self.held(account).and_then(|row| self.purse(&row)) else { return Stake::default() };
         let now = supervise::now();
@@ -177,7 +179,7 @@ impl Credit {
         })
     }
 
-    /// Releases the unspent part of a call's reservation.
+    /// Ends a call's credit reservation (`stake`): `cost` counts as spent, and the rest is released.
     pub(crate) fn release(&self, account: &str, stake: Stake, cost: Money) {
         if stake == Stake::default() && cost == Money::ZERO {
             return;
@@ -197,7 +199,8 @@ impl Credit {
         purses.iter().any(|purse| purse.state.lock().member.owes())
     }
 
-    /// Applies a changed account row before the next reservation, so that a lowered limit binds at once.
+    /// Reloads an account's credit state if `row` differs from the account row that it is based on, so that a lowered
+    /// limit applies to the very next reservation.
     fn follow(&self, state: &mut State, row: &Arc<Account>, now: Now) {
         if !Arc::ptr_eq(&state.row, row) {
             self.refresh(state, now);

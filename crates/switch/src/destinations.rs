@@ -16,8 +16,8 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// Completes the configured destination rules with the node's SIP listeners (bound and advertised) and media
-    /// addresses.
+    /// Creates the destination rules from the configured `rules`, adding the node's own SIP listeners (bound and
+    /// advertised) and media addresses.
     pub(crate) fn new(mut rules: Destinations, listeners: &[SocketAddr], media: &relay::Options) -> Self {
         let addresses = media.addresses.iter().chain(&media.advertise).copied();
         rules.own.extend(listeners.iter().map(SocketAddr::ip).chain(addresses));
@@ -70,7 +70,8 @@ impl Guard {
     }
 }
 
-/// Whether the operator has written this destination into a trunk, as a gateway or as the trunk's only address.
+/// Whether the address `to` is explicitly configured on `trunk`: as a gateway, as its registrar, or as a single-host
+/// source address.
 fn names(trunk: &Trunk, to: SocketAddr) -> bool {
     let gateways = trunk.egress.iter().flat_map(|egress| egress.gateways.iter().cloned());
     let is_gateway = |gateway: model::Gateway| {

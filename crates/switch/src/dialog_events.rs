@@ -198,7 +198,8 @@ impl DialogEvents {
         }
     }
 
-    /// Sends a NOTIFY on every state change, until the subscription expires or the phone is gone.
+    /// Sends the subscribed phone a NOTIFY whenever the watched user's state changes, until the subscription expires or
+    /// a NOTIFY fails.
     async fn tell(self: Arc<Self>, subscription: Arc<Subscription>) {
         let (mut doing, mut told) = (self.doing.subscribe(), None);
         loop {

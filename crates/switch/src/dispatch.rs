@@ -34,7 +34,7 @@ use std::time::Duration;
 /// The supported methods, for the response to OPTIONS.
 const ALLOW: &str =
     "INVITE, ACK, BYE, CANCEL, OPTIONS, REGISTER, PRACK, UPDATE, INFO, MESSAGE, REFER, NOTIFY, SUBSCRIBE";
-/// The methods supported outside a dialog.
+/// The methods supported outside a dialog, for the Allow header of a 405 or 501 response.
 const ALLOW_ALONE: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBSCRIBE";
 
 /// The extensions that a REGISTER may require: Path (RFC 3327), outbound (RFC 5626) and bulk PBX registration (RFC
@@ -255,8 +255,9 @@ impl Dispatcher {
         });
     }
 
-    /// Handles a request for a call that may be elsewhere or about to be handed over. A 481 would end the call at the
-    /// sender (RFC 5057 §5.1), so over UDP we wait for a retransmission, and over other transports we ask for a retry.
+    /// Handles a request for an unknown call that may be on another node or about to be handed to this one. A 481 would
+    /// end the call at the sender (RFC 5057 §5.1). So over UDP the request is dropped and will be retransmitted, and
+    /// over other transports it gets a 503.
     fn early(&self, method: Method, bytes: &[u8], flow: Flow) {
         counters::reject("not_back_yet");
         if flow.transport.is_reliable() && method != Method::Ack && self.admit(flow) {
@@ -272,14 +273,15 @@ impl Dispatcher {
         }
     }
 
-    /// Handles a request that needs no call.
+    /// Handles a request that belongs to no call, such as OPTIONS, if it passes the bans and the rate limit.
     fn alone(&self, method: Method, bytes: &[u8], flow: Flow) {
         if self.admit(flow) {
             self.admitted(method, bytes, flow);
         }
     }
 
-    /// Like [`Self::alone`], for a request that has passed the bans and the rate limit.
+    /// Handles a request that belongs to no call, such as REGISTER or OPTIONS, after it has passed the bans and the
+    /// rate limit.
     fn admitted(&self, method: Method, bytes: &[u8], flow: Flow) {
         match method {
             Method::Register => self.parsed(bytes, flow, |request| match unsupported(&request, &REGISTRATION) {
@@ -311,7 +313,7 @@ impl Dispatcher {
         }
     }
 
-    /// Applies bans and the per-source rate limit.
+    /// Returns whether a request from this flow's source address passes the bans and the per-source rate limit.
     fn admit(&self, flow: Flow) -> bool {
         let source = flow.remote.ip();
         let view = self.calls.contexts.tables.load();
@@ -377,7 +379,7 @@ impl Dispatcher {
     }
 }
 
-/// The request line up to the host of the Request-URI, which leaves the method and the called user.
+/// Returns the request line up to the `@` of its Request-URI: the method and the called user.
 fn called(request: &[u8]) -> &[u8] {
     let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
     line.split(|byte| *byte == b'@').next().unwrap_or_default()

@@ -48,7 +48,7 @@ pub(crate) struct CallEffects {
     pub(crate) traces: Arc<Traces>,
 }
 
-/// Why a call needs a channel.
+/// The channel request of a call: which leg it is for, and what is needed to continue once it is granted.
 #[derive(Clone)]
 pub(crate) enum Purpose {
     /// The channel is for the ingress leg.
@@ -71,12 +71,12 @@ pub(crate) enum Purpose {
     },
 }
 
-/// The resources that a call may wait for, in order.
+/// The resources that a call may have to wait for, in the order in which it acquires them.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Step {
     /// A channel of its trunk or SIP user.
     Channel,
-    /// A channel of the account.
+    /// A channel within the limit that an account's trunks and SIP users share.
     Pool,
     /// The credit of one paying account.
     Money,
@@ -208,7 +208,7 @@ impl CallEffects {
         Performed::Done
     }
 
-    /// Applies a CDR to the trace, the trunk statistics and the call's credit.
+    /// Applies a CDR operation to the call's SIP trace, the trunk statistics, the event log and the call's credit.
     pub(crate) fn account(&self, (slot, trace): (&CallSlot, &mut CallTrace), now: Now, record: &Record) {
         self.traces.recorded(trace, now, record);
         self.trunks.measure(record);
@@ -276,7 +276,8 @@ impl CallEffects {
         }
     }
 
-    /// Acquires a channel and records it in the slot, which outlives the call's actor.
+    /// Requests a channel of `trunk` for the call. A granted channel is recorded in the call's slot, so that it is
+    /// released even if the call's actor fails.
     pub(crate) fn acquire(&self, me: &CallRef, trunk: &Trunk, now: Now, purpose: &Purpose) -> Acquired {
         let wait = || -> Box<dyn Waiter> { Box::new(Waiting { call: me.clone(), purpose: purpose.clone() }) };
         let acquired = self.trunks.acquire(trunk, now.mono, wait);
@@ -286,22 +287,22 @@ impl CallEffects {
         acquired
     }
 
-    /// Releases a channel, at most once.
+    /// Releases one channel of `trunk`, if the call's slot records that it holds one.
     pub(crate) fn release(&self, slot: &CallSlot, trunk: &str) {
         if slot.gave(trunk) {
             self.trunks.release(trunk);
         }
     }
 
-    /// Permanently releases the channels and media recorded in a slot.
+    /// Releases all channels, credit reservations and relay ports that a call still holds, when the call is removed.
     pub(crate) fn give_back(&self, slot: &CallSlot) {
         slot.gave_all().iter().for_each(|trunk| self.trunks.release(trunk));
         self.return_stakes(slot);
         self.media.free(slot);
     }
 
-    /// Acquires an egress channel and resolves the attempt's targets, immediately if they are known locally and
-    /// otherwise asynchronously.
+    /// Acquires an attempt's egress channel and credit, then resolves its next hops. The result is returned at once if
+    /// it is known locally, and otherwise sent to the call later.
     fn seize(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
         let trunk = match purpose.leg() {
             Target::User(_) => return self.seized(me, now, purpose),
@@ -383,7 +384,8 @@ impl CallEffects {
         Performed::Done
     }
 
-    /// Resolves an attempt to the registered contacts. If there are none, the attempt's channel is released.
+    /// Resolves an attempt's next hops to the contacts registered for `aor`. If there are none, the attempt is refused
+    /// and its channel is released.
     fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: Target, aor: String) -> Performed {
         if let Some(hops) = registrations::known(&self.registrar, &aor) {
             let result = self.or_release(&me.slot, &target, hops, Refused::NotRegistered);
@@ -397,7 +399,8 @@ impl CallEffects {
         Performed::Done
     }
 
-    /// Waits for a party that we cannot connect to until it registers again, and then notifies its call.
+    /// Starts a task that waits for an unreachable party to register again, and then reports the party's new flow to
+    /// its call.
     fn seek(&self, me: CallRef, absent: Absent) {
         let registrar = Arc::clone(&self.registrar);
         tokio::spawn(async move {
@@ -407,13 +410,15 @@ impl CallEffects {
         });
     }
 
-    /// Sends a call the targets for its attempt.
+    /// Sends a call the next hops resolved for its attempt. If there are none, releases the attempt's channel and sends
+    /// the refusal `why` instead.
     fn answer(&self, me: &CallRef, attempt: u32, target: &Target, hops: Hops, why: Refused) {
         let result = self.or_release(&me.slot, target, hops, why);
         me.tell(CallMessage::Input(Box::new(Input::Seized { attempt, result })));
     }
 
-    /// Releases the attempt's channel if it has no targets.
+    /// Returns the resolved next hops of an attempt if there are any. If `hops` is empty, releases the channel acquired
+    /// on `target` and returns `Err(why)`.
     fn or_release(&self, slot: &CallSlot, target: &Target, hops: Hops, why: Refused) -> Result<Hops, Refused> {
         if hops.is_empty() {
             self.leave(slot, target, false);

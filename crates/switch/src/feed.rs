@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// The most reports that may wait for the event log. Further ones are dropped and counted.
 const WAITING: usize = 50_000;
 
-/// Something that happened on this node.
+/// A call or registration event on this node, queued for the event log.
 #[derive(Debug)]
 pub enum Report {
     /// A call was sent to a destination. The row's `caller_out` is empty if the number is withheld from the callee.

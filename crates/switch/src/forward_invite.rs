@@ -23,7 +23,8 @@ const REMEMBERED: Duration = Duration::from_secs(300);
 /// The interval for removing expired entries from the table of forwarded calls.
 const SWEEP: Duration = Duration::from_secs(10);
 
-/// The forwarded initial INVITEs and the node that took each.
+/// Forwards new calls to other nodes, and remembers which node took each INVITE so that its retransmissions and CANCEL
+/// follow it.
 #[derive(Default)]
 pub(crate) struct Elsewhere {
     ways: Mutex<Ways>,
@@ -90,7 +91,8 @@ impl Elsewhere {
         is_passed
     }
 
-    /// Forwards a message that belongs to a forwarded call; returns `false` if there is no such call.
+    /// Forwards a retransmitted INVITE or a CANCEL to the node that the INVITE with this `key` was forwarded to.
+    /// Returns `false` if that INVITE was not forwarded or the message cannot be sent.
     pub(crate) fn follow(&self, cluster: &Cluster, key: InviteKey, bytes: &[u8], flow: Flow) -> bool {
         if self.len.load(Ordering::Relaxed) == 0 {
             return false;

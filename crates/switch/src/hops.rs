@@ -16,7 +16,7 @@ use transport::resolver::{Resolver, Unresolved};
 /// names. Other carriers' DNS zones may not respond.
 const OTHERS: Duration = Duration::from_millis(100);
 
-/// An attempt's targets, best first.
+/// The next hops to which an attempt's INVITE can be sent, best first.
 pub(crate) type Hops = SmallVec<[Hop; 1]>;
 
 /// The lookup of one gateway's next hops.
@@ -85,7 +85,8 @@ fn hop(gateway: &Gateway, target: Target) -> Hop {
     }
 }
 
-/// A carrier's registrar as a gateway. It uses TLS if calls to the carrier do.
+/// Describes the registrar that we register with for `trunk` as a gateway, so that it can be resolved like one. It uses
+/// TLS if all the trunk's gateways do. `None` if we do not register.
 pub(crate) fn registrar(trunk: &Trunk) -> Option<Gateway> {
     let egress = trunk.egress.as_ref()?;
     let address = Arc::clone(&egress.register.as_ref()?.registrar);
@@ -98,8 +99,8 @@ fn is_secure(gateway: &Gateway) -> bool {
     gateway.transport == model::Transport::Tls
 }
 
-/// The configured names by which these trunks know a TLS peer. Names from DNS or from the peer itself prove nothing
-/// (RFC 5922 §4).
+/// The host names that the TLS certificate of `peer` is expected to have, according to the configuration of `trunks`.
+/// Only configured names count, because names from DNS or from the peer itself prove nothing (RFC 5922 §4).
 pub(crate) async fn names_of(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: SocketAddr) -> Vec<Box<str>> {
     let mut names = names_of_gateways(trunks, resolver, peer).await;
     // Use this only if no gateway matches; otherwise any authorised caller could impersonate a carrier.
@@ -109,8 +110,8 @@ pub(crate) async fn names_of(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: S
     names
 }
 
-/// The certificate name configured for a trunk that may call us from `peer`. A node to which the peer has not connected
-/// needs this name to reach it for its calls.
+/// The certificate name configured for `trunk`, if that trunk may call us from the address `peer`. A node needs this
+/// name to open its own TLS connection to the peer, for example after a takeover.
 fn name_of_caller(trunk: &Trunk, peer: SocketAddr) -> Option<Box<str>> {
     let ingress = trunk.ingress.as_ref()?;
     let may_be_there = ingress.from.is_empty() || ingress.from.iter().any(|block| block.holds(peer.ip()));

@@ -31,7 +31,8 @@ pub(crate) struct Media {
 }
 
 impl Media {
-    /// Allocates ports for a call, in its existing session or in a new one with `tap` attached.
+    /// Allocates the `wanted` relay ports for a call, in its existing relay session or in a new one. `tap` supplies the
+    /// packet capture for a new session. Returns `None` if the allocation fails.
     pub(crate) fn anchor(
         &self,
         me: &CallRef,

@@ -62,7 +62,8 @@ pub struct Options {
     pub media: relay::Options,
     /// Whether SRTP keys may be sent over unencrypted signalling.
     pub clear_keys: bool,
-    /// The management listeners and allowed networks. The node adds its SIP and media addresses.
+    /// The rules for where SIP and media may be sent: the management listeners to exclude, and the allowed networks.
+    /// The node adds its own SIP and media addresses.
     pub destinations: Destinations,
     /// Name servers; empty for those of the system.
     pub name_servers: Vec<SocketAddr>,
@@ -80,7 +81,8 @@ pub struct Options {
     pub surroundings: Surroundings,
 }
 
-/// The parts of the machine that a simulation replaces. The mesh's network is set in the mesh options.
+/// The parts of a node's environment that a simulation replaces: SIP network, storage and random seed. The inter-node
+/// network is set in the mesh options.
 #[derive(Clone)]
 pub struct Surroundings {
     /// The network for SIP datagrams.
@@ -91,7 +93,7 @@ pub struct Surroundings {
     pub seed: Option<u64>,
 }
 
-/// In-memory storage that preserves a node's state while it is down.
+/// In-memory storage that preserves a simulated node's state while it is down.
 #[derive(Clone, Debug, Default)]
 pub struct Shelves {
     /// The storage for the configuration tables.
@@ -253,7 +255,8 @@ impl Node {
     }
 }
 
-/// Loads the registrations from the node's last run. Reads every row, like [`Others::open`].
+/// Loads the registrations that the node stored before its restart. It reads all of them from disk, so it uses a
+/// blocking thread.
 async fn contacts(options: &Options) -> Result<Contacts, Error> {
     if options.surroundings.shelves.is_some() {
         return Ok(Contacts::default());
@@ -263,7 +266,7 @@ async fn contacts(options: &Options) -> Result<Contacts, Error> {
     opened.unwrap_or_else(|panic| std::panic::resume_unwind(panic.into_panic()))
 }
 
-/// The tables and the mesh that replicates them.
+/// The node's configuration tables, and the mesh (connections to the other nodes) that replicates them.
 struct Others {
     keeper: tables::Tables,
     tables: tables::Handle,
@@ -352,7 +355,7 @@ async fn enter(calls: &Calls) -> Result<(), Error> {
     Ok(())
 }
 
-/// Constructs the node's components, each from those it depends on.
+/// Constructs the node's components and connects them to each other, without starting any.
 fn assemble(
     options: &Options,
     others: &Others,
@@ -511,7 +514,7 @@ async fn supervised(plan: Plan, up: ActorCell) -> Started {
     Ok(actor.get_cell())
 }
 
-/// The actor that exports this node's call traces.
+/// Builds the supervision tree entry for the actor that exports this node's call traces over OTLP.
 fn traces(parts: &Arc<Parts>, (node, site): (String, String), queue: otlp::Queue) -> Child {
     child(parts, "otlp", move |parts, up| {
         let (queue, node, site) = (queue.clone(), node.clone(), site.clone());

@@ -32,7 +32,8 @@ impl Outlet {
         self.hand(Some(sender), bytes, Some((outline.method, outline.code)), to)
     }
 
-    /// Sends a message. `what` is its method and, for a response, its status, if known.
+    /// Sends a SIP message through a socket of this node or of the node that its flow names, and counts it in the
+    /// metrics. `what` is its method and, for a response, its status, if known.
     fn hand(&self, sender: Option<Sender>, bytes: Bytes, what: Option<(Method, Option<u16>)>, to: &Flow) -> Sent {
         let mut way = *to;
         if self.cluster.is_elsewhere(to) {

@@ -17,12 +17,13 @@ use routing::{Target, View};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// The name prefix under which a call records the channel of a SIP user whose account has a limit.
+/// The prefix for a SIP user's entry in a call's list of channels, used when the user's account has a channel limit.
 const PHONE: &str = "phone:";
 
 impl CallEffects {
-    /// Acquires the account's channel, if the account has a limit, after that of the trunk or SIP user. Returns
-    /// `Continue` if the call can proceed immediately, and otherwise `Break` with the effect's result.
+    /// Acquires a channel within the account's shared limit, if it has one, once the leg has the channel of its trunk
+    /// or SIP user. Returns `Continue` if the call can proceed immediately. Otherwise returns `Break`, with a refusal
+    /// or with `Done` if the call must wait.
     pub(crate) fn enter_pool(&self, me: &CallRef, now: Now, purpose: Purpose) -> ControlFlow<Performed, Purpose> {
         let view = self.trunks.view();
         let leg = purpose.leg();
@@ -89,7 +90,8 @@ fn phone(user: &User) -> Arc<str> {
     [PHONE, &user.name].concat().into()
 }
 
-/// The account that a recorded channel belongs to.
+/// The account that an entry in a call's list of channels belongs to. `name` is that of a trunk, or of a SIP user with
+/// its prefix.
 fn account_of<'v>(view: &'v View, name: &str) -> Option<&'v str> {
     match name.split_once(':') {
         Some(("line" | "phone", user)) => view.user(user)?.account.as_deref(),

@@ -84,7 +84,8 @@ impl Registrations {
         Self { registrar, doors, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
     }
 
-    /// Exempts the registrations of the node's last run from bans, as if they had just authenticated.
+    /// Exempts the users and addresses of the registrations loaded from disk from authentication bans, as if they had
+    /// just authenticated.
     pub(crate) fn trust_stored(&self) {
         let (Registrar { contacts, contexts, .. }, now) = (&*self.registrar, supervise::now());
         let view = contexts.tables.view();
@@ -133,7 +134,8 @@ impl Registrations {
         }
     }
 
-    /// Removes all bindings of an AoR and returns whether it had any; `None` if this node does not act for it.
+    /// Removes all bindings of an address of record and returns whether it had any; `None` if this node does not serve
+    /// that address's shard.
     pub async fn unregister(&self, aor: &str) -> Option<bool> {
         let shard = shard_of(aor);
         if self.registrar.cluster.whose(shard, supervise::now().mono) != Whose::Ours {
@@ -165,8 +167,8 @@ impl Registrations {
         }
     }
 
-    /// Holds a REGISTER until its AoR's owner has processed it, because over a reliable transport it will not be
-    /// retransmitted.
+    /// Holds a REGISTER that arrived over a connection until the node that owns its AoR has processed it, because the
+    /// phone will not retransmit it. One that can be neither held nor forwarded is treated as having no owner.
     fn keep(&self, pending: Pending) {
         let refused = match pending.flow.transport.is_reliable() {
             true => self.waiting.keep(pending).err(),

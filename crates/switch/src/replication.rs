@@ -32,7 +32,8 @@ use store::{Entry, Store};
 use stream::{Item, Sent, Stream, Urgency};
 use tokio::task::AbortHandle;
 
-/// The periodic replication scan visits each call once in this many passes, to send the call's standby a keepalive.
+/// The number of passes in which the periodic replication scan covers all calls. Each visit sends the call's standby a
+/// keepalive.
 const LOOKS: usize = 10;
 
 /// The checkpoint streams to the standby nodes, each with the task that drains it.
@@ -91,8 +92,8 @@ impl Replication {
         slot.replica(|replica| replica.write(now.mono, None, point, now.mono, |_| ()));
     }
 
-    /// Sends a call's changed state to its standby. With `None`, the latest state is serialised when it is sent; empty
-    /// bytes mean that the checkpoint is no longer needed.
+    /// Sends a call's changed state to its standby node. If `bytes` is `None`, the latest state is serialised at the
+    /// time of sending. Empty `bytes` mean that the standby can delete the checkpoint.
     pub(crate) fn write(
         &self,
         here: &Arc<Calls>,

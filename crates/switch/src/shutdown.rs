@@ -25,8 +25,8 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// problems are brief.
 const SURE: u32 = 10;
 
-/// Drains the node, and waits for other nodes' calls that are moving or being set up through its sockets. Returns the
-/// number of calls left on this node, immediately if there is nothing to wait for.
+/// Drains the node for shutdown, for at most `patience`: hands its calls over, then waits for other nodes' calls that
+/// are moving or being set up through its sockets. Returns the number of calls left on this node.
 pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, patience: Duration) -> usize {
     here.stopping.store(true, Ordering::Relaxed);
     if patience.is_zero() {
@@ -61,7 +61,8 @@ async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
     }
 }
 
-/// Asks the other nodes to take the calls and shards; returns whether any will.
+/// Marks this node as draining in the cluster, so that the other nodes take its calls and shards. Returns `false` if
+/// there is no other node or the change fails.
 pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     if is_draining(here) {
         return true;
@@ -86,7 +87,8 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
     }
 }
 
-/// Drains this node for as long as it cannot store CDRs.
+/// Runs for the node's lifetime. Drains the node whenever it cannot store CDRs, and returns it to service when storage
+/// recovers.
 pub(crate) async fn yield_unrecorded(here: Arc<Calls>, data_dir: PathBuf) {
     let (mut has_yielded, mut seconds) = (false, 0);
     loop {

@@ -32,11 +32,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Timeout for a request to another node.
+/// The timeout for a takeover request or query to another node.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// Number of attempts to notify the other nodes that the parties have ended a call here.
+/// The most attempts to notify the other nodes that a party has hung up a call on this node.
 const OVER_TRIES: usize = 15;
-/// The time from a failed node's last message until it stops counting as up.
+/// How long after its last message a node stops counting as up. Used to estimate when a failed node last served its
+/// calls.
 const UNHEARD: Duration = Duration::from_millis(600);
 
 /// This node's takeover and drain state.
@@ -51,9 +52,10 @@ pub(crate) struct Takeover {
 }
 
 impl Takeover {
-    /// Notifies all nodes that the parties have ended a call here, since another node may have taken it over or may
-    /// still do so. Retries while any node is unreachable; after that it is up to the parties to end the call there.
-    /// `has_left` means that the call has left this node, which may have taken it over again in a new incarnation.
+    /// Notifies all other nodes that a party has ended a call here, because one of them may have taken it over or may
+    /// still do so. Retries for a while if any node is unreachable; after that the parties must end the call there
+    /// themselves. With `has_left`, the call is no longer here, and a copy that this node has taken over again since is
+    /// ended too.
     pub(crate) fn say_over(&self, here: &Arc<Calls>, id: CallId, has_left: bool) {
         let here = Arc::clone(here);
         tokio::spawn(async move {
@@ -91,7 +93,7 @@ impl Takeover {
         unsure.map(|slot| slot.holds(trunk)).sum::<usize>() + self.claims.holds(trunk)
     }
 
-    /// The calls from other nodes that are queued for takeover.
+    /// The number of other nodes' calls that are queued for takeover on this node.
     pub(crate) fn waiting(&self) -> usize {
         self.claims.len()
     }
@@ -168,8 +170,9 @@ impl Takeover {
         self.claims.has(call) || here.replication.kept.has(call)
     }
 
-    /// Whether a call with pending CDR rows here belongs to this node again and will get new rows. A call that has
-    /// ended here may be the one that wrote the pending rows, because it lingers to answer retransmissions.
+    /// Whether this node again has a call whose earlier CDR rows are pending here, so that new rows will replace them.
+    /// An ended call that only answers retransmissions does not count, because it may be the one that wrote the pending
+    /// rows.
     fn has_again(&self, here: &Calls, call: CallId) -> bool {
         let goes_on = || carried(here, call).is_some_and(|place| !place.slot().has_ended());
         self.claims.has(call) || goes_on() || here.effects.records.has_retaken(call)
@@ -192,8 +195,8 @@ impl Takeover {
         known
     }
 
-    /// Called periodically and when members, shards or liveness may have changed. Must be called after
-    /// [`crate::replication`] is updated.
+    /// Starts any takeovers, drain work and CDR recovery that the cluster state requires. Runs periodically and when
+    /// members, shards or liveness may have changed, and must run after [`crate::replication`] is updated.
     pub(crate) fn follow(&self, here: &Arc<Calls>) {
         let now = supervise::now().mono;
         if let Some(mesh) = here.cluster.mesh() {
@@ -218,8 +221,8 @@ impl Takeover {
     }
 }
 
-/// Finds a call that this node carries and has not handed over. Calls from before this node was fenced are excluded,
-/// because their owner is still undecided ([`reclaim`]).
+/// Finds a call that this node carries and has not handed over. Calls from before this node was fenced (excluded from
+/// the cluster) are not returned, because their owner is still undecided ([`reclaim`]).
 fn carried(here: &Calls, call: CallId) -> Option<Place> {
     let is_of_now = |slot: &CallSlot| !slot.is_of_former_life(here.cluster.incarnation());
     here.directory.find(call).filter(|place| !place.slot().has_left() && is_of_now(place.slot()))

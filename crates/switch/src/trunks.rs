@@ -50,10 +50,10 @@ use trunk_actor::Ask;
 use trunk_metrics::Figures;
 pub use trunk_metrics::Traffic;
 
-/// How long a trunk may take to stop.
+/// How long a trunk's actor may take to stop at shutdown, including unregistering from the carrier.
 const LEAVE: Duration = Duration::from_secs(1);
 
-/// The runtime state of one trunk, shared with calls.
+/// The runtime state of one trunk, shared with calls: its channel quota, gateway health, registration and metrics.
 pub(crate) struct Gate {
     name: Arc<str>,
     share: Mutex<Share>,
@@ -84,7 +84,7 @@ impl Default for Followed {
     }
 }
 
-/// All trunks. A trunk's runtime state (its gate) outlives its row while calls hold its channels.
+/// The runtime state of all trunks on this node. A deleted trunk's state is kept while calls still hold its channels.
 pub struct Trunks {
     gates: ArcSwap<FxHashMap<Arc<str>, Arc<Gate>>>,
     adding: Mutex<()>,
@@ -92,7 +92,8 @@ pub struct Trunks {
     lines: Lines,
     tables: tables::Handle,
     cluster: Arc<Cluster>,
-    /// Replicas of other nodes' calls. A failed node's calls are counted before its channels are reallocated.
+    /// The checkpoints held for other nodes' calls. A failed node's calls must be counted before its channels are
+    /// reallocated.
     kept: Arc<Store>,
     prober: Prober,
     /// Trunk quality statistics, aggregated over all nodes.
@@ -107,14 +108,14 @@ pub struct Standing {
     pub name: Arc<str>,
     /// Channels in use.
     pub used: u32,
-    /// Channels that this node may use without asking the trunk's leader, the node that allocates them; `None` where
-    /// there is no limit.
+    /// The channels that this node may use without asking the trunk's quota coordinator for more; `None` if the trunk
+    /// has no channel limit.
     pub leased: Option<u32>,
-    /// Channels that this node holds, in use or free.
+    /// The trunk's channels that are allocated to this node, in use or free.
     pub held: u32,
     /// The incarnation (membership period) of this node to which the channels are allocated.
     pub incarnation: u64,
-    /// The channels allocated to all nodes. Set only if this node is the trunk's leader, which allocates them, and has
+    /// The channels allocated to all nodes together. Set only if this node is the trunk's quota coordinator and has
     /// finished counting them.
     pub lent: Option<u32>,
     /// Channels that this node may use while it is isolated.
@@ -195,9 +196,9 @@ impl Trunks {
         self.gates.load().get(name).map(Arc::clone)
     }
 
-    /// Returns a trunk's runtime state with the current limits and gateways, or `None` if the trunk was removed. Calls
-    /// in progress are unaffected. The first caller after a change updates that state, so no call uses old limits once
-    /// the change is acknowledged.
+    /// Returns a trunk's runtime state with its current limits and gateways, or `None` if the trunk was removed. The
+    /// first use after a configuration change updates that state, so no new call uses the old limits once the change is
+    /// acknowledged. Calls in progress are unaffected.
     pub(crate) fn current(&self, trunk: &Trunk) -> Option<Arc<Gate>> {
         let gate = self.gate(trunk);
         if gate.followed.revision.load(Ordering::Acquire) != self.tables.load().revision {
@@ -400,7 +401,7 @@ fn configure(gate: &Gate, trunk: &Trunk) {
     gate.gateways.lock().reconfigure(rows, supervise::now().mono, fastrand(trunk));
 }
 
-/// A seed that spreads the first pings of many trunks over a second. Their order does not matter.
+/// Derives a seed from the trunk's name, to spread the first OPTIONS pings of many trunks over a second.
 fn fastrand(trunk: &Trunk) -> u64 {
     trunk.name.bytes().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }

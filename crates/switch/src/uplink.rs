@@ -24,9 +24,9 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 const TICK: Duration = Duration::from_millis(250);
 /// How often the reachability report is sent if nothing is urgent.
 const REPORT: Duration = Duration::from_secs(1);
-/// How many recent source addresses are kept as probe targets.
+/// How many recent SIP source addresses are kept as targets for probing this node's connectivity.
 const RECENT: usize = 8;
-/// How many other nodes are asked to probe in one check.
+/// How many other nodes are asked to probe the same SIP peers, to find out whether only this node cannot reach them.
 const COMPARED: usize = 3;
 
 /// The monitor's state, shared with the reporting and draining loops.

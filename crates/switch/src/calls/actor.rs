@@ -27,8 +27,8 @@ pub(super) enum Beginning {
     Invite,
     /// A call that has panicked. It is restored from its last checkpoint, taken at `written`, only to be ended.
     Clear { checkpoint: Bytes, written: Instant },
-    /// A call taken over from a failed node that last carried it at `alive`. The channels that it holds are already
-    /// recorded in its `CallSlot`.
+    /// A call taken over from a failed node. `alive` is when that node was last known to carry it. The channels that
+    /// the call holds are already recorded in its `CallSlot`.
     TakeOver { call: Box<Call>, alive: Instant },
 }
 
@@ -81,8 +81,8 @@ impl Actor for CallActor {
 }
 
 impl Held {
-    /// Processes the call's first input. A call that panics there is just removed, because its supervisor has not seen
-    /// it yet.
+    /// Lets `take` process the first input of a restored call. If that panics, the call is simply removed, because its
+    /// supervisor has not seen it yet.
     fn begin(self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<Self, ActorProcessingErr> {
         self.turns().begin(call, take).inspect_err(|_| self.here.give_up(self.id, &self.me.slot))?;
         Ok(self)

@@ -13,13 +13,13 @@ pub(super) enum CrashState {
     Nothing,
     /// The call is restored from its INVITE, which still awaits a final response.
     Invite(Bytes, Flow),
-    /// The call is restored from its last checkpoint. That is not serialised yet, because the next checkpoint is due
-    /// soon or the standby node is updated a moment later.
+    /// The call is restored from this checkpoint, taken at the given time. It is not serialised yet, because a newer
+    /// one is due soon or because it is sent to the standby node a moment later.
     Snapshot(Box<Checkpoint>, Instant),
     /// The call is restored from its last serialised checkpoint, taken at the given time.
     Checkpoint(Bytes, Instant),
-    /// The call's own state machine is used, which is consistent while the call is idle. Holds the time of the last
-    /// checkpoint.
+    /// No separate copy is kept, because the call is idle and its own state machine is consistent. Holds the time of
+    /// the last checkpoint.
     Whole(Instant),
 }
 

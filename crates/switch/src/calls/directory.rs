@@ -72,8 +72,8 @@ impl Directory {
         self.hashed((peek.branch(), peek.sent_by(), peek.call_id(), peek.from_tag(), peek.cseq()))
     }
 
-    /// The path-independent key of an INVITE to `user`. The user is included because a proxy that forks to two of our
-    /// users sends otherwise identical INVITEs.
+    /// Computes the key that identifies an INVITE to `user` whichever proxies it came through. The user is included
+    /// because a proxy that forks to two of our users sends otherwise identical INVITEs.
     pub(crate) fn request_key(&self, peek: &Peek<'_>, user: &[u8]) -> InviteKey {
         self.hashed((user, peek.call_id(), peek.from_tag(), peek.cseq()))
     }
@@ -165,9 +165,11 @@ impl Directory {
         }
     }
 
-    /// Adds a call that started elsewhere, created by `spawn`; returns `None` if it is already here.
+    /// Adds a call that was taken over from another node, running `spawn` to create its actor. Returns `None` if the
+    /// call is already in the directory.
     ///
     /// # Errors
+    ///
     /// The error from `spawn`.
     pub(super) fn adopt<E>(
         &self,
@@ -226,10 +228,12 @@ pub(crate) struct Vacant<'d> {
 }
 
 impl Vacant<'_> {
-    /// Creates the call with `spawn`, exactly once even if copies arrive concurrently or over several paths. A copy
-    /// from another path goes to the existing call, which recognises and rejects it.
+    /// Creates the call with `spawn`, exactly once even if copies of its INVITE arrive concurrently or through
+    /// different proxies. For a copy from another proxy it returns the existing call, which recognises and rejects that
+    /// copy.
     ///
     /// # Errors
+    ///
     /// The error from `spawn`.
     pub(super) fn begin<E>(
         mut self,

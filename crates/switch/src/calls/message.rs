@@ -33,18 +33,21 @@ pub enum CallMessage {
 
 /// A step in moving a call to another node.
 pub enum Move {
-    /// Asks the call for a checkpoint if it can move right now. After returning one, the call sends no more messages.
+    /// Asks the call for a checkpoint to hand to another node; the reply is `None` if it cannot move right now. After
+    /// returning a checkpoint, the call sends no more SIP messages.
     Pack(RpcReplyPort<Option<Bytes>>),
     /// No other node took the call, so resume it.
     Stay,
     /// Another node has taken the call. This node only relays its media for a short while.
     Left,
-    /// This node was fenced, but no other node has taken the call over, so it resumes here.
+    /// This node was fenced (excluded from the cluster), but no other node has taken the call over, so the call resumes
+    /// here.
     Resume {
         /// This node's incarnation (membership period) at the time when the call was found not to have been taken over.
         life: u64,
     },
-    /// This node was fenced, and another node has taken the call over.
+    /// This node was fenced (excluded from the cluster) and another node has taken the call over, so the call is
+    /// dropped here.
     GiveUp,
 }
 

@@ -24,13 +24,15 @@ pub struct CallRef {
 }
 
 impl CallRef {
-    /// Queues a message; returns `false` if the call is gone or its mailbox is full of peer and operator messages.
-    /// Timers and effect results are never dropped, because the call requested them.
+    /// Queues a message in the call's mailbox; returns `false` if the call is gone or the mailbox is full. The limit
+    /// applies only to SIP messages and summary requests: timers and effect results are never dropped, because the call
+    /// requested them.
     pub fn tell(&self, message: CallMessage) -> bool {
         self.try_tell(message).is_ok()
     }
 
-    /// Like [`Self::tell`], but returns the message if the actor no longer accepts any.
+    /// Queues a message like [`Self::tell`]. The error holds the message if the call's actor has stopped, and `None` if
+    /// the message was dropped.
     fn try_tell(&self, message: CallMessage) -> Result<(), Option<CallMessage>> {
         if !self.slot.expect(matches!(message, CallMessage::Sip { .. } | CallMessage::Show(_))) {
             metrics::counter!("tandem_queue_full_total", "queue" => "call").increment(1);
@@ -89,7 +91,8 @@ impl Place {
     }
 }
 
-/// Queues a message. A call whose actor has just stopped still handles it, as a lingering call.
+/// Queues a message in a call's mailbox, and returns `false` if it is dropped. If the call has just ended and its actor
+/// has stopped, the message is handled on this thread instead.
 fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
     let Err(refused) = call.try_tell(message) else { return true };
     match (refused, here.directory.find(id)) {

@@ -61,7 +61,8 @@ impl Actor for Shard {
     }
 }
 
-/// Clears a failed call. This is tried once; after a second failure the call is just removed, and its channels and
+/// Cleans up after a call's actor has failed, by restoring the call from its checkpoint in order to hang up both legs.
+/// This is tried once. Without a checkpoint, or after a second failure, the call is simply removed and its channels and
 /// ports are released.
 fn undertake(here: &Arc<Calls>, myself: &ActorRef<Nothing>, id: CallId, call: &CallRef) {
     let known = call.slot.checkpoint(supervise::now());

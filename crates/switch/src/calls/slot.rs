@@ -26,8 +26,8 @@ use tracing::Span;
 
 /// Maximum queued messages per call. More are dropped and counted, and SIP retransmits them.
 const PENDING: u32 = 64;
-/// The idle time after which a call's serialised checkpoint is dropped to save memory. The call is most likely
-/// established by then.
+/// How long after it was written a call's serialised checkpoint is dropped from this node's memory. By then the call is
+/// most likely established and idle, and the checkpoint can be recreated from it.
 const QUIET: Duration = Duration::from_secs(4);
 
 /// A call's lifecycle stage on this node.
@@ -40,7 +40,7 @@ pub enum Stage {
     Live,
     /// The call has ended and only answers retransmissions. The same INVITE over another path starts a new call.
     Ended,
-    /// Like `Ended`, but the call's actor has already stopped.
+    /// The call has ended and only answers retransmissions, and its actor has already stopped.
     Lingering,
     /// The call's checkpoint is being handed to another node. The call sends nothing until that node responds.
     Leaving,
@@ -86,7 +86,8 @@ pub(crate) struct TurnState {
 /// The node's data about a call that is kept from one of its inputs to the next.
 #[derive(Default)]
 pub(crate) struct Memory {
-    /// An effect held back while this node has no lease; all later effects wait behind it.
+    /// An effect held back while this node has no lease (permission from the cluster to act for its calls). All later
+    /// effects wait behind it.
     pub(super) stash: Option<Box<Effect>>,
     /// Finished CDR rows that another node may write as well. They are held until the call is known to belong to this
     /// node.
@@ -115,7 +116,8 @@ impl TurnState {
         self.call.as_ref()?.dependence_on(node)
     }
 
-    /// The state to recover from if the call panics on its next input.
+    /// Takes the snapshot from which the call is restored if it panics on its next input. `written` is the time of its
+    /// last checkpoint.
     fn crash_state(&self, written: Instant, now: Now) -> CrashState {
         let state = self.call.as_ref().and_then(|call| call.snapshot(now));
         state.map_or(CrashState::Nothing, |state| CrashState::Snapshot(Box::new(state), written))
@@ -150,7 +152,7 @@ struct Alarm {
     armed: Option<Instant>,
 }
 
-/// The result of a timer firing.
+/// What a call's timer means when it fires, given the call's current deadline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Rung {
     /// The deadline has passed.
@@ -200,7 +202,8 @@ impl CallSlot {
         self.turn.lock()
     }
 
-    /// Like `turn`, but returns `None` if the call is busy.
+    /// Locks the call to process one input, like `turn`, but returns `None` instead of waiting if the call is already
+    /// locked.
     pub(super) fn try_turn(&self) -> Option<MutexGuard<'_, TurnState>> {
         self.turn.try_lock()
     }
@@ -215,13 +218,13 @@ impl CallSlot {
         fits
     }
 
-    /// Counts a message that is to be handled on the current thread. Returns `false` if another message for the call is
-    /// queued or being handled.
+    /// Claims the call for handling a message on the current thread, and counts that message as pending. Returns
+    /// `false`, counting nothing, if another message is queued or being handled.
     pub(super) fn expect_none_before(&self) -> bool {
         self.pending.compare_exchange(0, 1, Ordering::AcqRel, Ordering::Relaxed).is_ok()
     }
 
-    /// Marks a message as handled or dropped.
+    /// Decrements the call's count of pending messages, after one was handled or dropped.
     pub(super) fn taken(&self) {
         self.pending.fetch_sub(1, Ordering::AcqRel);
     }
@@ -249,8 +252,9 @@ impl CallSlot {
         self.replicated_in().is_some_and(|then| then != life)
     }
 
-    /// Whether the call is still active here but was replicated before this node was fenced and rejoined. The other
-    /// nodes must then confirm that none of them has taken it over.
+    /// Whether another node may have taken this call over: it is still active here, but was replicated before this node
+    /// was fenced (excluded from the cluster) and rejoined as incarnation `life`. The other nodes must then confirm
+    /// that none of them has the call.
     pub(crate) fn is_in_doubt(&self, life: u64) -> bool {
         matches!(self.stage(), Stage::New | Stage::Live | Stage::Ended) && self.is_of_former_life(life)
     }
@@ -307,7 +311,7 @@ impl CallSlot {
         shared.crash.checkpoint()
     }
 
-    /// Drops the serialised checkpoint of a long-idle call, which can be recovered from the call itself.
+    /// Frees the memory of a long-idle call's serialised checkpoint, which can be recreated from the call itself.
     pub(crate) fn let_go(&self, now: Instant) {
         // Skip a call that is processing an input, since its state may be inconsistent.
         let Some(_idle) = self.try_turn() else { return };
@@ -319,8 +323,8 @@ impl CallSlot {
         }
     }
 
-    /// Prepares the call for processing an input, during which a panic may corrupt it. If no separate snapshot exists
-    /// for recovery, takes one and returns the time of the last checkpoint.
+    /// Takes a snapshot for recovery from a panic before the call processes an input, unless one already exists.
+    /// Returns the time of the last checkpoint if it took one.
     pub(super) fn rise(&self, turn: &TurnState) -> Option<Instant> {
         let mut shared = self.shared.lock();
         let CrashState::Whole(written) = shared.crash else { return None };
@@ -337,7 +341,8 @@ impl CallSlot {
         }
     }
 
-    /// Whether the call can be restored, if only to a slightly earlier state.
+    /// Whether a snapshot or checkpoint exists from which the call can be restored after a panic, even if it is
+    /// slightly out of date.
     pub(super) fn is_restorable(&self) -> bool {
         matches!(self.shared.lock().crash, CrashState::Snapshot(..) | CrashState::Checkpoint(..))
     }
@@ -345,7 +350,7 @@ impl CallSlot {
 
 /// The resources that the call holds.
 impl CallSlot {
-    /// Records an acquired channel; returns `false` if the call was already removed.
+    /// Records that the call has acquired a channel of `trunk`; returns `false` if the call was already removed.
     pub(crate) fn took(&self, trunk: &Arc<str>) -> bool {
         let mut shared = self.shared.lock();
         if !shared.is_forgotten {
@@ -379,7 +384,7 @@ impl CallSlot {
         place.map(|place| shared.channels.swap_remove(place)).is_some()
     }
 
-    /// Takes all remaining channels and marks the call as removed.
+    /// Returns all channels that the call still holds, for the caller to release, and marks the call as removed.
     #[must_use]
     pub(crate) fn gave_all(&self) -> SmallVec<[Arc<str>; 2]> {
         let mut shared = self.shared.lock();
@@ -387,7 +392,8 @@ impl CallSlot {
         std::mem::take(&mut shared.channels)
     }
 
-    /// Adds to a leg's credit reservation. Returns the reservation if the call was already removed.
+    /// Adds `stake` to the credit that the leg of `attempt` has reserved from `account`. If the call was already
+    /// removed, returns `stake` so that it can be released.
     pub(crate) fn stake(&self, attempt: u32, account: &Name, stake: Stake) -> Option<Stake> {
         let mut shared = self.shared.lock();
         if shared.is_forgotten {
@@ -437,7 +443,8 @@ impl CallSlot {
         Some(sooner)
     }
 
-    /// Handles a fired timer: returns whether the deadline has passed, or when to fire again.
+    /// Handles the firing of the call's timer: returns whether its deadline has passed, has been postponed or no longer
+    /// exists.
     pub(super) fn rung(&self, now: Instant) -> Rung {
         let alarm = &mut self.shared.lock().alarm;
         alarm.armed = alarm.deadline.filter(|deadline| *deadline > now);

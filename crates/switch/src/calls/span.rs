@@ -21,7 +21,7 @@ pub fn told_by_line() {
     BY_LINE.store(true, Ordering::Relaxed);
 }
 
-/// The call that this thread is processing, if per-call spans are disabled.
+/// The ID of the call whose input this thread is processing. Always `None` unless per-call tracing spans are disabled.
 #[must_use]
 pub fn turn() -> Option<CallId> {
     TURN.get()

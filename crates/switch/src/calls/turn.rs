@@ -36,7 +36,7 @@ const LOOK: Duration = Duration::from_millis(100);
 /// How long this node keeps relaying a moved call's media while its parties switch over.
 const FOLLOW: Duration = Duration::from_secs(3);
 
-/// The result of delivering a message.
+/// The result of delivering a message to a call.
 pub(super) enum Taken {
     /// The call has handled the message.
     Done,
@@ -111,9 +111,9 @@ impl Turns<'_> {
         }
     }
 
-    /// Handles a panic of the call. In two cases the call is removed without signalling its parties: if it has ended
-    /// and only answers retransmissions, because it holds nothing and its CDR is closed; and if another node may have
-    /// it, because this node must not contact its parties.
+    /// Marks the call as failed after a panic. In two cases it is also removed at once, without sending its parties
+    /// anything. One is an ended call that only answers retransmissions, because it holds nothing and its CDR is
+    /// closed. The other is a call that another node may have, because this node must not contact its parties.
     fn fail(&self, state: &mut TurnState) {
         let stage = self.slot.stage();
         let is_elsewhere = matches!(stage, Stage::Leaving | Stage::Left);
@@ -168,7 +168,7 @@ fn words(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without a message".to_owned())
 }
 
-/// One processing step of a call, with or without an actor.
+/// The context in which a call processes one input (a turn): its state machine, its slot and the node's components.
 pub(super) struct Turn<'a> {
     id: CallId,
     call: &'a mut Call,
@@ -176,10 +176,10 @@ pub(super) struct Turn<'a> {
     actor: Option<&'a ActorRef<Mail>>,
     here: &'a Arc<Calls>,
     memory: &'a mut Memory,
-    /// The time of the last checkpoint, if no separate recovery snapshot is needed after this input because the idle
-    /// call itself serves as one.
+    /// Set if no snapshot for recovery from a panic has to be kept after this input, because the idle call itself can
+    /// serve as one. Holds the time of the last checkpoint.
     whole: Option<Instant>,
-    /// Whether the input is a message from a party.
+    /// Whether the input being processed is a SIP message from one of the call's parties.
     asked: bool,
     over: bool,
 }
@@ -243,8 +243,8 @@ impl Turn<'_> {
         self.say_over();
     }
 
-    /// Drops a call that another node took over while this node was fenced. The messages that would end the call are
-    /// kept, for parties that the other node does not reach.
+    /// Drops a call that another node took over while this node was fenced (excluded from the cluster). The BYEs and
+    /// other messages that would end the call are stored, to be sent to any party that the other node does not reach.
     fn give_up(&mut self, now: Now) {
         let mut unsent = Vec::from_iter(self.memory.stash.take().map(|effect| *effect));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
@@ -268,8 +268,9 @@ impl Turn<'_> {
         self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), farewells);
     }
 
-    /// Notifies the other nodes if a party has ended the call here, since a node that took it over cannot know that.
-    /// Any other end, such as a media timeout, may only mean that the parties have moved to that node.
+    /// Notifies the other nodes if a party has hung up here, because a node that took the call over cannot know that.
+    /// Other endings, such as a media timeout, are not reported: they may only mean that the parties have moved to that
+    /// node.
     fn say_over(&self) {
         if self.call.is_ended_by_party() {
             self.here.takeover.say_over(self.here, self.id, true);
@@ -312,7 +313,8 @@ impl Turn<'_> {
         }
     }
 
-    /// Handles the first audio received from a side on this node.
+    /// Records the first audio received from `side` on this node in the SIP trace and, after a takeover, in the media
+    /// gap metric.
     fn heard(&mut self, now: Now, side: MediaSide) {
         self.here.effects.traces.heard(&mut self.memory.trace, now, side);
         if let Some(gap) = self.slot.replica(|replica| replica.heard(now.mono)) {
@@ -350,7 +352,8 @@ impl Turn<'_> {
         self.input(now, Input::Message { message, flow });
     }
 
-    /// Takes the call over on this node.
+    /// Runs the takeover of the restored call on this node. `alive` is when its previous node was last known to carry
+    /// it.
     pub(super) fn take_over(&mut self, now: Now, alive: Instant) {
         let silent = now.mono.since(alive);
         self.carried(true);
@@ -540,8 +543,9 @@ impl Turn<'_> {
         self.memory.held_rows.push(row);
     }
 
-    /// Whether a standalone node needs a snapshot at this point, which it keeps only to end the call after a panic.
-    /// None is needed if the call is idle after this input, and a ringing call can be ended from its INVITE-time state.
+    /// Whether a standalone node must take a snapshot of the call at this checkpoint. It uses snapshots only to end a
+    /// call after a panic. None is needed if the call is idle after this input, or if it is ringing and an earlier
+    /// snapshot exists.
     fn needs_state(&self, point: Point) -> bool {
         match point {
             Point::C0 | Point::C2 => true,
@@ -550,7 +554,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Stores the state needed to clean up after a panic, and sends it to the standby.
+    /// Checkpoints the call: stores its state for cleaning up after a panic, and sends that state to the standby node.
     fn checkpoint(&mut self, now: Now, point: Point) {
         let replication = &self.here.replication;
         let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();

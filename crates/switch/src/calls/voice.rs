@@ -11,8 +11,8 @@ use clock::Instant;
 pub(super) enum Voice {
     /// The call is not restricted.
     Free,
-    /// This node has no lease, or was fenced and does not yet know whether another node has taken the call over. The
-    /// parties' requests are forwarded, but we originate no in-dialog requests, and CDRs are held back.
+    /// This node has no lease, or has rejoined the cluster and does not yet know whether another node has taken the
+    /// call over. The parties' requests are forwarded, but we originate no in-dialog requests, and CDRs are held back.
     Curbed,
     /// The call sends nothing, because this node has just stalled or is asking another node to take the call.
     Mute,
@@ -39,8 +39,9 @@ impl Voice {
         }
     }
 
-    /// Whether an effect must wait because it starts an in-dialog request that no party has `asked` for. A party's own
-    /// request is safe to forward, because after a takeover it would have gone to the new node.
+    /// Whether an effect must wait until this node is known to own the call, because it sends an in-dialog request that
+    /// no party has `asked` for. A party's own request is safe to forward, because after a takeover it would have gone
+    /// to the new node.
     pub(super) fn holds_back(self, effect: &Effect, asked: bool) -> bool {
         self == Self::Curbed && !asked && matches!(effect, Effect::Send { outline, .. } if outline.is_within)
     }

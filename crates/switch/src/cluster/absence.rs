@@ -7,7 +7,8 @@ use placement::{Cluster, SHARDS};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long after a shard moves to a node its calls may still be handed over.
+/// The time allowed for a shard's calls to be handed over after the shard moves to this node. Until it has passed, an
+/// unknown call of that shard may still arrive.
 const HANDED_OVER: Duration = Duration::from_secs(10);
 
 /// For each shard, when this node first saw its current epoch, which changes with the shard's owner.
@@ -16,7 +17,7 @@ pub(super) struct Epochs(ArcSwap<Vec<Seen>>);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Seen {
     epoch: u32,
-    /// When this node first saw the shard's epoch; `None` if no call of the shard can be older than that.
+    /// When this node first saw the shard's current epoch; `None` if no calls from before that time can exist.
     since: Option<Instant>,
 }
 
@@ -45,7 +46,8 @@ impl Epochs {
         self.0.store(Arc::new(seen.collect()));
     }
 
-    /// Whether all calls of a local shard, including those of `epoch`, must have been handed over by now.
+    /// Whether every call of one of this node's shards must have been handed over to it by now, so that an unknown call
+    /// ID from `epoch` means that the call does not exist.
     pub(super) fn is_complete(&self, shard: u16, epoch: u32, now: Instant) -> bool {
         let Some(seen) = self.0.load().get(usize::from(shard)).copied() else { return true };
         epoch <= seen.epoch && seen.since.is_none_or(|since| now.since(since) > HANDED_OVER)

@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, VecDeque};
 const PROTOCOL: u32 = 9;
 /// The most authentication events per inter-node message.
 const BATCH: usize = 2_048;
-/// The most messages with a snapshot of the authentication state that are sent to a node per round, so that they do not
-/// fill its link.
+/// The most messages of an authentication state snapshot that are sent to one node at a time, so that they do not fill
+/// the link to it.
 const SNAPSHOT_BATCHES: usize = 16;
 
-/// The sending side.
+/// Sends this node's authentication events, such as failed passwords and bans, to the other nodes.
 #[derive(Default)]
 pub(super) struct Sender {
     /// The reachable nodes with their incarnations (membership periods), and the part of the authentication state's

@@ -8,7 +8,7 @@ use std::cell::Cell;
 /// The version that this release writes. Increment it when a body gains or loses a field.
 const VERSION: u8 = 1;
 
-/// The largest scratch buffer kept for reuse.
+/// The largest buffer for encoding inter-node messages that a thread keeps for reuse, in bytes.
 const ROOM: usize = 256 << 10;
 
 thread_local! {
@@ -16,7 +16,7 @@ thread_local! {
     static DESK: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// Encodes a body.
+/// Encodes `value` as the body of an inter-node message.
 pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
     let mut out = DESK.take();
     out.clear();
@@ -30,7 +30,7 @@ pub(crate) fn encode<T: Serialize>(value: &T) -> Bytes {
     body
 }
 
-/// Decodes a body; `None` if it is damaged or has another version.
+/// Decodes the body of an inter-node message; `None` if it is corrupt or has another version.
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
     let (version, rest) = bytes.split_first()?;
     if *version != VERSION {

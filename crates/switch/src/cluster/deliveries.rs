@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The delivery of a call to a customer's PBX is remembered for at least this long, which covers an IVR menu and a ring
-/// timeout, and at most twice as long.
+/// How long a call that was delivered to a customer's PBX is remembered at least, so that the PBX may forward it. This
+/// covers an IVR menu and a ring timeout. The call is forgotten after twice this time at the latest.
 const WINDOW: Duration = Duration::from_secs(300);
 /// The most delivered calls remembered per time window. Beyond that they are forgotten sooner.
 const CAPACITY: usize = 100_000;

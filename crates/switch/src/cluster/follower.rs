@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use supervise::Task;
 
-/// The polling interval for changes without a notification, such as timeouts.
+/// How often the cluster state is checked when no change is notified. This catches changes that only the passing of
+/// time causes.
 const LOOK: Duration = Duration::from_millis(200);
 
 struct Follower;
@@ -17,7 +18,7 @@ struct Follower;
 enum Message {
     /// The members, shards or liveness of nodes may have changed.
     Look,
-    /// The watching task ended.
+    /// The task that watches for cluster changes has ended, for this reason.
     Ended(String),
 }
 

@@ -7,14 +7,15 @@ use placement::NodeId;
 use rand::Rng;
 use std::time::Duration;
 
-/// How long new calls are placed in the shards of one standby node before the next is used. This is long compared with
-/// the time to answer, so that both of a call's checkpoints can be batched with others.
+/// How long new calls get IDs in the shards that share one standby node, before those of the next standby are used.
+/// This is long compared with the time to answer, so that the checkpoints at a call's setup and answer can both be
+/// batched with others.
 const TURN: Duration = Duration::from_millis(500);
 
-/// A shard, and the epoch in which this node owns it.
+/// A shard number, and the epoch (ownership period) in which this node owns that shard.
 pub(super) type Place = (u16, u32);
 
-/// This node's shards, grouped by standby.
+/// The shards in which this node generates call IDs, grouped by their standby node.
 #[derive(Default)]
 pub(super) struct Minting {
     /// Sorted so that shards with the same standby are adjacent.

@@ -18,7 +18,8 @@ pub trait QueryHandler: Send + Sync + 'static {
     fn handle(&self, query: bytes::Bytes, reply: Reply);
 }
 
-/// The mesh's message receiver. It is created before the components it dispatches to, and drops messages until then.
+/// Receives the messages from other nodes and dispatches them to this node's components. It is created before those
+/// components, and drops messages until they exist.
 #[derive(Default)]
 pub(crate) struct ParcelReceiver {
     inside: OnceLock<Inside>,

@@ -36,8 +36,8 @@ pub(crate) struct Reach {
 }
 
 impl Reach {
-    /// Records that a SIP message arrived. Until the next [`Self::take_heard`], recording another costs a single atomic
-    /// load.
+    /// Records that a SIP message arrived, as evidence that SIP peers can reach this node. After one has been recorded,
+    /// further ones cost a single atomic load until the next [`Self::take_heard`].
     pub(crate) fn hear(&self, classify: impl FnOnce() -> Sender) {
         if self.is_heard.load(Ordering::Relaxed) {
             return;
@@ -71,7 +71,7 @@ impl Reach {
         self.says(node, |report| report.is_deaf)
     }
 
-    /// When a node that has lost its uplink last received SIP or media.
+    /// When `node` last received SIP or media, if it reports that no SIP peer reaches it; otherwise `None`.
     pub(crate) fn deaf_since(&self, node: NodeId) -> Option<Instant> {
         let received = self.received.lock();
         let quiet_ms = self.reports.load().0.get(&node).filter(|report| report.is_deaf)?.quiet_ms;
@@ -113,7 +113,8 @@ impl Reach {
 
 /// What an incoming SIP message proves about the uplink, this node's connectivity to its SIP peers.
 pub(crate) enum Sender {
-    /// The message proves nothing: an OPTIONS from outside any trunk is usually a health check from within the site.
+    /// The message does not prove that SIP peers reach this node: it is an OPTIONS from outside any trunk, which is
+    /// usually a health check from within the site.
     Irrelevant,
     /// The message proves that SIP peers reach this node, but its sender is not a probe target.
     Unknown,

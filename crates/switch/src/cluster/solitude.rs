@@ -6,13 +6,15 @@ use clock::Instant;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// The time without a lease that counts as isolation. During a shorter gap, calls wait.
+/// How long this node must be without a lease (its permission to serve shards) before it counts as isolated. During a
+/// shorter gap, calls wait.
 const LONG: Duration = Duration::from_secs(2);
 /// The most time without a lease that is counted between two checks. This keeps a stalled process from counting as
 /// isolated: it has no lease when it resumes, but regains one immediately.
 const STEP: Duration = Duration::from_millis(400);
 
-/// Tracks how long this node has been without a lease.
+/// Detects that this node is isolated, by tracking how long it has been without a lease (its permission to serve
+/// shards).
 #[derive(Default)]
 pub(super) struct Solitude {
     looked: AtomicU64,
@@ -22,7 +24,8 @@ pub(super) struct Solitude {
 }
 
 impl Solitude {
-    /// Records whether there is a lease. Call this several times per second.
+    /// Records whether this node holds its lease (`leased`), and updates whether it counts as isolated. Call this
+    /// several times per second.
     pub(super) fn look(&self, now: Instant, leased: bool) {
         let before = Instant::from_micros(self.looked.swap(now.as_micros(), Ordering::Relaxed));
         if leased {

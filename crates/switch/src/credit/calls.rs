@@ -59,7 +59,7 @@ impl Waiter for Talking {
 }
 
 impl Talking {
-    /// Reports the leg's total reservation to the call, which continues on that amount.
+    /// Reports the leg's total credit reservation to its call, which then computes how long it may continue.
     fn tell(&self) {
         self.call.tell(CallMessage::Input(Box::new(reserved(&self.call.slot, self.attempt, &self.account))));
     }
@@ -88,8 +88,8 @@ fn count(why: Refusal) {
 
 impl CallEffects {
     /// Reserves credit from each paying account, once an attempt has all its channels. Returns `Continue` if all of it
-    /// is granted immediately, and otherwise `Break` with the effect's result. After a refusal, closing the attempt's
-    /// CDR releases the reservations already made.
+    /// is granted immediately. Otherwise returns `Break`, with a refusal or with `Done` if the call must wait. After a
+    /// refusal, closing the attempt's CDR releases the reservations already made.
     pub(crate) fn enter_credit(&self, me: &CallRef, mut purpose: Purpose) -> ControlFlow<Performed, Purpose> {
         while let Purpose::Seize { attempt, wants, .. } = &mut purpose
             && let Some(wants) = wants.pop()
@@ -142,7 +142,8 @@ impl CallEffects {
         }
     }
 
-    /// Releases the unspent credit reservation of a leg that has ended.
+    /// Settles a leg's credit when `record` closes its CDR row: the cost counts as spent, and the rest of its
+    /// reservations is released.
     pub(crate) fn charge(&self, slot: &CallSlot, record: &Record) {
         let Record::Close(row) = record else { return };
         if row.answered.is_some() && *row.reason == *NO_CREDIT {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// The interval for checking for table changes when nothing else wakes the task.
+/// The longest that the task that submits credit requests sleeps when nothing wakes it.
 const LOOK: Duration = Duration::from_secs(5);
 
 /// The most accounts whose credit requests share one Raft log entry, which must fit in one inter-node message. The rest

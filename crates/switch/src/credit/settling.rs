@@ -10,8 +10,8 @@ use std::time::Duration;
 /// The timeout for asking another node whether it has credit reservations that the ledger lacks.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// Whether the ledger may still lack credit reservations or costs of calls that came to this node from another process.
-/// These are calls just taken over, calls being handed to their new owners, and calls that ended with an earlier
+/// Whether this node may have credit reservations or call costs that the ledger does not know yet. They can come from
+/// calls just taken over, from calls being handed to their new owners, and from calls that ended with an earlier
 /// process of this node.
 pub(crate) fn owes(here: &Calls) -> bool {
     here.effects.credit.owes()
@@ -19,11 +19,11 @@ pub(crate) fn owes(here: &Calls) -> bool {
         || !here.effects.records.has_booked_its_past()
 }
 
-/// Whether the credit allocated to ended processes can be released, because no node [owes](owes) the ledger an update.
-/// `due` gives each node with a run number; its processes before that run have ended.
+/// Whether the credit allocated to ended node processes can be released, because no node still [owes](owes) the ledger
+/// an update. Each entry of `due` is a node and a process number; that node's earlier processes have ended.
 ///
-/// All members are queried one after another, twice, since a call may move from an unqueried node to a queried one. A
-/// member that is down may have died with unreported amounts.
+/// All members are queried one after another, twice, since a call may move from an unqueried node to a queried one. The
+/// result is `false` while a member is down, because it may have died with unreported amounts.
 pub(crate) async fn is_told(here: &Calls, due: &[(NodeId, u64)]) -> bool {
     let has_lent = {
         let books = here.contexts.tables.books();

@@ -22,7 +22,7 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// taken over by then.
 const KEPT: Duration = Duration::from_secs(3);
 
-/// The users in calls, with their state.
+/// The names of the SIP users that are in calls, each with its busy lamp field (BLF) state.
 pub(super) type Doing = FxHashMap<Box<str>, Engaged>;
 /// Each node's last report of the watched users' call state, with its time. The key `None` is the local node.
 type Heard = FxHashMap<Option<NodeId>, (Instant, Doing)>;

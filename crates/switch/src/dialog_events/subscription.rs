@@ -43,7 +43,7 @@ struct State {
     version: u32,
 }
 
-/// The Subscription-State (RFC 6665 §4.1.3).
+/// The state of a subscription, as sent in the Subscription-State header of a NOTIFY (RFC 6665 §4.1.3).
 #[derive(Clone, Copy)]
 pub(super) enum Standing {
     /// The subscription is active for this many seconds unless refreshed.
@@ -108,12 +108,12 @@ impl Subscription {
             && request.from_tag().unwrap_or_default() == state.dialog.remote_tag()
     }
 
-    /// The subscribing user.
+    /// The name of the SIP user that subscribed.
     pub(super) fn subscriber(&self) -> &str {
         &self.subscriber
     }
 
-    /// The watched user.
+    /// The name of the SIP user whose call state is watched.
     pub(super) fn line(&self) -> &str {
         &self.line
     }
@@ -128,7 +128,7 @@ impl Subscription {
         self.state.lock().until.since(now)
     }
 
-    /// Requests a new NOTIFY.
+    /// Marks a NOTIFY as due even if nothing has changed, and wakes the task that sends it.
     pub(super) fn owe(&self) {
         self.owed.store(true, Ordering::Release);
         self.woken.notify_one();

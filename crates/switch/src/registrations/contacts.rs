@@ -27,7 +27,7 @@ const ROWS: usize = 8_000;
 /// reserved for updates to standbys and owners.
 const LACKING: usize = 100_000;
 
-/// An AoR whose latest state must still be sent to another node, and that node. It is either a node that the AoR's
+/// A pending replication update: the node that lacks an AoR's latest state, and the AoR. The node is one that the AoR's
 /// phones registered through, or `None` for the standby or owner of the AoR's shard.
 pub(super) type Lack = (Option<NodeId>, Box<str>);
 
@@ -135,8 +135,8 @@ impl Contacts {
         }
     }
 
-    /// Restores a row that an earlier process of this node, with ID `edge`, wrote `passed` milliseconds ago. Returns
-    /// whether any binding remains.
+    /// Restores an AoR's bindings from disk after a restart, and returns whether any remain. `passed` is the time since
+    /// they were written, in milliseconds, and `edge` is the ID that this node had then.
     pub(super) fn bring_back(&self, copies: &Copies, passed: u64, edge: NodeId, now: Now) -> bool {
         let (here, sent) = (steady(now), Now { wall: Wall(copies.at.0.saturating_add(passed)), ..now });
         copies.iter().any(|(name, row, stamp)| {
@@ -149,8 +149,8 @@ impl Contacts {
         })
     }
 
-    /// The bindings of phones behind NAT that are due for a keepalive in `round` of `rounds`. Covers every `of`-th
-    /// shard from index `share`, limited to those for which `acts` is true.
+    /// The bindings of phones behind NAT that are due for a keepalive in round `round` out of `rounds`. Only every
+    /// `of`-th shard is searched, starting at index `share`, and only if `acts` returns `true` for it.
     pub(super) fn behind_nat(
         &self,
         (share, of): (usize, usize),
@@ -179,13 +179,13 @@ impl Contacts {
         self.find(aor, now).map_or_else(Hops::new, |aor| hops_of(&aor, now, |_| true))
     }
 
-    /// The local state of an AoR.
+    /// The bindings that this node stores for an address of record, if any.
     pub(super) fn find(&self, aor: &str, now: Now) -> Option<Aor> {
         self.rows(aor).lock().peek(steady(now), aor)
     }
 
-    /// The AoRs whose bindings were made with a credential for which `holds` is now false. Covers every `of`-th shard
-    /// from index `share`.
+    /// The AoRs whose bindings were made with a credential that is no longer valid, according to `holds`. Only every
+    /// `of`-th shard is searched, starting at index `share`.
     pub(super) fn revoked(&self, share: usize, of: usize, holds: impl Fn(&str, u32) -> bool) -> Vec<Arc<str>> {
         let shards = self.shards.iter().skip(share).step_by(of);
         let of_shard = |rows: &Mutex<Registrar>| {
@@ -236,7 +236,8 @@ impl Contacts {
         self.lacking.lock().clone()
     }
 
-    /// Clears a pending update that was delivered or is unnecessary, unless the AoR has changed since.
+    /// Removes a pending replication update that was delivered or is unnecessary. It stays if the AoR has changed since
+    /// its change counter was `number`.
     pub(super) fn lacks_nothing(&self, lack: &Lack, number: u64) {
         let mut lacking = self.lacking.lock();
         if lacking.get(lack) == Some(&number) {
@@ -418,7 +419,7 @@ impl Contacts {
         self.list_matching(after, limit, now, shows, |_| true)
     }
 
-    /// Like [`Contacts::list`], but only the AoRs for which `matches` is true.
+    /// Lists one page of AoRs like [`Contacts::list`], but only those for which `matches` is true.
     #[must_use]
     pub fn list_matching(
         &self,
@@ -460,13 +461,14 @@ pub(super) fn aor_in(copies: &Copies, now: Now) -> Option<Aor> {
     Aor::wake(Arc::from(name), row, Now { wall: copies.at, ..now }).ok()
 }
 
-/// Whether a phone of this AoR registered through this node. `now` must use the row's wall clock.
+/// Whether any phone of this AoR registered through the node `me`. The wall time in `now` must be on the same clock as
+/// the times in `row`.
 pub(super) fn is_over(me: NodeId, name: &str, row: &Row, now: Now) -> bool {
     let aor = Aor::wake(name, row, now);
     aor.is_ok_and(|aor| aor.contacts(now.mono).iter().any(|binding| binding.flow.edge == me))
 }
 
-/// The targets for calls to an AoR.
+/// The next hops for a call to an AoR: one binding per device, preferring those whose flow passes `is_usable`.
 pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> bool) -> Hops {
     aor.targets(now.mono, is_usable).into_iter().filter_map(hop).collect()
 }
@@ -483,8 +485,9 @@ fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {
     }
 }
 
-/// Builds a hop on the REGISTER's flow, through its NAT or connection. A PBX that registered all its numbers with one
-/// Contact (RFC 6140 §7.1) is addressed by the called number.
+/// Builds the next hop for calling a binding, on the flow of its REGISTER so that it passes the phone's NAT or uses its
+/// connection. A PBX that registered all its numbers with one Contact (RFC 6140 §7.1) is addressed by the called
+/// number.
 fn hop(binding: &Binding) -> Option<Hop> {
     let uri = Uri::parse(&binding.contact)?;
     let holds_numbers = uri.user.is_none() && uri.params.has("bnc");

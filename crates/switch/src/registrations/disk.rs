@@ -26,9 +26,10 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 use tokio::sync::{Notify, watch};
 
-/// AoRs written per batch.
+/// The most AoRs written to disk in one batch.
 const TOGETHER: usize = 1_000;
-/// How long the 200 to a REGISTER waits for the disk write. It waits equally long for the standby's confirmation.
+/// The longest that the 200 to a REGISTER waits for the binding to be written to disk. The wait for the standby's
+/// confirmation has the same limit.
 const PATIENCE: Duration = Duration::from_millis(500);
 /// The backoff after a failed disk operation.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -220,7 +221,8 @@ impl Disk {
         true
     }
 
-    /// Logs once when the disk fails and once when it recovers.
+    /// Logs the result of a disk operation if it is the first failure or the first success after one. Returns whether
+    /// the operation succeeded.
     fn tell(&self, done: Result<(), impl Display>) -> bool {
         let had_failed = self.fails.swap(done.is_err(), Ordering::Relaxed);
         match &done {

@@ -10,8 +10,8 @@ pub(super) fn of_secret(ha1: &Ha1) -> u32 {
     digits.unwrap_or_default().max(1)
 }
 
-/// Whether an AoR's bindings made with this credential are still valid. Bindings from the previous release have no
-/// hash, and stay valid as long as the name exists.
+/// Whether the bindings of `aor` are still valid, given `grant`, the hash of the credential that they were made with.
+/// Bindings from the previous release have no hash, and stay valid as long as the SIP user or trunk exists.
 pub(super) fn holds(view: &View, aor: &str, grant: u32) -> bool {
     let Some((name, realm)) = aor.strip_prefix("sip:").and_then(|aor| aor.rsplit_once('@')) else { return false };
     let secret = match realm {

@@ -10,7 +10,7 @@ use sip::uri::Uri;
 use sip::{Builder, Method, Name, Transport};
 use std::net::SocketAddr;
 
-/// Each phone gets a keepalive once in this many one-second rounds. NATs may drop a mapping after 30 seconds.
+/// The interval between NAT keepalives to one phone, in rounds of one second. NATs may drop a mapping after 30 seconds.
 pub(super) const ROUNDS: usize = 27;
 /// The branch prefix of keepalives. Their responses are ignored.
 const PREFIX: &str = "z9hG4bKk-";

@@ -19,10 +19,11 @@ use tokio::task::JoinSet;
 const PAGE: Duration = Duration::from_secs(2);
 /// The most AoRs per message when a node is sent the registration updates that it missed.
 const MISSED: usize = 256;
-/// The most shards whose registrations are dropped in one check, since each of their rows must be read.
+/// The most shards whose leftover registrations are dropped at a time after the shards have moved to other nodes. It is
+/// limited because each of their rows must be read.
 const FORGOTTEN: usize = 16;
 
-/// The pending replication work for this node's shards, and the locks of the tasks that do it.
+/// Transfers registrations between nodes when shards move, and sends other nodes the updates that they missed.
 #[derive(Default)]
 pub(super) struct Keeper {
     work: Mutex<Work>,
@@ -64,9 +65,9 @@ impl Keeper {
         });
     }
 
-    /// Delays dropping the shards for which registrations have just arrived, since this node may not know yet that it
-    /// is their standby. Registrations that were sent here because their phones registered through this node are kept
-    /// anyway and delay nothing.
+    /// Postpones dropping the registrations of the shards that `copies` belong to, because this node may be their new
+    /// standby without knowing it yet. Registrations of phones that registered through this node are kept anyway, and
+    /// postpone nothing.
     pub(super) fn expect(&self, copies: &Copies, me: NodeId) {
         let now = supervise::now();
         let sent = Now { wall: copies.at, ..now };
@@ -152,9 +153,9 @@ fn missed(registrar: &Registrar) -> Missed {
     missed
 }
 
-/// The node that needs an AoR's update. If another node owns the AoR's shard, it is that owner, because this node
-/// accepted the REGISTER while isolated. Returns `None` if the shard has no owner or standby, since a new one gets a
-/// full copy, or if the node that the phones registered through is dead and has lost them.
+/// The node to which a pending registration update must be sent. If another node owns the AoR's shard, it is that
+/// owner, because this node accepted the REGISTER while isolated. Returns `None` if no node needs the update: the shard
+/// has no owner or standby (a new one gets a full copy), or the node that the phones registered through has failed.
 fn hearer((edge, aor): &Lack, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
     let shard = cluster.shard(shard_of(aor));
     let lives = |edge: NodeId| cluster.member(edge).is_some_and(|member| member.liveness != Liveness::Fenced);

@@ -24,7 +24,7 @@ const HELD: Duration = Duration::from_millis(250);
 /// How long the 200 to a REGISTER waits for the standby to store its replica.
 const COPY: Duration = Duration::from_millis(500);
 
-/// An AoR's targets, if this node knows them without querying another.
+/// The next hops for a call to an AoR; `None` if another node must be asked for them.
 pub(crate) fn known(registrar: &Registrar, aor: &str) -> Option<Hops> {
     let now = supervise::now();
     let (cluster, shard) = (&registrar.cluster, shard_of(aor));
@@ -37,12 +37,14 @@ pub(crate) fn known(registrar: &Registrar, aor: &str) -> Option<Hops> {
     ours.then(|| reachable(registrar, registrar.contacts.find(aor, now)))
 }
 
-/// Queries an AoR's owner for its targets, or its standby if the owner does not respond.
+/// Looks up the next hops for a call to an AoR at the node that owns it, or at its standby if the owner does not
+/// respond.
 pub(crate) async fn find(registrar: &Arc<Registrar>, aor: &str) -> Hops {
     reachable(registrar, look_up(registrar, aor).await)
 }
 
-/// Like `find`, but returns each full binding with its flow, which is `None` if the node it registered through is gone.
+/// Looks up an AoR's bindings at the node that owns it. Each comes with the flow that reaches its phone, or `None` if
+/// the node that the phone registered through is gone.
 pub(super) async fn bindings(registrar: &Arc<Registrar>, aor: &str) -> Vec<(Binding, Option<Flow>)> {
     let found = allowed(registrar, look_up(registrar, aor).await);
     let contacts = found.iter().flat_map(|aor| aor.contacts(supervise::now().mono));
@@ -96,13 +98,15 @@ pub(super) async fn gather(registrar: &Arc<Registrar>, aor: &str) {
     }
 }
 
-/// Hides an AoR whose SIP user or password is gone, even before its registration is revoked.
+/// Returns `aor` only if its SIP user or trunk and its password are still valid. This hides a registration that has not
+/// been revoked yet.
 fn allowed(registrar: &Registrar, aor: Option<Aor>) -> Option<Aor> {
     let view = registrar.contexts.tables.view();
     aor.filter(|aor| grant::holds(&view, aor.name(), aor.grant()))
 }
 
-/// An AoR's hops. If the node that a phone registered through is gone, this node tries the phone's address directly.
+/// Converts an AoR's bindings to next hops that this node can use. If the node that a phone registered through is gone,
+/// this node tries the phone's address directly.
 fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
     let Some(aor) = allowed(registrar, aor) else { return Hops::new() };
     let mut hops = hops_of(&aor, supervise::now(), |flow| way(&registrar.cluster, *flow).is_some());
@@ -112,7 +116,8 @@ fn reachable(registrar: &Registrar, aor: Option<Aor>) -> Hops {
     hops
 }
 
-/// The usable flow to a phone: through the node it registered with, the only one that its NAT knows.
+/// The flow by which this node reaches a phone that registered over `flow`. It goes through the node that received the
+/// REGISTER, the only one that the phone's NAT admits. `None` if that node is down or SIP peers cannot reach it.
 fn way(cluster: &Cluster, flow: Flow) -> Option<Flow> {
     if cluster.reach.is_deaf(flow.edge) {
         return None;
@@ -137,8 +142,8 @@ pub(super) fn turn(cluster: &Cluster, aor: &str) -> Turn {
     Turn { epoch: if is_owner { shard.epoch } else { shard.epoch.saturating_sub(1) }, life: cluster.incarnation() }
 }
 
-/// Replicates an AoR to its standby. If there is none or it does not confirm in time, the registration still succeeds
-/// but is counted as unreplicated. The keeper updates the standby once it is reachable.
+/// Replicates an AoR's bindings to the standby of its shard, if there is one. If the standby does not confirm in time,
+/// the registration still succeeds but is counted as unreplicated, and the standby is updated once it is reachable.
 pub(super) async fn protect(registrar: &Registrar, aor: &str) {
     if !registrar.cluster.acts_for(shard_of(aor), supervise::now().mono) {
         // This node is isolated and another may serve the AoR, so update that node after reconnecting.
@@ -171,7 +176,8 @@ pub(super) fn tell_edges(registrar: &Registrar, aor: &Aor, before: &BTreeSet<Nod
     others.for_each(|edge| registrar.contacts.lacks((Some(*edge), (&**aor.name()).into())));
 }
 
-/// On the owner, passes registrations accepted by an isolated node on to the standby.
+/// Queues the registrations just received from a formerly isolated node for replication to their standbys. Only those
+/// in shards that this node owns and that changed (`news`) are queued.
 pub(super) fn pass_on(registrar: &Registrar, copies: &Copies, news: &BTreeSet<u16>) {
     let is_owned = registrar.cluster.owned();
     let names = copies.iter().map(|(name, ..)| (name, shard_of(name)));

@@ -17,8 +17,8 @@ const PAUSES: [Duration; 2] = [Duration::from_millis(100), Duration::from_secs(2
 /// After waiting this long for a party to register again, its older registrations are tried too, because a connection
 /// may have broken long before the call needed it.
 const RECENT: Duration = Duration::from_secs(10);
-/// How old a registration may be and still count as the party reconnecting. Phones leave a node that has lost its
-/// uplink about 10 s before its calls do.
+/// The maximum age of a registration that still counts as a call's party reconnecting. When SIP peers can no longer
+/// reach a node, its phones register elsewhere about 10 s before its calls move.
 const LOOK_BACK: Duration = Duration::from_secs(20);
 
 /// Waits for a flow to the party that was not tried yet; `None` if none appears in time.
@@ -65,7 +65,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// The phone's best untried flow among these bindings.
+    /// Picks from `bindings` the best flow that belongs to the phone in the call and has not been tried yet.
     fn way(&mut self, bindings: &[(Binding, Option<Flow>)]) -> Option<Flow> {
         let lost = *self.tried.first()?;
         let own = bindings.iter().find(|(binding, _)| same_uri(&binding.contact, self.contact));

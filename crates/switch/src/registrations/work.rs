@@ -6,12 +6,14 @@ use placement::{Cluster, Liveness, NodeId, SHARDS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long to wait for an unreachable node's registrations. A node that has just started cannot reach any other yet.
+/// How long a shard's new owner waits for an unreachable node before it gives up fetching that node's registrations. It
+/// must wait because a node that has just started cannot reach any other yet.
 const UNHEARD: Duration = Duration::from_secs(10);
 /// How long a node keeps the registrations of a shard that has moved away, since the new owner may die before its
 /// standby has a replica.
 const KEPT: Duration = Duration::from_secs(60);
-/// The interval for the non-urgent scan of all shards.
+/// The interval for dropping the registrations of shards that have moved away and for updating the registration
+/// metrics.
 const LOOK: Duration = Duration::from_millis(500);
 
 /// The pending transfers of registrations between this node and others.
@@ -98,7 +100,8 @@ impl Work {
         true
     }
 
-    /// Whether the non-urgent scan of all shards is due.
+    /// Whether it is time to drop the registrations of moved shards and update the metrics again. If so, restarts the
+    /// interval.
     pub(super) fn is_time(&mut self, now: Instant) -> bool {
         let is_time = now.since(self.looked) >= LOOK;
         if is_time {

@@ -10,8 +10,8 @@ use std::time::Duration;
 const MARGIN: Duration = Duration::from_millis(10);
 /// The minimum time that a SIP message waits for the standby to confirm the call's checkpoint before it is sent anyway.
 const LEAST: Duration = Duration::from_millis(20);
-/// The number of other nodes that a site needs before calls get a second replica there. The site can then lose one node
-/// and keep operating.
+/// The number of other nodes that this node's site must have before calls get a second replica within the site. The
+/// site can then lose one node and keep operating.
 const MATES: usize = 2;
 
 /// The standby nodes of each shard.

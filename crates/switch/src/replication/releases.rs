@@ -43,7 +43,7 @@ struct Table {
 struct Unconfirmed {
     /// The nodes that may still have a checkpoint of the call. Never empty.
     holders: SmallVec<[(NodeId, Ticket); 2]>,
-    /// Whether the call's final CDR row is waiting for these nodes to confirm deleting its checkpoint.
+    /// Whether the call's final CDR row is waiting for the `holders` to confirm deleting its checkpoint.
     has_row: bool,
 }
 
@@ -144,8 +144,9 @@ impl Releases {
         }
     }
 
-    /// Stops waiting for standbys that were fenced or removed while this node itself was not. They discard their
-    /// checkpoints, and no node accepts one from them until they have.
+    /// Stops waiting for deletion confirmations from standbys that were fenced (excluded from the cluster) or removed,
+    /// unless this node was too. Such standbys discard their checkpoints, and no node accepts one from them until they
+    /// have.
     pub(super) fn follow(&self, here: &Calls, peers: &[mesh::Peer]) {
         let (mut table, replicated) = (self.lock(here), here.cluster.replicated());
         // If this node was fenced too, the standby may have taken its calls over before that.

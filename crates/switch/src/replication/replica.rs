@@ -16,14 +16,14 @@ pub(crate) struct Replica {
     /// Number and time of the latest checkpoint.
     number: u32,
     written: Option<Instant>,
-    /// The standby, once anything has been sent to it, and the checkpoint number it has acknowledged.
+    /// The standby node, once anything has been sent to it. `kept` is the checkpoint number that it has acknowledged.
     backup: Option<NodeId>,
     kept: u32,
     /// The node that holds the secondary replica, and the checkpoint number it has acknowledged.
     second: Option<(NodeId, u32)>,
-    /// The incarnation (membership period) of this node that sent the checkpoint; once that ends, another node may own
-    /// the call. Only [`Self::resume`] changes this field. It is kept after the call ends, because a standby that
-    /// misses the end notification may still take the call over.
+    /// This node's incarnation (membership period) when it first replicated the call; once that incarnation ends,
+    /// another node may own the call. Only [`Self::resume`] changes it later. It is kept after the call ends, because a
+    /// standby that misses the end notification may still take the call over.
     life: Option<u64>,
     /// Effects are held back until this checkpoint is acknowledged or the deadline passes.
     hold: Option<(u32, Instant)>,
@@ -102,8 +102,9 @@ impl Replica {
         number
     }
 
-    /// Resends checkpoint `number` to the same or a new standby through `put`, which receives the previous standby.
-    /// Does nothing if the call has been released, or if a newer checkpoint exists, which its writer has already sent.
+    /// Resends checkpoint `number` to the same or a new standby by running `put`, whose argument is the previous
+    /// standby if that has changed. Does nothing if the call is no longer replicated, or if a newer checkpoint exists,
+    /// which has already been sent.
     pub(super) fn send(&mut self, backup: NodeId, life: u64, number: u32, put: impl FnOnce(Option<NodeId>)) {
         if self.written.is_some() && self.number == number {
             let former = self.go_to(backup, life);
@@ -111,8 +112,9 @@ impl Replica {
         }
     }
 
-    /// Sends checkpoint `number` to the secondary replica `to`, if any, through `put`, which receives the node that no
-    /// longer holds that replica. Does nothing if the call has been released or a newer checkpoint exists.
+    /// Sends checkpoint `number` to `to`, the node for the secondary replica, by running `put`. Its argument is the
+    /// node that held that replica before and must delete it, if any. Does nothing if the call is no longer replicated
+    /// or a newer checkpoint exists.
     pub(super) fn send_second(&mut self, to: Option<NodeId>, number: u32, put: impl FnOnce(Option<NodeId>)) {
         if self.written.is_none() || self.number != number {
             return;
@@ -159,7 +161,8 @@ impl Replica {
         known.into_iter().flatten().for_each(put);
     }
 
-    /// Urgency of a resent checkpoint: a SIP message may still be waiting for the one sent to the previous standby.
+    /// How urgently the call's checkpoint must be resent: at once if a SIP message is still waiting for a standby's
+    /// acknowledgement.
     pub(super) fn urgency(&self) -> Urgency {
         if self.hold.is_some() { Urgency::Awaited } else { Urgency::Gathered }
     }
@@ -201,7 +204,7 @@ impl Replica {
         self.written.map_or(Wants::Nothing, |written| Wants::State(self.number, written))
     }
 
-    /// Records a takeover from a node that last served the call at `alive`.
+    /// Records that this node has taken the call over, from a node that was last known to serve it at `alive`.
     pub(crate) fn came(&mut self, alive: Instant) {
         (self.taken, self.silent) = (Some((alive, 0)), Some((alive, 0)));
     }
@@ -217,7 +220,8 @@ impl Replica {
         Some(gap)
     }
 
-    /// Records that a leg has moved to this node. Once both have, returns how long the call had no node.
+    /// Records that a leg has moved to this node after a takeover. Once both have, returns the time since the previous
+    /// node last served the call.
     pub(crate) fn moved(&mut self, now: Instant) -> Option<Duration> {
         let (alive, legs) = self.taken.as_mut()?;
         *legs += 1;

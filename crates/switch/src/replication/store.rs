@@ -32,8 +32,8 @@ pub(crate) struct Entry {
     pub(crate) first: Option<NodeId>,
 }
 
-/// The longest time that a trunk's leader waits for the calls of failed nodes to be taken over before it reallocates
-/// their channels.
+/// The longest that the reallocation of a failed node's trunk channels and credit is delayed while its calls are being
+/// taken over.
 const SHARING: Duration = Duration::from_secs(3);
 
 /// All checkpoints that this node holds for other nodes' calls, grouped by owning node and its incarnation (membership
@@ -125,8 +125,9 @@ impl Store {
         }
     }
 
-    /// Removes all replicas. A fenced node is no longer a standby and has received no deletion requests since. Its
-    /// replicas may belong to calls that ended long ago, and live calls are replicated elsewhere by now.
+    /// Removes all stored checkpoints, after this node was fenced (excluded from the cluster). It has received no
+    /// deletion requests since then, so the checkpoints may belong to calls that ended long ago, and live calls are
+    /// replicated elsewhere by now.
     pub(crate) fn clear(&self) {
         *self.inside.lock() = Inside::default();
     }
@@ -144,8 +145,8 @@ impl Store {
         calls.map(|(call, entry)| (*call, entry.first)).collect()
     }
 
-    /// Whether any call of the incarnation is stored as a primary replica, or as a secondary one whose primary node
-    /// `is_gone`.
+    /// Whether this node is responsible for handing on any call of the node incarnation `life`: it holds the call's
+    /// primary replica, or a secondary one while the node with the primary `is_gone`.
     fn is_first_of(&self, life: Life, is_gone: impl Fn(NodeId) -> bool) -> bool {
         let inside = self.inside.lock();
         inside.lives.get(&life).is_some_and(|calls| calls.values().any(|entry| entry.first.is_none_or(&is_gone)))
@@ -160,8 +161,8 @@ impl Store {
         self.waits_for(&lives, now)
     }
 
-    /// Whether any of these ended incarnations is still within its waiting period. The periods run concurrently, each
-    /// from when the incarnation was first seen to have ended.
+    /// Whether any of these ended node incarnations was first seen to have ended less than `SHARING` ago, so that its
+    /// calls may still be in the middle of a takeover.
     fn waits_for(&self, lives: &[Life], now: Instant) -> bool {
         let mut over = self.over.lock();
         over.retain(|life, _| lives.contains(life));

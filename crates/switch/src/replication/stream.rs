@@ -48,12 +48,12 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(1);
 /// batch costs each side about as much as a checkpoint. A batch sent for another reason also includes updates that have
 /// waited half this time.
 const GATHER: Duration = Duration::from_millis(50);
-/// The minimum interval between one batch and the next, if the next has a checkpoint that a SIP message waits for. Such
-/// a checkpoint is otherwise sent immediately. Callers do not notice the delay, and at 1,000 CPS it saves several
-/// batches.
+/// The minimum interval after a batch of checkpoints before an urgent batch (one that a SIP message waits for) is sent.
+/// Callers do not notice this delay, and at 1,000 CPS it saves several batches.
 const BRIEF: Duration = Duration::from_micros(2_500);
 
-/// How long an unanswered batch still counts against the limit of batches in flight.
+/// How much longer a batch of checkpoints that timed out counts against the limit of batches in flight. This slows down
+/// retries.
 const AGAIN: Duration = Duration::from_millis(200);
 
 /// The queue of checkpoints for one standby.
@@ -63,9 +63,9 @@ pub(super) struct Stream {
     wake: Notify,
     /// A batch has been lost since the flag was last read.
     lost: AtomicBool,
-    /// The longest replication delay in each batch.
+    /// The histogram of the longest replication delay in each batch.
     lag: metrics::Histogram,
-    /// The replication delay of each checkpoint that a SIP message waits for.
+    /// The histogram of the replication delays of checkpoints that a SIP message waits for.
     waits: metrics::Histogram,
 }
 
@@ -74,7 +74,7 @@ struct Waiting {
     items: FxHashMap<CallId, Item>,
     /// The calls with a queued checkpoint that a SIP message waits for, oldest first.
     brief: VecDeque<CallId>,
-    /// When the calls in `brief` are due.
+    /// When the urgent checkpoints listed in `brief` must be sent.
     brief_due: Option<Instant>,
     /// The calls whose queued updates are not urgent, with their due times. Entries that have since been sent or become
     /// urgent are skipped.
@@ -266,9 +266,9 @@ pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
     }
 }
 
-/// Starts sending a batch, and polls it once so that it is queued ahead of later batches on return. Spawned tasks may
-/// run out of order. A checkpoint could then arrive after the request to delete it, and the ended call could later be
-/// taken over.
+/// Starts sending a batch of checkpoints, and polls that future once so that the batch is queued ahead of later ones.
+/// Spawned tasks may run out of order. A checkpoint could then arrive after the request to delete it, and the ended
+/// call could later be taken over.
 async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Send + 'static) {
     let mut flight = Box::pin(flight);
     let begun = poll_fn(|context| Poll::Ready(flight.as_mut().poll(context))).await;
@@ -330,8 +330,9 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
     }
 }
 
-/// Resumes a call. The first few run inline, because waking an actor costs more than processing the input. The rest go
-/// to their actors to spread the work.
+/// Resumes a call whose checkpoint the standby has acknowledged. The first few calls of a batch (counted in `driven`)
+/// run on this thread, because waking an actor costs more than processing the input. The rest go to their actors to
+/// spread the work.
 fn go_on(here: &Arc<Calls>, call: CallId, whose: &CallRef, driven: &mut usize) {
     *driven += 1;
     match here.directory.find(call) {

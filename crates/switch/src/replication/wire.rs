@@ -40,7 +40,7 @@ pub(crate) enum Message {
         /// The updates to store.
         pieces: Vec<Piece>,
     },
-    /// Asks the shard owner to take over orphaned calls. The reply is [`Kept`].
+    /// Asks a shard's owner to take over the calls of a failed node. The reply is [`Kept`].
     Inherit {
         /// The node that owned the calls, with its incarnation (membership period).
         life: Life,
@@ -60,8 +60,8 @@ pub(crate) enum Message {
         /// The calls that the parties have ended.
         calls: Vec<CallId>,
     },
-    /// Asks which of these calls the node has taken over or may still take over. The reply is [`Known`]. An empty list
-    /// queries [`Known::owes`].
+    /// Asks which of these calls the receiving node has taken over or may still take over. The reply is [`Known`]. With
+    /// an empty list, it asks only whether that node has unreported credit reservations ([`Known::owes`]).
     Ask {
         /// The sender, with its current incarnation (membership period). Checkpoints that it has sent in this
         /// incarnation are ignored in the reply.
@@ -69,16 +69,16 @@ pub(crate) enum Message {
         /// The calls that the sender asks about.
         calls: Vec<CallId>,
     },
-    /// Like [`Message::Inherit`] or [`Message::Hand`], but sent to a node that can reach more of the calls' trunks than
-    /// their shards' owner. Since protocol 8.
+    /// Asks a node that does not own the calls' shards to take them over, because it reaches more of their trunks than
+    /// the owner does. Otherwise like [`Message::Inherit`] or [`Message::Hand`]. Since protocol 8.
     Substitute {
         /// The node that owns or owned the calls, with its incarnation (membership period).
         life: Life,
         /// The checkpoints of the calls to take over.
         pieces: Vec<Piece>,
     },
-    /// From a fenced node that still has calls: asks for the receiver's state of each. The reply is [`Located`]. Sent
-    /// only to nodes that support protocol [`LOCATES`].
+    /// Asks what the receiving node knows about calls that the sender still has after being fenced (excluded from the
+    /// cluster). The reply is [`Located`]. Sent only to nodes that support protocol [`LOCATES`].
     Locate {
         /// The sender, with its current incarnation (membership period), as in [`Message::Ask`].
         life: Life,
@@ -91,7 +91,7 @@ pub(crate) enum Message {
 /// The first inter-node protocol version with [`Message::Locate`].
 pub(crate) const LOCATES: u32 = 8;
 
-/// One entry for each call of a [`Message::Locate`], in their order.
+/// The reply to [`Message::Locate`]: the receiving node's state of each call, in the order asked.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Located(pub(crate) Vec<Holding>);
 
@@ -104,11 +104,11 @@ pub(crate) enum Holding {
     Checkpoint,
     /// The node has taken the call over, but a party is still ringing or has not moved yet.
     Unsettled,
-    /// The node connects the legs whose Call-IDs have these hashes.
+    /// The node has connected both parties of the call. Holds the hashes of its two legs' Call-IDs.
     Connected([u64; 2]),
     /// The node took the call over and no longer has it.
     Ended,
-    /// The node has taken the call over. Represents [`Known::taken`] from an older release.
+    /// The node has taken the call over but runs an older release, which reports only [`Known::taken`] and no details.
     Taken,
 }
 

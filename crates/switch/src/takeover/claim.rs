@@ -30,7 +30,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use trace::Why;
 
-/// Checkpoint bytes per inter-node message.
+/// The target size of one inter-node message that hands over checkpoints, in bytes.
 const PARCEL: usize = 256 << 10;
 /// The most calls listed in one query to another node.
 const ASKED: usize = 1_024;
@@ -39,11 +39,12 @@ const JITTER_MS: u64 = 40;
 /// The polling interval of the pacer, which limits the rate of takeover re-INVITEs.
 const PACE: Duration = Duration::from_millis(10);
 
-/// The age after which a checkpoint without keepalives is not taken over. If its node was reachable meanwhile, the call
-/// has presumably ended and the release was lost. In doubtful cases the parties' responses decide.
+/// A failed node's call is not taken over if its last checkpoint or keepalive is this much older than that node's last
+/// message. The call has then presumably ended, and the request to delete its checkpoint was lost. In doubtful cases
+/// the parties' responses decide.
 const STALE: Duration = Duration::from_secs(15);
-/// An unanswered call without updates for this long is not taken over. If it has continued elsewhere or ended
-/// meanwhile, the callee would ring again.
+/// A failed node's unanswered call is not taken over if it has had no update for this long. It may have continued
+/// elsewhere or ended meanwhile, and a takeover would make the callee ring again.
 const STALE_SETUP: Duration = Duration::from_secs(6);
 
 /// The result of trying to take over a call.
@@ -67,7 +68,8 @@ struct Orphan {
     alive: Instant,
 }
 
-/// A call whose secondary replica is stored here, and the nodes to ask whether that replica is needed.
+/// A failed node's call for which this node holds only the secondary replica, and the nodes to ask whether they have
+/// already taken it over.
 struct Doubtful {
     call: CallId,
     /// The epoch of the call's shard.
@@ -154,7 +156,8 @@ impl Claims {
         }
     }
 
-    /// Takes over the calls in this node's shards, and hands the others to their owners.
+    /// Takes over those of a failed node's `calls` that fall to this node, and hands the others to the nodes chosen for
+    /// them, usually their shards' owners.
     fn give(&self, here: &Arc<Calls>, replicated: &Replicated, life: Life, calls: Vec<CallId>) {
         let me = here.cluster.me();
         let mut others: BTreeMap<Heir, Vec<CallId>> = BTreeMap::new();

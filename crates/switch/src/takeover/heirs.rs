@@ -23,8 +23,8 @@ pub(super) struct Heir {
 /// Chooses takeover nodes from a snapshot of the reachability reports.
 pub(super) struct Chooser<'a> {
     here: &'a Calls,
-    /// The nodes that could take a call over. Empty if they all reach the same trunks, which saves decoding the
-    /// checkpoints.
+    /// The nodes that could take a call over. Left empty if they all reach the same trunks, so that checkpoints need
+    /// not be decoded to choose among them.
     candidates: Vec<NodeId>,
 }
 

@@ -28,20 +28,22 @@ const PAGE: usize = 1_024;
 /// The initial pause between query rounds. It doubles up to a maximum.
 const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const LAST_PAUSE: Duration = Duration::from_secs(1);
-/// The most calls for which a fenced node keeps BYEs after giving them up: as many as a node carries.
+/// The most calls for which this node stores BYEs after finding that other nodes took them over. It equals the most
+/// calls that a node carries.
 const MAX_FAREWELLS: usize = 200_000;
-/// How long the BYEs of a call that was given up are kept. No call rings for longer.
+/// How long this node stores the BYEs of a call that another node took over, in case that node does not reach both
+/// parties. No call rings for longer.
 const KEPT: Duration = Duration::from_secs(300);
 /// The intervals for retransmitting a BYE over UDP. Its response goes to the call's new owner, so none is awaited.
 const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
 
-/// A BYE, CANCEL or failure response that ends one leg of a call that was given up.
+/// A stored BYE, CANCEL or failure response that would end one leg of a call that another node has taken over.
 pub(crate) struct Farewell {
     pub(crate) bytes: Bytes,
     pub(crate) to: Flow,
 }
 
-/// A predicate for the members whose response is not required.
+/// A predicate that selects the cluster members whose response to a query about calls is not required.
 type Excuse<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
 
 struct GivenUp {
@@ -50,7 +52,7 @@ struct GivenUp {
     since: Instant,
 }
 
-/// A call's status according to the responses of all members.
+/// What became of a call that another node may have taken over, according to the responses of all cluster members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fate {
     /// Another node has connected the legs whose Call-IDs have these hashes. The call may since have ended there.
@@ -112,14 +114,16 @@ impl ConnectedLegs {
     }
 }
 
-/// The state for resolving calls that this node still has after being fenced.
+/// Determines what became of the calls that this node still has after it was fenced (excluded from the cluster), and
+/// resumes or drops them.
 #[derive(Default)]
 pub(crate) struct Reclaim {
     /// This node's incarnation (membership period) at the last check.
     life: AtomicU64,
     is_due: AtomicBool,
     is_running: AtomicBool,
-    /// The members that were fenced when this node last had a lease and no undecided calls.
+    /// The members that were already fenced (excluded from the cluster) when this node last held its lease and had no
+    /// undecided calls. They cannot have taken its calls over.
     down: Mutex<Vec<Life>>,
     given_up: Mutex<BTreeMap<CallId, GivenUp>>,
     connected: Mutex<ConnectedLegs>,
@@ -237,7 +241,8 @@ fn fenced_life(member: &Member) -> Option<Life> {
     (member.liveness == Liveness::Fenced).then_some(Life { node: member.id, incarnation: member.incarnation })
 }
 
-/// Whether a message that ends a leg should be sent.
+/// Whether a stored `message` that ends one leg of a dropped call must be sent, given the call's `fate`: it must if no
+/// other node has connected that leg.
 fn is_due(message: &Bytes, fate: Fate) -> bool {
     match fate {
         Fate::Over | Fate::Unclaimed => true,
@@ -269,13 +274,15 @@ fn send(here: &Arc<Calls>, mut farewells: Vec<Farewell>) {
     });
 }
 
-/// A local call's takeover count, and its legs if both parties are connected here.
+/// Returns how many times a local call has been taken over and, if both its parties are connected here, the hashes of
+/// its legs' Call-IDs.
 fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
     let turn = slot.turn();
     turn.call().map_or((0, None), |call| (call.takeovers(), call.call_ids().map(|ids| ids.map(leg))))
 }
 
-/// This node's state of a call that the node `asker` had at the given takeover count.
+/// Builds this node's response to the query of node `asker` about one call. `takeovers` is how many times the call had
+/// been taken over when the asker had it.
 pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32)) -> Holding {
     // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
@@ -303,7 +310,8 @@ pub(super) fn holding(here: &Calls, asker: Life, (call, takeovers): (CallId, u32
     }
 }
 
-/// Like [`fates`], for this node's current incarnation and without excusing any member.
+/// Asks all other members what became of these calls, each given with its takeover count. Unlike with [`fates`], no
+/// member's response is optional.
 pub(super) async fn locate(here: &Arc<Calls>, calls: &[(CallId, u32)]) -> Vec<Fate> {
     fates(here, Life::of(&here.cluster), calls, &|_| false).await
 }

@@ -25,7 +25,8 @@ const COMPLAIN: Duration = Duration::from_secs(60);
 /// The interval for asking the other nodes again about calls with pending CDRs.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Resolves pending CDRs by querying the other nodes.
+/// Decides which node finalises the CDRs of calls that this node lost in a restart or exclusion from the cluster, by
+/// querying the other nodes.
 #[derive(Default)]
 pub(super) struct Records {
     is_asking: AtomicBool,
@@ -162,7 +163,8 @@ fn others<'r>(here: &Calls, replicated: &'r placement::Cluster) -> impl Iterator
     replicated.members().values().filter(move |member| has_others && member.id != me && !member.witness)
 }
 
-/// Queries all other nodes about these calls. Returns `None` if any fails to reply.
+/// Asks all other nodes about these calls, and returns those that some node has taken over and those that one may still
+/// take over. Returns `None` if any node fails to reply.
 pub(super) async fn ask_all(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<CallId>, FxHashSet<CallId>)> {
     let (mut taken, mut undecided) = ask_each(here, calls).await?;
     // A call may have moved from a node that was asked later to one that was asked before.

@@ -11,10 +11,11 @@ use placement::{NodeId, Shard};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// Time allowed for the primary replica to arrive after the shard changes owner. It normally takes milliseconds.
+/// How long a call's secondary replica waits for the primary one to reach the shard's new owner. That normally takes
+/// milliseconds.
 const FIRST: Duration = Duration::from_secs(2);
 
-/// What to do with a secondary replica now.
+/// What to do now with the secondary replica of a failed node's call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Verdict {
     /// Keep the secondary replica for now, because the primary one may still reach the shard's owner.

@@ -1,5 +1,5 @@
-//! Tracks the nodes that were fenced, have restarted or were removed (ended incarnations), so that a trunk's leader can
-//! reclaim their quota.
+//! Tracks the nodes that were fenced, have restarted or were removed (ended incarnations), so that a trunk's quota
+//! coordinator can reclaim their quota.
 
 use crate::cluster::Cluster;
 use clock::Instant;
@@ -8,8 +8,8 @@ use placement::{Liveness, NodeId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A new leader of a trunk's limits is notified of the nodes that failed or restarted within this time. The quota of
-/// earlier ones has already been reclaimed.
+/// How long a node's failure or restart is remembered, so that a trunk's new quota coordinator can be notified of it.
+/// The quota of nodes that failed earlier has already been reclaimed.
 const RECENT: Duration = ::trunk::quota::SETTLE;
 
 /// The cluster membership as last observed, for detecting nodes that have failed or restarted.

@@ -1,4 +1,5 @@
-//! The leader of a trunk's limits. It runs on the node that owns the trunk's shard and lasts for one term.
+//! A trunk's quota coordinator (`Leader` in the code), which allocates the trunk's channels and CPS to the nodes. It
+//! runs on the node that owns the trunk's shard and lasts for one term.
 
 use super::fencings::Fencings;
 use crate::cluster::Cluster;
@@ -7,23 +8,25 @@ use clock::Instant;
 use model::Trunk;
 use placement::{Liveness, NodeId, shard_of};
 
-/// The state machine that allocates a trunk's channels and CPS to the nodes, while this node leads the trunk. It
-/// outlives the trunk's actor, because a second leader in the same term would allocate quota twice.
+/// The state machine that allocates a trunk's channels and CPS to the nodes, while this node is the trunk's quota
+/// coordinator. It outlives the trunk's actor, because a second coordinator in the same term would allocate quota
+/// twice.
 ///
-/// A node that briefly loses its lease keeps the leader, inactive. A new one in the same term would not know of grants
-/// that the members have not received yet.
+/// A node that briefly loses its lease keeps the state machine, inactive. A new one in the same term would not know of
+/// grants that the members have not received yet.
 #[derive(Default)]
 pub(super) struct Leading {
     leader: Option<(Term, Leader)>,
-    /// Whether this node may currently act as the leader of the trunk's limits.
+    /// Whether this node may currently act as the trunk's quota coordinator.
     acts: bool,
-    /// The failed or restarted nodes, with their incarnations, that have already been reported to the leader of the
-    /// trunk's limits.
+    /// The failed or restarted nodes, with their incarnations, that have already been reported to the trunk's quota
+    /// coordinator.
     told: Vec<(NodeId, u64)>,
 }
 
 impl Leading {
-    /// Checks whether this node leads the trunk's limits and, if so, updates the leader with the current membership.
+    /// Checks whether this node is the trunk's quota coordinator and, if so, updates the coordinator with the current
+    /// cluster members and limits.
     pub(super) fn follow(&mut self, now: Instant, trunk: &Trunk, cluster: &Cluster, fencings: &Fencings) {
         let shard = shard_of(&trunk.name);
         let limits = Limits::of(trunk);
@@ -55,7 +58,8 @@ impl Leading {
         }
     }
 
-    /// The trunk's channels that are allocated to nodes, if this node leads the trunk's limits.
+    /// The number of the trunk's channels that are allocated to nodes; `None` unless this node is its quota coordinator
+    /// and has finished counting them.
     pub(super) fn lent(&self) -> Option<u32> {
         self.leader
             .as_ref()
@@ -63,16 +67,16 @@ impl Leading {
             .map(|(_, leader)| leader.granted())
     }
 
-    /// Handles a node's request for trunk quota. If this node is not the trunk's leader it ignores the request, and the
-    /// sender retries once it knows the right leader.
+    /// Handles a node's request for trunk quota. If this node is not the trunk's quota coordinator it ignores the
+    /// request, and the sender retries once it knows which node is.
     pub(super) fn asked(&mut self, now: Instant, request: Request) {
         if let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) {
             leader.handle_input(now, quota::leader::Input::Request(request));
         }
     }
 
-    /// Runs the due work of the leader of the trunk's limits. Returns the leader's replies with their recipients, and
-    /// the next deadline.
+    /// Runs the due work of the trunk's quota coordinator, if that is this node. Returns its replies with their
+    /// recipients, and its next deadline.
     pub(super) fn settle(&mut self, now: Instant) -> (Vec<(NodeId, Reply)>, Option<Instant>) {
         let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) else { return (Vec::new(), None) };
         leader.handle_timeout(now);

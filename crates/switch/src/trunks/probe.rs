@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// REGISTER timeout per server, after which the carrier's next server is tried.
+/// The timeout for our REGISTER to one of a carrier's servers, after which the next server is tried.
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Registration state kept between REGISTER requests.
@@ -133,9 +133,9 @@ impl Prober {
         }
     }
 
-    /// Registers with the carrier for `expires` seconds, or unregisters with 0. Transport and address come from NAPTR
-    /// and SRV; TLS is used if calls to the carrier use it. Fails over to the next target on timeout or overload (RFC
-    /// 3263 §4.3). Also returns the cause to report if the answer counts as a failure.
+    /// Registers with the carrier for `expires` seconds, or unregisters with 0. Returns the registrar's answer, and the
+    /// cause to report if that answer is a failure. Transport and address come from NAPTR and SRV; TLS is used if calls
+    /// to the carrier use it. Fails over to the next server on timeout or overload (RFC 3263 §4.3).
     pub(super) async fn register(
         &self,
         trunk: &Trunk,

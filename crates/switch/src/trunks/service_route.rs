@@ -27,7 +27,8 @@ pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
 }
 
 impl Gate {
-    /// Stores the service route, if any, after a successful registration.
+    /// Stores the carrier's Service-Route (`way`), if any, after a successful registration, and sends it to the other
+    /// nodes.
     pub(super) fn guided(&self, cluster: &Cluster, way: Option<Arc<str>>) {
         let has_changed = way.is_some() || self.way.lock().is_some();
         *self.way.lock() = way;

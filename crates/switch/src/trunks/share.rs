@@ -1,4 +1,5 @@
-//! This node's share of a trunk's limits: the quota that calls use, and requests to the trunk's leader for more.
+//! This node's share of a trunk's limits: the quota that calls use, and requests for more to the trunk's quota
+//! coordinator (`Leader` in the code).
 
 use super::trunk_actor::Ask;
 use super::wire::Message;
@@ -15,7 +16,8 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often calls that wait for the lease check whether it is back.
+/// How often calls that wait for a channel are retried while this node has briefly lost its lease (its permission to
+/// use its quota).
 const LEASE_LOOK: Duration = Duration::from_millis(20);
 
 /// A call waiting for a channel of a trunk.
@@ -34,7 +36,8 @@ pub(crate) enum Acquired {
     Now,
     /// The channel was refused.
     Refused(Refused),
-    /// The channel was requested from the node that leads the trunk's limits, and the waiter will be notified.
+    /// More quota was requested from the node that coordinates the trunk's channel limit, and the waiter will be
+    /// notified of the result.
     Later,
 }
 
@@ -50,8 +53,8 @@ pub(super) struct Share {
     lease: Lease,
     /// The number of nodes that share the trunk's limits.
     parts: u32,
-    /// The calls waiting for this node to regain its lease or to be found isolated. Each has a deadline, until which it
-    /// may then keep waiting for the CPS limit to admit it.
+    /// The calls waiting for this node to regain its lease or to be declared isolated. If the CPS limit then refuses a
+    /// call, it keeps waiting until the deadline stored with it.
     parked: Vec<(Instant, Waiting)>,
     /// The next wake-up of the trunk's actor.
     armed: Option<Instant>,
@@ -116,8 +119,8 @@ impl Share {
         self.member.resize(now, Limits::of(trunk), trunk.without_leader);
     }
 
-    /// Handles a possible change of the trunk's leader, or this node having rejoined the cluster. Active calls keep
-    /// their channels.
+    /// Updates this node's quota after the trunk's quota coordinator may have changed, or after this node has rejoined
+    /// the cluster. Active calls keep their channels.
     pub(super) fn follow(&mut self, trunk: &str, cluster: &Cluster, now: Instant) {
         if self.incarnation != cluster.incarnation() {
             self.begin_anew(cluster, now);
@@ -173,7 +176,7 @@ impl Share {
         }
     }
 
-    /// Retries the calls that wait for a lease.
+    /// Retries the channel requests that were waiting because this node had briefly lost its lease.
     fn unpark(&mut self, now: Instant) -> Todo {
         let mut todo = Todo::default();
         if self.lease == Lease::Lost {
@@ -251,8 +254,8 @@ const fn refused(refusal: Refusal) -> Refused {
 }
 
 impl Trunks {
-    /// Acquires a channel within the CPS limit, locally or from the trunk's leader. In the latter case `wait` creates
-    /// the waiter to notify.
+    /// Acquires a channel of `trunk` within its CPS limit, from this node's quota if possible. Otherwise it asks the
+    /// trunk's quota coordinator for more, and `wait` creates the waiter to notify.
     pub(crate) fn acquire(&self, trunk: &Trunk, now: Instant, wait: impl FnOnce() -> Box<dyn Waiter>) -> Acquired {
         let gate = match self.current(trunk) {
             Some(gate) => gate,
@@ -273,7 +276,7 @@ impl Trunks {
         acquired
     }
 
-    /// Counts a channel for a call that limits must not delay or end: a taken-over or emergency call.
+    /// Counts a channel of `trunk` as in use without checking its limits, for a taken-over or emergency call.
     pub(crate) fn adopt(&self, trunk: &Trunk) {
         let (gate, now) = (self.gate(trunk), supervise::now().mono);
         let ((), todo) = gate.share(now, |share| share.member.adopt(now));
@@ -288,8 +291,8 @@ impl Trunks {
         gate.perform(self, todo);
     }
 
-    /// Applies a changed trunk row. Its limits now hold for local calls and for nodes that request channels from this
-    /// one.
+    /// Applies the limits of a changed trunk, both to this node's quota and, if this node is the trunk's quota
+    /// coordinator, to its allocations to the other nodes.
     pub(super) fn resize(&self, gate: &Gate, trunk: &Trunk) -> Todo {
         let now = supervise::now().mono;
         let ((), todo) = gate.share(now, |share| share.resize(trunk, now));
@@ -326,7 +329,7 @@ impl Trunks {
         }
     }
 
-    /// Updates the trunks' quotas and leaders after members, shards or liveness may have changed.
+    /// Updates each trunk's quota and quota coordinator after members, shards or liveness may have changed.
     pub(crate) fn follow(&self) {
         if !self.fencings.follow(&self.cluster) {
             return;
@@ -348,7 +351,8 @@ impl Gate {
         (result, share.todo(now))
     }
 
-    /// Handles a reply or query from the node that leads the trunk's limits.
+    /// Handles a message from the trunk's quota coordinator, the node that allocates its channels and CPS: a reply to
+    /// our request, or a query for this node's usage. `version` is the coordinator's version of the cluster state.
     fn answered(&self, trunks: &Trunks, version: u64, reply: Reply) {
         let (now, cluster) = (supervise::now().mono, &trunks.cluster);
         // This node's usage is unknown until failed nodes' calls are redistributed and it knows of every failure that
@@ -379,17 +383,17 @@ impl Gate {
         self.share.lock().arm(now)
     }
 
-    /// Re-evaluates whether this node leads the trunk's limits.
+    /// Checks again whether this node is the trunk's quota coordinator, and starts or stops that role.
     pub(super) fn lead(&self, trunk: &Trunk, trunks: &Trunks) {
         self.leading.lock().follow(supervise::now().mono, trunk, &trunks.cluster, &trunks.fencings);
     }
 
-    /// Passes a node's request for quota to the leader of the trunk's limits.
+    /// Passes a node's request for channel or CPS quota to the trunk's quota coordinator, if that is this node.
     pub(super) fn asked(&self, request: quota::Request) {
         self.leading.lock().asked(supervise::now().mono, request);
     }
 
-    /// If this node leads the trunk's limits, executes the leader's effects. Returns the next deadline.
+    /// If this node is the trunk's quota coordinator, runs its timers and sends its replies. Returns its next deadline.
     pub(super) fn tick_leader(&self, trunks: &Trunks) -> Option<Instant> {
         let (replies, next) = self.leading.lock().settle(supervise::now().mono);
         for (to, reply) in replies {

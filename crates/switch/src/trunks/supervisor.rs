@@ -9,8 +9,9 @@ use rustc_hash::FxHashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How soon a configuration change reaches the actors, and other nodes' calls that request channels from this one.
-/// Local calls see it immediately ([`super::Trunks::current`]).
+/// How often the configuration tables are checked for changed trunks. This bounds the delay until a change reaches the
+/// trunks' actors and the quota that they allocate to other nodes. Local calls see a change immediately
+/// ([`super::Trunks::current`]).
 const FOLLOW: Duration = Duration::from_millis(50);
 
 struct Supervisor;

@@ -27,7 +27,7 @@ pub(crate) enum Ask {
     Registered(registration::Answer, Trouble, Box<Credentials>),
     /// Members, shards or liveness have changed.
     Follow,
-    /// A node's request for quota, addressed to the leader of the trunk's limits.
+    /// A node's request for channel or CPS quota, addressed to the trunk's quota coordinator.
     Quota(quota::Request),
 }
 
@@ -40,7 +40,8 @@ pub(super) struct State {
     trunks: Arc<Trunks>,
     trunk: Arc<Trunk>,
     gate: Arc<Gate>,
-    /// Whether this node leads the trunk, that is, allocates its quota and registers with the carrier.
+    /// Whether this node owns the trunk's shard, and therefore allocates the trunk's quota and registers with the
+    /// carrier.
     leads: bool,
     registration: Option<Registration>,
     credentials: Box<Credentials>,
@@ -135,7 +136,8 @@ impl State {
         }
     }
 
-    /// Checks whether this node leads the trunk, that is, allocates its quota and registers with the carrier.
+    /// Checks whether this node owns the trunk's shard, and accordingly starts or stops allocating the trunk's quota
+    /// and registering with the carrier.
     async fn follow(&mut self) {
         // Use the limits from the tables, which may be newer than this actor's row.
         let row = self.trunks.view().limited(&self.trunk.name).map(Arc::clone);

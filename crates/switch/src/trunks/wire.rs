@@ -10,20 +10,20 @@ use serde::{Deserialize, Serialize};
 /// An inter-node message about a trunk.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Message {
-    /// A request to the node that leads the trunk's limits.
+    /// A request for channel or CPS quota, sent to the trunk's quota coordinator.
     Request {
         /// The trunk's name.
         trunk: Name,
         /// The sending node's request for quota.
         request: Request,
     },
-    /// A reply from the node that leads the trunk's limits.
+    /// A reply from the trunk's quota coordinator, the node that allocates its channels and CPS.
     Reply {
         /// The trunk's name.
         trunk: Name,
-        /// The version of the cluster state (members and shards) that the trunk's leader has.
+        /// The quota coordinator's version of the cluster state (members and shards).
         version: u64,
-        /// The leader's reply.
+        /// The quota coordinator's reply.
         reply: Reply,
     },
     /// The service route, from the node that registered with the carrier. Requires protocol 4.
