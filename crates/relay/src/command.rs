@@ -29,11 +29,11 @@ pub(crate) type Changes = SmallVec<[[Option<Endpoint>; 2]; 1]>;
 /// A change to an existing session's endpoints.
 pub(crate) struct Change {
     pub(crate) endpoints: Changes,
-    /// The parties' expected hosts, as in [`Opening`].
+    /// The IP addresses from which parties A and B are expected to send media.
     pub(crate) hosts: [IpAddr; 2],
 }
 
-/// A new session for the worker.
+/// The request for a worker to open a new session: its ID, bound sockets and event receivers.
 pub(crate) struct Opening {
     pub(crate) id: SessionId,
     pub(crate) endpoints: Endpoints,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 const REASONS: usize = Reason::ALL.len();
 
-/// A snapshot of the relay's metrics. Counters are cumulative since startup.
+/// A snapshot of the relay's metrics, summed over its workers. Counters are cumulative since startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Gauges {
     /// Sessions that hold ports.

@@ -15,8 +15,8 @@ const SOONEST: Duration = Duration::from_millis(10);
 pub(crate) struct Dues(BinaryHeap<Reverse<(Instant, SessionId)>>);
 
 impl Dues {
-    /// Schedules a session's handshake timer. Deadlines after `next`, the time of the next sweep of all sessions, are
-    /// ignored.
+    /// Schedules a session's handshake timer for `due`. A deadline at or after `next` is ignored, because the worker's
+    /// periodic check of all sessions at that time covers it.
     pub(crate) fn note(&mut self, (now, next): (Instant, Instant), session: SessionId, due: Option<Instant>) {
         let soon = due.map(|due| due.max(now + SOONEST)).filter(|due| *due < next);
         self.0.extend(soon.map(|due| Reverse((due, session))));
@@ -33,7 +33,7 @@ impl Dues {
         self.0.pop().map(|Reverse((_, session))| session)
     }
 
-    /// Drops all timers when all sessions are swept.
+    /// Drops all handshake timers. The worker's periodic check of all sessions then schedules them again.
     pub(crate) fn clear(&mut self) {
         self.0.clear();
     }

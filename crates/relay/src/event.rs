@@ -19,20 +19,20 @@ pub enum Event {
         /// The index of the stream's `m=` line.
         stream: u8,
     },
-    /// Media timeout: no side that should send has sent RTP or RTCP for [`crate::Options::silence`]. Repeats after each
-    /// further period, in case the call ignored it while ringing.
+    /// Media timeout: no side that should send has sent RTP or RTCP for [`crate::Options::silence`]. The event repeats
+    /// at that interval, in case the call ignored it while ringing.
     Silence {
         /// Time since the last packet, or since the answer or the end of a hold if that was later.
         quiet: Duration,
     },
-    /// One-way or no audio: both sides should have sent during [`crate::Options::unheard`], but at least one did not.
-    /// Sent once after [`crate::Handle::watch`].
+    /// One-way or no audio: both sides should have sent media, but at least one sent none for
+    /// [`crate::Options::unheard`]. Sent at most once after [`crate::Handle::watch`] has started the detection.
     Unheard {
         /// The side that sent media, if either did.
         heard: Option<Side>,
     },
-    /// Replaces [`Event::Unheard`] when a side sends packets but none can be decrypted. It uses keys other than those
-    /// it signalled, or no encryption.
+    /// A side sends packets but none can be decrypted, because it uses other keys than it signalled, or no encryption.
+    /// Sent instead of [`Event::Unheard`].
     Unreadable {
         /// The side whose packets cannot be decrypted.
         side: Side,
@@ -48,9 +48,9 @@ pub enum Event {
         /// The keys for packets received from the side.
         theirs: Keys,
     },
-    /// A side whose SRTP keys were negotiated with another node started a new DTLS handshake. The party must be sent
-    /// this node's certificate fingerprint, after which an update without keys allows the handshake. The event repeats
-    /// until then.
+    /// A side whose SRTP keys were negotiated with another node has started a new DTLS handshake. The handshake can
+    /// proceed once the party has been sent this node's certificate fingerprint and the relay has received an update
+    /// without keys. The event repeats until then.
     Renews {
         /// The side that started a new handshake.
         side: Side,

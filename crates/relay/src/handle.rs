@@ -18,7 +18,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Maximum bind attempts when port pairs are already in use elsewhere.
+/// The most port pairs that are tried for one allocation, when binding fails because another process uses them.
 const BIND_ATTEMPTS: usize = 16;
 
 /// A session with its ports bound.
@@ -33,7 +33,7 @@ pub struct Allocation {
 /// For each stream the RTP address to put into the SDP sent to side A and to side B; RTCP is on the next port.
 pub type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
 
-/// The resources allocated per stream and side; `None` where the existing ones are kept.
+/// The newly allocated port pair or sockets for each side of each stream; `None` where the existing ones are kept.
 type Taken<T> = SmallVec<[[Option<T>; 2]; 1]>;
 
 /// State shared between one worker and the handle.
@@ -98,7 +98,8 @@ impl Handle {
         Ok(Self { shared: Arc::new(Shared { options, faces, pool, shards, sequence, exhausted, still }) })
     }
 
-    /// Allocates ports for parties with unknown addresses: see [`Self::allocate_for`].
+    /// Allocates ports for a session of `streams` streams whose parties' addresses are not known. Otherwise the same as
+    /// [`Self::allocate_for`].
     ///
     /// # Errors
     ///
@@ -231,7 +232,7 @@ impl Handle {
         }
     }
 
-    /// Our DTLS identity, for use in SDP: [`Options::identity`].
+    /// The certificate and key that the relay uses for DTLS ([`Options::identity`]). Its fingerprint goes into our SDP.
     #[must_use]
     pub fn identity(&self) -> Option<&Identity> {
         self.shared.options.identity.as_deref()
@@ -272,7 +273,8 @@ impl Handle {
         self.fill(ports, take, |taken| self.shared.give_back(taken.into_iter().flatten().flatten()))
     }
 
-    /// Allocates the ports not already held, all or nothing.
+    /// Allocates a port pair with `take` for each request whose current port cannot be kept. If one fails, those
+    /// already allocated are passed to `give_back`.
     fn fill<T>(
         &self,
         ports: &[[Port; 2]],
@@ -320,12 +322,12 @@ impl Handle {
     }
 }
 
-/// The parties' hosts, which are the same for all streams.
+/// The IP addresses of parties A and B in a port request. They are the same for all streams.
 fn hosts(ports: &[[Port; 2]]) -> [IpAddr; 2] {
     ports[0].map(|port| port.peer)
 }
 
-/// Whether the port is already in use, so that another may work.
+/// Whether a bind error means that the port is already in use, so that another port may work.
 fn is_taken(error: &Error) -> bool {
     matches!(error, Error::Io(io) if io.kind() == io::ErrorKind::AddrInUse)
 }
@@ -346,7 +348,8 @@ impl Shared {
         self.pool.lock().take(&self.faces, peer)
     }
 
-    /// Whether a side's current port is on a suitable address, or the best available.
+    /// Whether a side can keep the port that it already has, because that port's address is one that the party would
+    /// still be given.
     fn keeps(&self, port: &Port) -> bool {
         let is_told = |held: SocketAddr| {
             let mut suiting = self.faces.suiting(port.peer).into_iter();

@@ -117,8 +117,9 @@ impl Faces {
         if self.is_local(peer) && !face.bound.is_unspecified() { face.bound } else { face.shown }
     }
 
-    /// Maps one of our advertised ports back to its bound address. Hairpinned media then stays on the node, which
-    /// matters because some NATs do not loop it back.
+    /// If `told` is one of this relay's own advertised media addresses, returns the bound address behind it; otherwise
+    /// returns it unchanged. Media between two calls on this node then stays on the node, which matters because some
+    /// NATs do not loop it back.
     pub(crate) fn own(&self, told: SocketAddr) -> SocketAddr {
         let is_it = |face: &&Face| face.serves[1] && face.shown == told.ip() && !face.bound.is_unspecified();
         let face = self.faces.iter().find(is_it).filter(|_| self.ports.contains(&told.port()));

@@ -49,7 +49,8 @@ pub enum Component {
 pub struct Port {
     /// The party's host. Ports are allocated on an address that it can reach, if there is one.
     pub peer: IpAddr,
-    /// Our RTP address previously advertised to the party. It is kept while its address family is right.
+    /// Our RTP address previously advertised to the party, if any. It is kept as long as it still suits the party's
+    /// address.
     pub held: Option<SocketAddr>,
 }
 
@@ -101,7 +102,8 @@ pub enum PayloadKind {
 pub struct Payload {
     /// The RTP payload type number with which the packets arrive, 0–127.
     pub number: u8,
-    /// The payload type that the other side expects. The same, unless the sender uses its own numbering.
+    /// The payload type number that the other side expects. It equals `number` unless the sender uses its own
+    /// numbering.
     pub forward_as: u8,
     /// The kind of content that the payload type carries.
     pub kind: PayloadKind,
@@ -133,8 +135,8 @@ pub enum Remote {
     /// No address for now: old-style hold (RFC 3264 §8.4) or a rejected stream. The party has not moved and may keep
     /// sending.
     Nowhere,
-    /// At this port of an unresolved host: see [`crate::Handle::locate`]. Until it is resolved, the address is learnt
-    /// from incoming packets.
+    /// The party receives media at this port of a host whose IP address is not known yet (see
+    /// [`crate::Handle::locate`]). Until it is resolved, the address is learnt from incoming packets.
     Unknown {
         /// The host name; `None` if the SDP has none.
         host: Option<Arc<str>>,
@@ -158,7 +160,7 @@ pub enum Stage {
     /// This side has sent an offer and now accepts media (RFC 3264 §5.1). The answerer may send before its answer
     /// arrives.
     Offered {
-        /// The other side is a new, unknown party; otherwise it was only on hold.
+        /// `true` if the other side is a new party that has sent no SDP yet, and `false` if it was only on hold.
         to_new: bool,
     },
 }
@@ -191,10 +193,10 @@ pub struct Update {
     pub protection: Protection,
     /// ICE and DTLS parameters, if the side uses either. After a takeover, these accompany the existing keys.
     pub handshake: Option<Arc<Terms>>,
-    /// The call was answered on another node and has been taken over. The party already has our SDP, so the timeout for
-    /// its handshake starts at once. From then on, all SRTP of the session is sent under new SSRCs.
+    /// The call was answered on another node and this node has taken it over. The party already has our SDP, so the
+    /// timeout for its DTLS handshake starts at once. From then on, all SRTP of the session is sent under new SSRCs.
     pub resumes: bool,
-    /// After a takeover: the SRTP packet indices that the previous node reached with [`Protection::Keys`], for sent and
+    /// After a takeover: the SRTP packet indices that the previous node had reached with the same keys, for sent and
     /// for received packets.
     pub progress: Option<Arc<[Progress; 2]>>,
     /// The negotiated payload types and their kinds. Other types are forwarded too.

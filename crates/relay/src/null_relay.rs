@@ -12,7 +12,8 @@ use std::net::SocketAddr;
 /// A session's ports, unordered: one pair per side and stream.
 pub(crate) type Pairs = SmallVec<[Pair; 2]>;
 
-/// The first stream of a null relay session, from which a simulation derives the media paths.
+/// A session of the null relay (which forwards nothing), with the addresses of its first stream. A simulation derives
+/// the media paths from them.
 #[derive(Clone, Copy, Debug)]
 pub struct StillSession {
     /// The session.

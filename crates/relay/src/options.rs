@@ -26,8 +26,9 @@ pub struct Options {
     pub latch_from: Arc<[Network]>,
     /// The range of UDP media ports. RTP uses the even ports, and RTCP the odd port after each (RFC 3550 §11).
     pub ports: RangeInclusive<u16>,
-    /// The offset into the port range for the first session; any number. A process that restarts quickly must not reuse
-    /// the ports of its last calls, to which parties are still sending.
+    /// The index of the first port pair to allocate, wrapping around at the end of the range. It should differ between
+    /// starts, so that a process that restarts quickly does not reuse the ports of its last calls, to which parties are
+    /// still sending.
     pub start: usize,
     /// How long to listen at startup for packets from a previous process's calls. Ports that receive any are allocated
     /// last. Should exceed the packet interval; zero disables this.
@@ -48,7 +49,8 @@ pub struct Options {
     pub queue: usize,
     /// Our DTLS identity. Without it, DTLS-SRTP is unavailable.
     pub identity: Option<Arc<Identity>>,
-    /// Null relay for simulations: allocates ports, but has no threads or sockets and forwards nothing.
+    /// Whether to run as a null relay for simulations, which allocates ports but has no threads or sockets and forwards
+    /// nothing.
     pub still: bool,
     /// The process's clock, so that [`crate::SideStats::last_media`] is comparable with the caller's times.
     pub clock: fn() -> Instant,

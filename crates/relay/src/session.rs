@@ -64,7 +64,8 @@ pub struct Transmit {
     pub bytes: Vec<u8>,
 }
 
-/// Node-level context for a session.
+/// The data that all streams of a session share: the node's clock, DTLS identity and latching networks, and the call's
+/// state.
 #[derive(Default)]
 struct Own {
     /// The wall time at the monotonic clock's origin.
@@ -128,7 +129,8 @@ impl Session {
         self.own = Own { origin, identity, ..std::mem::take(&mut self.own) };
     }
 
-    /// Accepts streams from unknown hosts in these networks, from the next update on.
+    /// Sets the networks from which media is accepted even if the source host is not known to be a party's. Takes
+    /// effect with the next SDP update.
     pub fn latch_from(&mut self, networks: Arc<[crate::Network]>) {
         self.own.latch_from = networks;
     }
@@ -142,7 +144,8 @@ impl Session {
         }
     }
 
-    /// Sets the parties' expected hosts, A first, which apply until better information arrives.
+    /// Sets the IP addresses from which parties A and B are expected to send media. They apply until a later update
+    /// gives a party's SIP source address.
     pub fn expect(&mut self, hosts: [IpAddr; 2]) {
         self.hosts = Some(hosts);
         self.streams.iter_mut().for_each(|stream| stream.expect(hosts));
@@ -355,8 +358,8 @@ impl Session {
         self.hearing = self.streams.get(self.audio()).map(|stream| Hearing::new(now, come(stream)));
     }
 
-    /// Returns [`Event::Unheard`] or [`Event::Unreadable`], once, if a side that should send has delivered no media for
-    /// `patience` since detection started.
+    /// Checks for one-way audio. Returns [`Event::Unheard`] or [`Event::Unreadable`], at most once, if a side that
+    /// should send has delivered no media in the time `patience` since detection started.
     pub fn poll_unheard(&mut self, now: Instant, patience: Duration) -> Option<Event> {
         let hearing = self.hearing?;
         if now.since(hearing.since()) < patience {
@@ -384,7 +387,8 @@ impl Session {
         Stats { streams: self.streams.iter().map(Stream::stats).collect(), failed: false }
     }
 
-    /// The stream, if we terminate encryption for any side. Unencrypted calls pay only for this check.
+    /// The stream with this index, but only if the relay terminates encryption for some side of the session. This one
+    /// check is the only cost of encryption for unencrypted calls.
     fn guarded(&mut self, stream: u8) -> Option<&mut Stream> {
         if self.is_guarded { self.streams.get_mut(usize::from(stream)) } else { None }
     }
@@ -394,7 +398,7 @@ impl Session {
         self.streams.get(self.audio()).is_some_and(Stream::expects_both)
     }
 
-    /// The first stream in use, skipping rejected ones.
+    /// The index of the first stream that is in use, which is the audio in a voice call.
     fn audio(&self) -> usize {
         self.streams.iter().position(Stream::is_live).unwrap_or(0)
     }

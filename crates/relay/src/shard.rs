@@ -15,7 +15,8 @@ use std::time::{Duration, Instant};
 
 /// The interval for publishing metrics.
 const PUBLISH_EVERY: Duration = Duration::from_secs(1);
-/// If the worker dies more often than this within [`RESTART_WINDOW`], its actor fails too.
+/// The most restarts of a worker thread within [`RESTART_WINDOW`]. If it dies more often, its supervising actor fails
+/// too.
 const RESTARTS: usize = 3;
 const RESTART_WINDOW: Duration = Duration::from_secs(60);
 

@@ -14,8 +14,8 @@ pub(crate) struct MediaSocket {
     asked: Option<Box<Asked>>,
 }
 
-/// The local address that the party sends to. The kernel would pick the source address by route, but the party's
-/// firewall or NAT only accepts replies from this one.
+/// The local address to which a party sends its media, for use as the source of our packets to it. The kernel would
+/// pick the source address by route, but the party's firewall or NAT only accepts replies from this one.
 #[derive(Default)]
 struct Asked {
     /// The local address to which the last packet was sent, whatever its source.

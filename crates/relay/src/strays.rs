@@ -9,7 +9,7 @@ use crate::socket::open;
 use std::collections::HashSet;
 use std::net::SocketAddr;
 
-/// The number of ports probed at once; each needs a descriptor.
+/// The number of media ports that are checked for stray packets at once. Each needs a file descriptor.
 const AT_ONCE: usize = 2_048;
 
 /// The port pairs whose RTP port receives a packet within [`Options::listens`].

@@ -179,7 +179,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Replaces or adds endpoints. If the session is gone, they are freed.
+    /// Replaces a session's sockets, or adds those of new streams. If the session no longer exists, the new sockets are
+    /// closed and their ports freed.
     fn change(&mut self, id: SessionId, change: Change) {
         let Change { endpoints: changes, hosts } = change;
         if let Some(slot) = self.slots.by_id(id) {
@@ -238,7 +239,8 @@ impl Worker {
         }
     }
 
-    /// Uses the first resolved address of the same family as the party's socket.
+    /// Passes the DNS result for a host name in a side's SDP to its session, using the first address of the same family
+    /// as that side's socket.
     fn locate(&mut self, now: Instant, id: SessionId, found: &Found) {
         let Some(slot) = self.slots.by_id(id) else { return };
         let sockets = slot.endpoints.first().map(|sides| &sides[found.side.index()].sockets);
@@ -423,7 +425,7 @@ fn hear(poller: &Poller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint)
     })
 }
 
-/// Closes the sockets and frees the ports before emitting `Released`.
+/// Ends a session: closes its sockets and frees its ports, and then emits `Released` with its statistics.
 fn release(handle: &Handle, index: usize, endpoints: Endpoints, events: &Events, stats: Stats) {
     handle.shared.give_back(endpoints.into_iter().flatten());
     handle.shared.shards[index].counters.sessions.fetch_sub(1, Ordering::Relaxed);

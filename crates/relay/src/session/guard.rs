@@ -9,11 +9,11 @@ use std::time::Duration;
 
 /// How long the previous keys are still accepted after a rekey.
 const LATE: Duration = Duration::from_secs(3);
-/// The delay from new keys to the first report of the SRTP packet indices. By then the stream's sequence numbers are
-/// known.
+/// The delay after new SRTP keys are installed until the packet indices are first reported to the call for replication.
+/// By then the stream's sequence numbers are known.
 const FIRST_TOLD: Duration = Duration::from_secs(3);
-/// The interval between reports of the SRTP packet indices, after the first. A [`Progress`] stays usable for ten
-/// minutes.
+/// The interval between reports of the SRTP packet indices to the call, after the first. A reported [`Progress`] can be
+/// used for a takeover for ten minutes.
 const TOLD: Duration = Duration::from_secs(300);
 
 /// The SRTP state of one side.
@@ -56,7 +56,8 @@ struct Keyed {
 }
 
 impl Guard {
-    /// Notes that the next keys may have been used on another node or stream.
+    /// Records that the next SRTP keys may already have been used on another node or stream, so that sending with them
+    /// must use new SSRCs.
     pub(super) const fn expect_used_keys(&mut self) {
         self.may_reuse_keys = true;
     }
@@ -119,7 +120,8 @@ impl Guard {
         matches!(self.state, State::Open)
     }
 
-    /// Whether the last decrypted packet must have come from the party in the current SDP.
+    /// Whether the last packet was decrypted with the current keys, which proves that it came from the party in the
+    /// current SDP.
     pub(super) fn proves(&self) -> bool {
         matches!(&self.state, State::Keyed(keyed) if keyed.is_current)
     }
@@ -179,7 +181,8 @@ impl Guard {
 }
 
 impl Keyed {
-    /// Records that the peer has repeated these keys in a new SDP.
+    /// Applies the peer's keys from a new SDP. If they have changed, the previous keys are still accepted for a short
+    /// while.
     fn expect(&mut self, now: Instant, theirs: Keys) {
         if theirs == self.theirs {
             self.opener.renew();

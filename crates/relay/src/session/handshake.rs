@@ -27,8 +27,8 @@ pub(super) enum Outcome {
 }
 
 impl Handshake {
-    /// Applies the negotiated parameters. The timeout does not start before the answer, because many browsers ignore
-    /// SDP until then.
+    /// Applies a side's negotiated ICE and DTLS parameters. The handshake timeout does not start before the call is
+    /// answered, because many browsers ignore SDP until then.
     pub(super) fn update(&mut self, now: Instant, own: &Own, update: &Update) {
         let (Some(terms), Some(identity)) = (&update.handshake, &own.identity) else {
             self.endpoint = None;
@@ -132,7 +132,8 @@ impl Handshake {
     }
 }
 
-/// Converts DTLS-exported keys, which always have the right lengths for their suite.
+/// Converts the keys that a DTLS handshake exported to SRTP keys: ours, then the peer's. They always have the right
+/// lengths for their suite.
 pub(super) fn srtp_keys(found: &dtls::Keys) -> Option<[Keys; 2]> {
     let suite = found.suite.name().parse().ok()?;
     Some([Keys::from_bytes(suite, &found.ours).ok()?, Keys::from_bytes(suite, &found.theirs).ok()?])

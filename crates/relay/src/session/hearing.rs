@@ -3,10 +3,10 @@
 use crate::{Event, Side};
 use clock::Instant;
 
-/// This many undecryptable packets, one second of audio, indicate a key mismatch.
+/// The number of undecryptable packets from a side that indicates a key mismatch. It equals one second of audio.
 const FOREIGN: u32 = 50;
 
-/// Packet counts per side.
+/// The number of packets received from each side so far, for one-way audio detection.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Come {
     /// The media packets received from each side.

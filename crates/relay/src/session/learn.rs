@@ -29,8 +29,8 @@ const GONE: Duration = Duration::from_millis(500);
 /// How long the latched RTCP source must be silent before RTCP is accepted from another port. The usual report interval
 /// is 5 s (RFC 3550 §6.2).
 const REPORTS: Duration = Duration::from_secs(15);
-/// A party whose RTCP reports this many more received packets than were sent is receiving duplicates. The value equals
-/// half a second of audio.
+/// The number of duplicates in a party's RTCP reports from which it is assumed to receive our packets at both addresses
+/// that we send to. The value equals half a second of audio.
 const TWICE: i32 = 25;
 /// Maximum sequence gap for a stream that continues from another address.
 const MOST_AHEAD: u16 = 3000;
@@ -60,10 +60,10 @@ impl Numbers {
     }
 }
 
-/// Confirms a new source by two consecutive packets.
+/// The state for confirming a new media source address, which must send two consecutive packets before it is latched.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Probation {
-    /// The networks in which unknown hosts are considered at all.
+    /// The networks from which media is accepted even if the source host is not known to be the party's.
     latch_from: Arc<[Network]>,
     /// An unverified source address, and the SSRC and sequence number of the packet that would confirm it. Non-RTP
     /// datagrams have neither.
@@ -97,17 +97,19 @@ pub(super) struct Learn {
     chosen: Option<SocketAddr>,
     /// The latched source.
     source: Option<SocketAddr>,
-    /// The source that `source` temporarily replaces; its next packet latches it again.
+    /// The previously latched source address, while `source` is only a provisional replacement. The next packet from it
+    /// latches it again.
     former: Option<SocketAddr>,
     /// The source before the SDP address changed. Its packets still in flight are forwarded but do not latch.
     left: Option<SocketAddr>,
     /// The party sent from its SDP address and has since moved to another host.
     has_gone: bool,
-    /// The party receives at both the latched and the SDP address.
+    /// The party receives our packets at both the latched and the SDP address, so sending to the latched one is enough.
     is_reached: bool,
     /// The highest cumulative packet loss that the party has reported by RTCP since latching.
     lost: i32,
-    /// The source of a non-media packet received before any media.
+    /// The source address of a keepalive or RTCP packet that arrived before any media. We send there until media
+    /// arrives.
     sign: Option<SocketAddr>,
     last: Option<Numbers>,
     heard: Instant,
@@ -130,8 +132,8 @@ impl Learn {
         }
     }
 
-    /// Applies the SDP address. A new address resets latching, but keeps the host's outside address if only the port
-    /// changed, as for a fax. `None` changes nothing.
+    /// Applies the RTP address from the party's SDP; `None` changes nothing. A new address resets latching. If only the
+    /// port changed, as for a fax, the public address learnt for the party's NAT is kept.
     pub(super) fn signal(&mut self, now: Instant, address: Option<SocketAddr>) {
         let Some(address) = address.filter(is_usable) else { return };
         if self.signalled.is_none() {
@@ -209,10 +211,10 @@ impl Learn {
         self.signalled.map(|signalled| signalled.ip())
     }
 
-    /// The destinations: the latched source, plus the SDP address unless that is unusable from here. A host that sends
-    /// from a port other than the signalled one is either behind a NAT or listens on the signalled port; if it receives
-    /// on both, its RTCP reports show duplicates. All loopback addresses are one host, so the same port is the same
-    /// socket.
+    /// The addresses to send this side's media to: the latched source, plus the SDP address unless that is unusable
+    /// from here. A host that sends from a port other than the signalled one is either behind a NAT or listens on the
+    /// signalled port; if it receives on both, its RTCP reports show duplicates. All loopback addresses are one host,
+    /// so the same port is the same socket.
     ///
     /// Before any packet arrives, we send to the host's address outside its NAT. Most NATs preserve the port, and a
     /// party that waits for our first packet would otherwise wait forever.
@@ -264,7 +266,8 @@ impl Learn {
         self.last = Some(numbers.former());
     }
 
-    /// Like `accept_rtp`, but for a non-RTP datagram. Two datagrams from one source count as a stream.
+    /// Whether a non-RTP datagram from `source` belongs to this side, latching onto that source if it may. Two
+    /// datagrams from one source count as a stream.
     pub(super) fn accept_datagram(&mut self, now: Instant, source: SocketAddr, probation: &mut Probation) -> bool {
         self.accept(now, source, None, probation)
     }
@@ -303,7 +306,7 @@ impl Learn {
         true
     }
 
-    /// Latches onto `source` if it may replace the current one.
+    /// Latches onto `source` if it may replace the currently latched address, and returns whether it did.
     fn follow(
         &mut self,
         now: Instant,
@@ -398,7 +401,7 @@ pub(super) struct Reports {
 }
 
 impl Reports {
-    /// Applies the SDP address.
+    /// Applies the RTCP address from the party's SDP. A new address resets latching.
     pub(super) fn signal(&mut self, address: Option<SocketAddr>) {
         let address = address.filter(is_usable);
         if address.is_some() && address != self.signalled {
@@ -406,7 +409,8 @@ impl Reports {
         }
     }
 
-    /// Whether a valid packet from `source` belongs to this side: it comes from the audio's host or the SDP address.
+    /// Whether a valid RTCP packet from `source` belongs to this side, because it comes from the host of the side's RTP
+    /// or from its SDP address. If so, latches onto that source.
     pub(super) fn accept(&mut self, now: Instant, source: SocketAddr, audio: &Learn) -> bool {
         let host = source.ip();
         let is_host = audio.bound_ip().map_or(audio.fit(source) > Fit::Stranger, |bound| bound == host);

@@ -10,10 +10,11 @@ const MAX_DROPOUT: u16 = 3000;
 const MAX_MISORDER: u16 = 100;
 /// A gap of more than a second between two packets is a pause in speech or a new clock, and is not counted as jitter.
 const MAX_STEP_S: f32 = 1.0;
-/// The playout delay that most jitter buffers tolerate, in seconds.
+/// The longest packet delay that most jitter buffers tolerate, in seconds. Later packets count as missed in the MOS
+/// estimate.
 const BUFFER_S: f32 = 0.2;
 
-/// The state of reception from one side over all the SSRCs that it used.
+/// The statistics of the RTP received from one side, over all the SSRCs that it has used.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reception {
     received: u64,

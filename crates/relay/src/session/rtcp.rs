@@ -13,7 +13,7 @@ const BLOCK: usize = 24;
 pub(super) struct Reports {
     /// The middle 32 bits of a sender report's NTP time, which the other end returns as LSR.
     pub(super) sent: Option<u32>,
-    /// The sender's reception report.
+    /// The report block that describes what the sender of this RTCP packet has received.
     pub(super) heard: Option<Heard>,
 }
 

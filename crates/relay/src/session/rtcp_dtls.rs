@@ -88,7 +88,7 @@ impl RtcpDtls {
         }
     }
 
-    /// The keys of this association, once the handshake is complete.
+    /// The SRTP state with the keys from the RTCP port's own DTLS handshake; `None` until that handshake is complete.
     pub(super) fn guard(&mut self) -> Option<&mut Guard> {
         Some(&mut self.guard).filter(|guard| guard.has_keys())
     }

@@ -29,7 +29,7 @@ struct Datagrams {
     last: Option<Instant>,
 }
 
-/// The state of one side.
+/// The state of one side of a stream: its SDP parameters, latched addresses, encryption and statistics.
 #[derive(Default)]
 struct Party {
     rtp: Learn,
@@ -274,8 +274,8 @@ impl Stream {
         self.parties.each_ref().map(Party::received)
     }
 
-    /// Packets from each party's hosts that failed to decrypt. Other sources say nothing about the party and are not
-    /// counted.
+    /// The number of packets from each party's known hosts that failed to decrypt. Packets from other sources are not
+    /// counted, because they show nothing about the party's keys.
     pub(super) fn foreign(&self) -> [u32; 2] {
         self.parties.each_ref().map(|party| party.foreign)
     }
@@ -285,8 +285,8 @@ impl Stream {
         party.foreign = party.foreign.saturating_add(u32::from(party.rtp.knows(source)));
     }
 
-    /// When RTP or RTCP last arrived from either side. RTCP counts because a party that sends no comfort noise is still
-    /// alive.
+    /// When RTP or RTCP last arrived from either side. RTCP counts because a silent party that sends no comfort noise
+    /// is still connected.
     pub(super) fn last_sign(&self) -> Option<Instant> {
         self.parties.iter().filter_map(|party| party.last_sign).max()
     }
@@ -302,7 +302,8 @@ impl Stream {
     }
 }
 
-/// The packet format that the relay sees under this protection.
+/// The packet format after any decryption by the relay: RTP if the relay terminates SRTP, and SRTP if the keys pass end
+/// to end.
 const fn readable(protocol: Protocol, protection: &Protection) -> Protocol {
     match (protocol, protection) {
         (Protocol::Srtp, Protection::Awaited | Protection::Keys { .. }) => Protocol::Rtp,
@@ -383,7 +384,8 @@ impl Party {
         self.guard_of(component == Component::Rtcp).open(now, is_rtcp, packet)
     }
 
-    /// The keys for RTP, or for RTCP on its own port, which may have had a DTLS handshake of its own.
+    /// The SRTP state for packets on the RTP port or, with `is_rtcp_port`, on the RTCP port. The latter has its own
+    /// keys if it had its own DTLS handshake.
     fn guard_of(&mut self, is_rtcp_port: bool) -> &mut Guard {
         let own = self.rtcp_dtls.as_mut().filter(|_| is_rtcp_port).and_then(|dtls| dtls.guard());
         own.unwrap_or(&mut self.guard)
