@@ -66,7 +66,7 @@ pub(crate) enum Ask {
 }
 
 impl Ask {
-    /// Whether the request changes rows and must therefore be queued.
+    /// Whether the request changes table rows, and must therefore go through the leader's queue of proposed changes.
     pub(crate) const fn is_revision(&self) -> bool {
         matches!(
             self,
@@ -74,12 +74,13 @@ impl Ask {
         )
     }
 
-    /// Whether the request depends on stored state and must therefore be first in its batch of proposed changes.
+    /// Whether the request must be the first in a batch of proposed changes. Such a request reads stored data, which
+    /// does not yet reflect earlier requests of the same batch.
     pub(crate) const fn stands_alone(&self) -> bool {
         matches!(self, Self::Rollback { .. } | Self::Commit { .. })
     }
 
-    /// Rejects requests that no leader should accept, even one of an older release.
+    /// Rejects a request that no Raft leader should accept, even a leader that runs an older release.
     pub(crate) fn check(&self) -> Result<(), Error> {
         match self {
             Self::Propose { by, .. } | Self::Apply { by, .. } | Self::Rollback { by, .. } | Self::Commit { by, .. } => {

@@ -57,7 +57,8 @@ pub struct Statement {
 }
 
 impl Statement {
-    /// Maximum payments in a backup. Older ones serve only to detect duplicates.
+    /// The most payments that a backup includes. Older payments are left out, because they are needed only to detect a
+    /// repeated payment.
     pub(crate) const PAYMENTS: usize = 50_000;
 
     fn is_empty(&self) -> bool {
@@ -77,16 +78,20 @@ impl Statement {
         std::iter::from_fn(next).collect()
     }
 
-    /// The idempotent changes that turn a ledger with only `opening` balances into this one.
+    /// Builds the ledger changes that restore this backup's balances and payments in another cluster. Applying them
+    /// twice has no further effect. `cluster` is the ID of the cluster that was backed up, `at` is the time to record
+    /// for balance corrections, and `opening` returns the opening balance that an account already has in the new
+    /// cluster.
     #[must_use]
     pub fn changes_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Change> {
         let payments = limits::portions(self.payments_from(cluster, at, opening), ENTERED);
         payments.into_iter().map(Change::Restore).collect()
     }
 
-    /// The payments with their references, plus one correction per account for its total call charges. The correction's
-    /// reference names the cluster, so restoring a second backup of it does not correct again. Zero corrections are
-    /// omitted, because any payment would start enforcing the balance of a prepaid account that was never funded.
+    /// Lists the payments that restore this backup's balances: the original payments, plus one correction per account
+    /// for what its calls had cost. The correction's payment reference names the backed-up `cluster`, so restoring a
+    /// second backup of that cluster does not deduct the cost again. Corrections of zero are omitted, because any
+    /// payment would start enforcing the balance of a prepaid account that was never funded.
     fn payments_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Payment> {
         let mut paid = BTreeMap::<&str, Money>::new();
         self.payments.iter().for_each(|payment| *paid.entry(&payment.account).or_default() += payment.amount);
@@ -104,7 +109,7 @@ impl Statement {
     }
 }
 
-/// Ledger data that did not fit in the header.
+/// A line of a backup file with balances and payments that did not fit in the header line.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct More {
@@ -119,8 +124,8 @@ struct End {
     sha256: String,
 }
 
-/// Writes a backup in chunks. If `take` returns `false`, writing stops, and the missing trailer marks the file as
-/// incomplete.
+/// Serialises the tables and the ledger as a backup file, and passes it to `take` in chunks. If `take` returns `false`,
+/// writing stops, and the missing last line marks the file as incomplete.
 pub fn write(view: &View, cluster: &str, made: &str, ledger: Statement, mut take: impl FnMut(Vec<u8>) -> bool) {
     let (cluster, made, mut parts) = (cluster.to_owned(), made.to_owned(), ledger.parts().into_iter());
     let ledger = parts.next().unwrap_or_default();
@@ -198,7 +203,7 @@ impl Reader {
         }
     }
 
-    /// Whether the input is invalid regardless of what follows.
+    /// Whether the backup data read so far is already invalid, so that reading the rest is pointless.
     #[must_use]
     pub const fn is_hopeless(&self) -> bool {
         self.fault.is_some()

@@ -39,7 +39,8 @@ struct Question {
     pending: bool,
 }
 
-/// Retries a request until it is answered, then waits until the local tables reflect it.
+/// Sends a request to the Raft leader and retries until it is answered. Then waits until this node's tables include the
+/// resulting change.
 pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<OwnedSemaphorePermit>) -> BoxFuture<'_, Answer> {
     ask_as(shared, None, ask, place)
 }
@@ -126,7 +127,8 @@ async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut 
     }
 }
 
-/// Encodes a request. A document may have many megabytes and must not delay SIP messages.
+/// Encodes a request for sending to the Raft leader. This is async because encoding a document of many megabytes must
+/// not delay SIP messages.
 async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>) -> Result<Letter, Error> {
     if !ask.is_revision() {
         return Letter::write(id, ask);
@@ -176,7 +178,8 @@ pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFutur
     })
 }
 
-/// Parses and serves a request. Parsing a large document takes longer than the reply timeout.
+/// Parses a request that another node forwarded to this Raft leader, and executes it. Parsing a large document can take
+/// longer than the sender waits for a reply.
 async fn read_and_serve(shared: Arc<Shared>, id: RequestId, whole: Bytes) -> Result<Reply, Error> {
     let _read = shared.parts.reading(id);
     let (id, ask) = blocking(&shared.core.replica, move || envelope::read(whole)).await?;

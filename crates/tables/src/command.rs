@@ -17,8 +17,9 @@ pub(crate) struct RequestId {
 }
 
 impl RequestId {
-    /// The bit of `number` that marks an [`IdempotencyKey`](crate::IdempotencyKey). `process` is then a hash of the key,
-    /// and the rest of `number` a hash of the request.
+    /// The bit of `number` that is set if the request ID was derived from a client's
+    /// [`IdempotencyKey`](crate::IdempotencyKey). `process` is then a hash of the key, and the rest of `number` a hash
+    /// of the request.
     pub(crate) const KEYED: u64 = 1 << 63;
 
     pub(crate) const fn is_keyed(self) -> bool {
@@ -41,7 +42,7 @@ pub(crate) enum Command {
     Change {
         base: Revision,
         revisions: Vec<Made>,
-        /// A ledger change, in an entry without revisions. Releases without a ledger ignore it.
+        /// A change of account balances. An entry that has one changes no tables. Releases without balances ignore it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         money: Option<Box<ledger::Change>>,
         /// A change of the API tokens, in an entry of its own. Releases without tokens ignore it.
@@ -50,7 +51,8 @@ pub(crate) enum Command {
     },
     /// A change of the cluster state.
     Cluster { id: RequestId, change: ClusterChange },
-    /// A chunk of a future revision, carried next to the entry; see [`crate::piece`].
+    /// Stores one chunk of the rows of a large change, which a later entry commits. The rows follow the entry as a
+    /// separate body; see [`crate::piece`].
     Stage {
         import: RequestId,
         piece: u32,

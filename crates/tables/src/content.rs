@@ -7,7 +7,8 @@ use std::collections::VecDeque;
 /// The number of past summaries of the tables that are kept for comparison with other nodes.
 const KEPT: usize = 1024;
 
-/// A summary of a node's tables after a log entry. Nodes that differ after the same entry have diverged.
+/// A summary of a node's tables after it applied a given Raft log entry. If two nodes have different summaries for the
+/// same entry, their tables have diverged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Content {
     /// The index of the last applied Raft log entry.

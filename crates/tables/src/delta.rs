@@ -8,8 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A callback that receives each step of a diff. Returning an error stops the iteration.
 pub(crate) type Take<'t> = &'t mut dyn FnMut(&Step) -> Result<(), Error>;
 
-/// A diff between two states of the tables, as steps that each change a row. The head of a plan or deck comes before
-/// its routes or rates; otherwise no step depends on another.
+/// The difference between two states of the tables, as a series of steps that each change one row. The step for a
+/// routing plan or rate deck comes before the steps for its routes or rates; otherwise the order does not matter.
 pub(crate) trait Difference {
     /// Emits the steps from the earlier state to the later one.
     fn there(&self, take: Take<'_>) -> Result<(), Error>;
@@ -162,7 +162,8 @@ pub(crate) fn make(tables: &mut Tables, change: &Change) -> Delta {
     delta
 }
 
-/// The keys in a change, plus the routes and rates of deleted plans and decks.
+/// The keys of all rows that a change affects: those that it lists, plus the routes and rates of the plans and decks
+/// that it deletes.
 fn touched(tables: &Tables, change: &Change) -> BTreeSet<RowKey> {
     let mut keys: BTreeSet<RowKey> = change.put.iter().map(Row::key).collect();
     for key in &change.delete {

@@ -37,7 +37,8 @@ pub struct EditReply {
     pub is_replayed: bool,
 }
 
-/// Identifies a client's request on every node, so that repeating it returns the first result.
+/// A client's idempotency key, in a form that is the same on every node. Repeating a request with the same key returns
+/// the first result instead of executing it again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct IdempotencyKey(pub(crate) RequestId);
 

@@ -27,7 +27,7 @@ pub(crate) enum Envelope {
     Again { id: RequestId },
 }
 
-/// A request encoded as messages, reused for retries.
+/// A request to the Raft leader, encoded as one or more messages. It is kept so that retries need not encode it again.
 pub(crate) enum Letter {
     Whole(Bytes),
     Parts(Vec<Bytes>),
@@ -87,7 +87,8 @@ impl Parts {
         self.read.lock().contains(&id)
     }
 
-    /// Adds a part. After the last one, returns the complete request for [`read`].
+    /// Stores part `number` of a request that was split into `of` parts. After the last part, returns the complete
+    /// request, to be decoded with [`read`].
     pub(crate) fn take(&self, id: RequestId, number: u32, of: u32, part: &Bytes) -> Result<Option<Bytes>, Error> {
         let mut open = self.open.lock();
         if number == 0 {

@@ -71,7 +71,8 @@ pub enum Error {
     /// The change would make the tables invalid. Lists every error, with file and line if known.
     #[error("{}", lines(.0))]
     Refused(Vec<model::Error>),
-    /// An edit is refused, or an idempotency key is reused. Since protocol 9.
+    /// An edit of single rows was rejected, or its idempotency key was already used for a different request. Supported
+    /// since inter-node protocol 9.
     #[error("{}", .0.iter().map(|refusal| refusal.what.as_str()).collect::<Vec<_>>().join("\n"))]
     Edit(Vec<model::resource::Refusal>),
     /// The tables have changed since the revision that the proposal expected.
@@ -159,7 +160,7 @@ pub enum Error {
     /// A change of the voters or learners that cannot be made.
     #[error("failed to change the Raft voters: {0}")]
     Membership(String),
-    /// The change is refused because members that run an older release would permanently miss it.
+    /// The change is rejected because some members run an older release, which would ignore it and never apply it.
     #[error("{0}")]
     #[serde(skip)]
     Older(String),
@@ -187,8 +188,8 @@ impl Error {
         Self::File { path: path.to_path_buf(), source: Arc::new(source) }
     }
 
-    /// Converts the error into one that the leader can send to the requesting node. If the error means that this leader
-    /// cannot serve, the requester retries with the next leader.
+    /// Converts the error into a variant that the Raft leader can send to the requesting node. If the error means that
+    /// this node cannot act as leader, the requesting node retries with the next leader.
     pub(crate) fn told(self) -> Self {
         match self {
             Self::Edit(_) | Self::Refused(_) | Self::Moved { .. } | Self::NoRevision { .. } | Self::Membership(_) => {

@@ -95,8 +95,8 @@ impl Handle {
         self.shared.core.replica.publisher.guard()
     }
 
-    /// A weak reference to the current view of the tables, such as a call keeps during setup. It stays valid for up to
-    /// 16 further changes, after which the holder must use the latest view.
+    /// Returns a weak reference to the current in-memory view of the tables, which a call keeps during setup. It stays
+    /// valid for up to 16 further changes of the tables, after which the holder must use the latest view.
     #[must_use]
     pub fn pin(&self) -> Weak<View> {
         Arc::downgrade(&self.load())
@@ -283,8 +283,9 @@ impl Handle {
     }
 }
 
-/// Rejects rows that are too long or not yet supported by every member. The leader checks too, but an older release
-/// would not, and only this node knows the rows' source locations.
+/// Rejects rows that are too long, or that use a feature which some member's release does not support. The Raft leader
+/// checks this too, but a leader on an older release would not, and only this node knows the rows' files and lines for
+/// the error message.
 fn may_write<'r>(
     cluster: &Cluster,
     rows: impl IntoIterator<Item = &'r Row>,

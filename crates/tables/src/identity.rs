@@ -14,7 +14,8 @@ pub(crate) fn read(engine: &Engine) -> Result<Option<Identity>, Error> {
     store::read(engine, Family::Meta, KEY)
 }
 
-/// Initialises the directory as the founder of a new cluster, in one batch. Existing rows are kept.
+/// Records in the data directory that this node is the first member of a new cluster, in one atomic write. Existing
+/// table rows are kept.
 pub(crate) async fn found(shared: &Shared, me: &Member) -> Result<(NodeId, u64), Error> {
     if let Some(identity) = &*shared.identity.lock() {
         return Err(taken(identity, format!("a new cluster of {}", me.name)));
@@ -39,7 +40,8 @@ fn new_id(shared: &Shared) -> String {
     format!("{:016x}{:016x}", random.next_u64(), random.next_u64())
 }
 
-/// Turns this node into a single-node cluster, including its uncommitted entries. Raft must be stopped.
+/// Turns this node into a single-node cluster, keeping even the Raft log entries that were not committed. Raft must be
+/// stopped first.
 pub(crate) async fn rescue(shared: &Shared) -> Result<Identity, Error> {
     let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
     if shared.core.replica.summary().applied.is_none() {

@@ -81,8 +81,8 @@ impl Handle {
         Ok((count, staged))
     }
 
-    /// Discards an import in the background. Chunks may still arrive and the discard may fail, so it is retried until
-    /// nothing is left.
+    /// Asks the cluster, in the background, to delete the uncommitted chunks of an abandoned import. The request is
+    /// repeated until no chunk is left, because it may fail and delayed chunks may still arrive.
     fn discard(&self, import: RequestId) {
         let shared = Arc::clone(&self.shared);
         shared.abandon(import);

@@ -27,7 +27,7 @@ const CONFIRMED: Duration = Duration::from_millis(500);
 /// The most times that the leader re-evaluates a batch of proposed changes because the tables have changed meanwhile.
 const PLANS: usize = 8;
 
-/// Serves a request as leader. Errors are converted to variants that other nodes know.
+/// Executes a request on the Raft leader. Errors are converted to the variants that other nodes can decode.
 pub(crate) fn serve(
     shared: &Shared,
     id: RequestId,
@@ -71,7 +71,8 @@ async fn wait(mut answer: watch::Receiver<Answered>) -> Result<Reply, Error> {
     answered.clone().unwrap_or(Err(Error::Pending))
 }
 
-/// Waits for a proposal's result. A retry waits for the same result.
+/// Waits for the result of a change in the leader's queue of proposed changes. A retry of the same request waits for
+/// the same result.
 async fn queued(
     shared: &Shared,
     id: RequestId,
@@ -183,8 +184,8 @@ fn answer_one(shared: &Shared, mut queued: Queued, answer: Result<Reply, Error>)
     let _ = queued.to.send(Some(answer));
 }
 
-/// Commits the first queued revisions in one entry. An empty result means that the tables changed and the step must be
-/// retried.
+/// Commits the proposed changes at the front of the queue in one Raft log entry, and returns their results. No results
+/// means that the tables changed meanwhile, and the caller must try again.
 async fn step(shared: &Shared, batch: &VecDeque<Queued>) -> Result<Vec<Result<Reply, Error>>, Error> {
     let running = shared.running()?;
     running.barrier().await?;
@@ -243,7 +244,8 @@ async fn commit_staged(
     written.map(|(index, _)| index)
 }
 
-/// Stages rows under `import` in chunks numbered from `first`. Returns the number of chunks.
+/// Replicates rows through Raft in chunks, without committing them to the tables. The chunks are stored under the ID
+/// `import` and numbered from `first`. Returns the number of chunks.
 async fn stage_all(
     shared: &Shared,
     running: &Running,

@@ -19,7 +19,8 @@ pub struct Leadership {
     pub committed: u64,
     /// The index of the last Raft log entry applied to this node's tables.
     pub applied: u64,
-    /// On the leader, each other node's match index.
+    /// For each other node, the index of the last Raft log entry known to be replicated to it. Only the leader has
+    /// these.
     pub matched: Vec<(NodeId, Option<u64>)>,
 }
 

@@ -17,8 +17,8 @@ pub(crate) fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, LEDGER, "accounts are not charged")
 }
 
-/// Returns an error while any member runs a release that could not evaluate an edit of single rows as leader, or would
-/// forget idempotency keys early.
+/// Returns an error while any member runs a release without support for edits of single rows. Such a member could not
+/// execute an edit if it became leader, and would discard idempotency keys too early.
 pub(crate) fn all_know_edits(cluster: &Cluster) -> Result<(), Error> {
     all_support(cluster, EDITS, "single rows and idempotency keys cannot be written")
 }

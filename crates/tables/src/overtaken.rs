@@ -19,8 +19,9 @@ pub(crate) fn revision_of(history: &[RevisionInfo], digest: u64) -> Option<Revis
     known.or_else(|| (digest == 0 && history.first().is_none_or(|first| first.revision == 1)).then_some(0))
 }
 
-/// Rejects a change to rows modified since the oldest of these digests. Unknown digests, such as another cluster's, are
-/// ignored.
+/// Rejects a change from an exported file if it would overwrite rows that were modified after the export. `digests`
+/// identify the states of the tables that were exported, and the oldest of them is used. Unknown digests, such as
+/// another cluster's, are ignored.
 pub(crate) fn check(replica: &Replica, view: &View, change: &Change, digests: &[u64]) -> Result<(), Error> {
     let history = replica.publisher.history();
     let Some(oldest) = digests.iter().filter_map(|digest| revision_of(&history, *digest)).min() else { return Ok(()) };

@@ -59,8 +59,8 @@ impl Form {
         }
     }
 
-    /// JSON bytes per chunk, excluding the last row. Sized to cost each node well under a millisecond, since SIP
-    /// messages share the same threads.
+    /// The bytes of JSON after which a chunk of an import takes no further row. A chunk of this size costs each node
+    /// well under a millisecond, which matters because the same threads handle SIP messages.
     const fn length(self) -> usize {
         match self {
             Self::Plain => 64 << 10,
@@ -68,7 +68,7 @@ impl Form {
         }
     }
 
-    /// The bodies of the entries that stage a chunk, in order.
+    /// Encodes a chunk of rows as the bodies of one or more Raft log entries, in order.
     fn write(self, json: Vec<u8>) -> VecDeque<Bytes> {
         let whole = if self == Self::Plain { json.into() } else { pack(json) };
         if self != Self::Cut || whole.len() <= PART {
@@ -103,7 +103,7 @@ pub(crate) struct Staged {
     /// The payload's index within the import.
     pub(crate) number: u32,
     pub(crate) body: Bytes,
-    /// The number of rows that are completely staged once this payload is.
+    /// The number of the import's rows that are completely replicated once this payload has been.
     pub(crate) rows: u64,
 }
 
@@ -112,7 +112,8 @@ pub(crate) struct Pieces<I> {
     put: I,
     delete: std::vec::IntoIter<RowKey>,
     form: Form,
-    /// Features that must not be written yet, since an older leader would silently drop them.
+    /// The table features that the import must not use yet, because a leader on an older release would silently drop
+    /// them.
     withheld: Withheld,
     number: u32,
     /// The remaining parts of the latest chunk, and its row count.
@@ -195,7 +196,8 @@ const PACE: Duration = Duration::from_millis(8);
 
 type Piece = Result<Staged, Error>;
 
-/// A paced stream of chunks, encoded in the background.
+/// Returns the chunks of an import as a stream. They are encoded in the background, and spaced out in time to leave CPU
+/// for calls.
 pub(crate) fn sent<I>(pieces: Pieces<I>, apart: bool) -> BoxStream<'static, Piece>
 where
     I: Iterator<Item = Row> + Send + 'static,
@@ -203,8 +205,8 @@ where
     paced(written(pieces, apart))
 }
 
-/// Encodes chunks on a blocking thread, since each takes milliseconds and must not delay messages. With in-memory
-/// storage they are encoded on demand.
+/// Encodes the chunks of an import on a blocking thread, because each takes milliseconds and must not delay SIP
+/// messages. With in-memory storage, each chunk is instead encoded when it is requested.
 fn written(mut pieces: impl Iterator<Item = Piece> + Send + 'static, apart: bool) -> BoxStream<'static, Piece> {
     if !apart {
         return stream::iter(pieces).boxed();

@@ -27,7 +27,7 @@ const LARGE_BYTES: usize = 256 << 10;
 const LINES: usize = 10_000;
 const LINES_BYTES: usize = 1 << 20;
 
-/// The planned result of one proposal.
+/// What the Raft leader has decided to do with one proposed change.
 #[derive(Debug)]
 pub(crate) enum Planned {
     /// The proposal is answered without a log entry.
@@ -35,16 +35,18 @@ pub(crate) enum Planned {
     Revision(Box<NewRevision>),
 }
 
-/// A revision to be written: its rows, then the commit.
+/// A revision of the tables that the leader has planned but not yet written to the Raft log.
 #[derive(Debug)]
 pub(crate) struct NewRevision {
     pub(crate) id: RequestId,
     pub(crate) info: RevisionInfo,
-    /// The import ID and chunk count, if a client has staged rows.
+    /// If the requesting node has already replicated rows for this revision: the ID of that import and its number of
+    /// chunks.
     pub(crate) staged: Option<(RequestId, u32)>,
     /// The rows that are not staged.
     pub(crate) rows: Change,
-    /// Whether the rows are staged ahead of the log entry that commits them, which then holds no other revision.
+    /// Whether the rows are replicated in separate Raft log entries before the one that commits them. That entry then
+    /// commits no other revision.
     pub(crate) is_apart: bool,
     /// The diff for the reply.
     lines: Vec<String>,
@@ -76,7 +78,8 @@ pub(crate) struct Plan {
     pub(crate) planned: Vec<Planned>,
 }
 
-/// The tables with the proposals planned so far applied.
+/// A working copy of the tables, to which the leader applies each proposed change of a batch in order to validate the
+/// next.
 struct Draft<'r> {
     replica: &'r Replica,
     tables: Tables,
@@ -241,8 +244,8 @@ impl Draft<'_> {
         Ok(delta)
     }
 
-    /// Plans the commit of a fully staged import. Only the changes that clear the decks and plans in `replace` remain
-    /// to be written.
+    /// Plans the commit of an import whose rows have all been replicated. The only rows left to write are those that
+    /// clear the rate decks and routing plans listed in `replace`.
     fn commit(
         &mut self,
         id: RequestId,
@@ -290,8 +293,8 @@ impl Draft<'_> {
         })))
     }
 
-    /// The change that clears the decks and plans that an import replaces. It deletes them, and restores the header
-    /// rows of those for which the import has none.
+    /// Builds the change that empties the rate decks and routing plans in `replace`, before an import fills them. It
+    /// deletes each one, and recreates its own row (without rates or routes) if the import does not contain that row.
     fn replacement(&self, heads: &Change, replace: &[RowKey]) -> Change {
         let imported: BTreeSet<RowKey> = heads.put.iter().map(Row::key).collect();
         let heads = replace.iter().filter(|key| !imported.contains(key)).filter_map(|key| self.tables.get(key));

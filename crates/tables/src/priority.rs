@@ -25,7 +25,7 @@ const SLICE: u64 = 3_000_000;
 const USUAL: u64 = 0;
 /// Work time between two pauses. A scheduler tick is 1 to 10 ms.
 const WORK: Duration = Duration::from_micros(500);
-/// The length of a pause in background work. About ten inputs of calls can be processed in that time.
+/// The length of a pause in background work. About ten SIP messages or other call events can be processed in that time.
 const PAUSE: Duration = Duration::from_micros(200);
 
 thread_local! {

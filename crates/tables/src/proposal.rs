@@ -41,8 +41,8 @@ pub struct Apply {
     pub by: Signature,
     /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
     pub expect: Option<Revision>,
-    /// Digests of the tables from which the document was exported. Reverting later changes fails with
-    /// [`Error::Overtaken`](crate::Error::Overtaken).
+    /// The digests (checksums) of the tables at the time when the document was exported. If the document would revert
+    /// changes made since then, applying it fails with [`Error::Overtaken`](crate::Error::Overtaken).
     pub since: Vec<u64>,
 }
 

@@ -13,8 +13,8 @@ use tokio::sync::watch;
 /// that, a view is freed by its last reader.
 const RETIRED_LIMIT: usize = 16;
 
-/// Publishes in-memory views of the tables. A view of a million prefixes takes a tenth of a second to free, so the
-/// publisher outlives every reader of an old view and frees it itself, away from the calls.
+/// Publishes in-memory views of the tables to calls. Freeing a view with a million prefixes takes a tenth of a second,
+/// so the publisher keeps each old view until no call uses it, and then frees it itself.
 #[derive(Debug)]
 pub(crate) struct Publisher {
     current: ArcSwap<View>,

@@ -17,8 +17,8 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// If the tables diverge again within this time of a resynchronisation, the cause is one that resynchronising does not
-/// fix, so they are not discarded again.
+/// If this node's tables diverge from the cluster's again within this time of being fetched from the leader, the node
+/// does not fetch them again, because that evidently does not fix the cause.
 const AGAIN: Duration = Duration::from_secs(600);
 
 /// The actor's resynchronisation state.

@@ -87,8 +87,8 @@ pub(crate) struct State {
     first: Revision,
     pub(crate) cluster: Arc<Cluster>,
     pub(crate) applied: Option<Id>,
-    /// The previous Raft leader, whose log entries directly precede the latest leader's; no other leader committed an
-    /// entry in between. Known once the latest leader's first entry is applied.
+    /// The node that was Raft leader before the latest leader; no other leader committed an entry between the two. It
+    /// is known once the latest leader's first log entry has been applied.
     former: Option<NodeId>,
     pub(crate) members: Members,
     pub(crate) answers: Answers,
@@ -248,8 +248,9 @@ impl State {
     }
 }
 
-/// Writes a single-node cluster as if installed from a snapshot, so that every joining node must receive the founder's
-/// existing rows.
+/// Adds to `batch` the initial state of a new single-node cluster, stored as if it came from a Raft snapshot. The table
+/// rows that the node already has are not in the Raft log, and this makes Raft send them to every joining node as a
+/// snapshot.
 pub(crate) fn founding(batch: &mut Batch, cluster: &Cluster, applied: Id, members: &Members) -> Result<(), Error> {
     batch.put(Family::Cluster, CLUSTER_KEY, store::encode(cluster)?);
     batch.put(Family::Cluster, APPLIED_KEY, store::encode(&Some(applied))?);

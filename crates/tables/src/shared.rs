@@ -137,7 +137,8 @@ impl Shared {
         self.abandoned.lock().insert(import, Instant::now());
     }
 
-    /// Returns the abandoned imports among `open`. Forgets those with nothing staged once no more chunks can arrive.
+    /// Returns those of the `open` (uncommitted) imports that this node has abandoned. Also forgets abandoned imports
+    /// that have no stored chunks, once no delayed chunk can still arrive.
     pub(crate) fn abandoned(&self, open: &[RequestId]) -> Vec<RequestId> {
         let mut abandoned = self.abandoned.lock();
         abandoned.retain(|import, since| open.contains(import) || since.elapsed() < LATE);

@@ -105,15 +105,16 @@ impl Handle {
         }
     }
 
-    /// Age of the last message from this leader that a quorum acknowledged; `None` if it is not the leader. For
-    /// [`NO_VOTE`](crate::NO_VOTE) after that message, no other leader is elected unless this node transfers
-    /// leadership.
+    /// How long ago this node, as Raft leader, sent the last message that a quorum acknowledged; `None` if it is not
+    /// the leader. For [`NO_VOTE`](crate::NO_VOTE) after that message, no other leader can be elected unless this node
+    /// transfers leadership.
     #[must_use]
     pub fn quorum_age(&self) -> Option<Duration> {
         self.shared.running().ok()?.quorum_age()
     }
 
-    /// The leader before the latest one, according to the applied log. No other leader committed an entry in between.
+    /// The node that was Raft leader before the latest leader, according to the log entries applied here. No other
+    /// leader committed an entry between those two.
     #[must_use]
     pub fn former_leader(&self) -> Option<NodeId> {
         self.shared.core.replica.summary().former
@@ -238,8 +239,8 @@ impl Handle {
         }
     }
 
-    /// Transfers leadership to the voter with the longest log, before a planned stop. The actor does so automatically
-    /// when it stops.
+    /// Transfers Raft leadership to the voter with the longest log, before a planned stop of this node. The tables'
+    /// actor calls this automatically when it stops.
     pub async fn hand_over(&self) {
         if let Ok(running) = self.shared.running() {
             running.hand_over().await;

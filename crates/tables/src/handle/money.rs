@@ -68,8 +68,9 @@ impl Handle {
         self.change_ledger(Change::Enter(entries)).await.map(drop)
     }
 
-    /// Changes the ledger, from any node. On return, the change is committed and [`Handle::ledger`] reflects it. A lost
-    /// reply may cause it to be applied twice, so it must carry its own precondition.
+    /// Changes the ledger of account balances, from any node. On return, the change is committed and [`Handle::ledger`]
+    /// reflects it. If a reply is lost, the change may be submitted twice, so it must contain a precondition that makes
+    /// the repetition harmless.
     ///
     /// # Errors
     /// [`Error::Older`] as for [`Handle::keeps_ledger`]: nothing has changed. [`Error::NoQuorum`], [`Error::Write`]:

@@ -44,7 +44,7 @@ impl Handle {
     }
 }
 
-/// The inverse of one revision, provided its rows have not changed since.
+/// Builds the change that reverts one revision. Fails if any row of that revision has been changed again since.
 fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, Error> {
     let alone = |why: String| Error::Entangled { revision, why };
     let Change { mut put, mut delete } = replica.inverse(revision, view.revision)?;

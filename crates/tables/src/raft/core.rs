@@ -36,7 +36,8 @@ use tokio::task::JoinHandle;
 /// The number of Raft log entries between compactions. `KEPT` is how many are kept for lagging nodes.
 const COMPACT_EVERY: u64 = 5000;
 const KEPT: u64 = 1000;
-/// Log growth in bytes that triggers an early compaction, as after an import, and the entries kept then.
+/// The growth of the Raft log, in bytes, that triggers an early compaction, as after an import. The next constant is
+/// the number of entries that such a compaction keeps.
 const HEAVY: usize = 64 << 20;
 const KEPT_OF_HEAVY: u64 = 64;
 /// A write pending this long means that the disk has stalled.
@@ -155,8 +156,9 @@ impl Running {
         self.give_way(HANGS);
     }
 
-    /// Transfers leadership if the others have written entries that the local disk has not written for `long`. A leader
-    /// with a stalled disk stays confirmed, but cannot apply entries and so makes no more decisions.
+    /// Transfers Raft leadership if other nodes have stored log entries that this leader's disk has failed to write for
+    /// `long`. Followers would keep accepting a leader with a stalled disk, although it cannot apply entries and so
+    /// cannot act on failures.
     fn give_way(self: &Arc<Self>, long: Duration) {
         let now = metrics_of(&self.raft);
         let stuck = self.log.stuck_at(long).filter(|_| now.current_leader == Some(self.me));
@@ -168,8 +170,8 @@ impl Running {
         }
     }
 
-    /// Leaves joint consensus if the previous leader failed midway. Until then the old voters, possibly a single node,
-    /// must also agree to every entry.
+    /// Completes a change of the Raft voters if the previous leader failed halfway through it. Until it is complete
+    /// (during joint consensus), every entry also needs the agreement of the old voters, which may be a single node.
     fn complete_voters(&self) {
         let now = metrics_of(&self.raft);
         let step = *now.membership_config.log_id();
@@ -195,7 +197,8 @@ impl Running {
         })
     }
 
-    /// Attributes an error to the disk if that has failed, since Raft tells later callers only that it has stopped.
+    /// Replaces a Raft error with a disk error if a disk write has failed. Raft itself reports only that it has
+    /// stopped, not why.
     fn blame(&self, error: Error) -> Error {
         if let Error::NoQuorum(what) = &error
             && self.log.is_failed()
@@ -360,8 +363,8 @@ impl Running {
     }
 }
 
-/// A copy of Raft's metrics. Their lock blocks readers while a writer waits, so calling Raft while holding a borrow can
-/// deadlock. No other code here borrows them.
+/// Returns a copy of Raft's metrics. Always use this instead of borrowing them: their lock blocks readers while a
+/// writer waits, so calling Raft while holding a borrow can deadlock.
 fn metrics_of(raft: &Raft) -> RaftMetrics<Types> {
     raft.metrics().borrow_watched().clone()
 }

@@ -59,8 +59,8 @@ impl Inbox {
         Self { replica, log, began: now, led: Mutex::new(now), incoming: Arc::default() }
     }
 
-    /// Lets a lagging node stand for election after a long time without a leader, if there are other voters, because it
-    /// cannot catch up without a leader.
+    /// Allows this node to stand for election although its Raft log is incomplete, if there are other voters and there
+    /// has been no leader for a long time. Without a leader, the node could never catch up.
     pub(super) fn look(&self, raft: &Raft) {
         if self.led.lock().elapsed() >= LEADERLESS && raft.voter_ids().nth(1).is_some() {
             raft.runtime_config().elect(true);
@@ -128,9 +128,10 @@ impl Inbox {
         self.log.await_entries(last, committed).await.map_err(|error| Error::Write(error.to_string()))
     }
 
-    /// Whether this node may vote now. A node that has just started must wait, because before its restart it may have
-    /// acknowledged a leader that relies on no other being elected ([`NO_VOTE`]). A resynchronising node has forgotten
-    /// what it acknowledged, but must vote eventually, since it cannot resynchronise without a leader.
+    /// Whether this node may vote in a Raft election now. A node that has just started must wait for [`NO_VOTE`],
+    /// because before its restart it may have acknowledged a leader that relies on no other being elected in that time.
+    /// A node that discarded its log to resynchronise must wait too, because it has forgotten what it acknowledged. It
+    /// votes eventually, since it cannot resynchronise without a leader.
     fn may_vote(&self) -> bool {
         let patience = if self.replica.is_whole() { NO_VOTE } else { LEADERLESS };
         self.began.elapsed() >= NO_VOTE && self.led.lock().elapsed() >= patience.saturating_sub(NO_VOTE)

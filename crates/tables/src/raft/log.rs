@@ -99,8 +99,9 @@ impl Log {
         tail.last.max(applied) < tail.awaited
     }
 
-    /// Persists, for the next start, that entries up to `committed` are expected, unless that is already recorded for a
-    /// log ending at `last`. The marker never needs clearing, because the log eventually passes it.
+    /// Records on disk that this node's Raft log is incomplete until it reaches the entry `committed`, so that the node
+    /// still knows this after a restart. Does nothing if that is already recorded for a log that ends at `last`. The
+    /// record never needs clearing, because the log eventually passes that entry.
     pub(super) async fn await_entries(&self, last: Option<Id>, committed: Id) -> io::Result<()> {
         if last < self.tail.lock().awaited {
             return Ok(());

@@ -22,7 +22,7 @@ pub(crate) struct Machine(pub(super) Arc<Replica>);
 /// Snapshot data.
 #[derive(Debug)]
 pub(crate) enum Data {
-    /// The live state, which is read at send time and may be newer by then.
+    /// The snapshot is this node's current state. It is read only when it is sent, and may have advanced by then.
     Here,
     /// A received snapshot.
     Received(Received),

@@ -26,7 +26,8 @@ const PATIENCE: Duration = Duration::from_millis(600);
 /// Timeout for a snapshot chunk. The last chunk is acknowledged only after the snapshot is installed.
 const PIECE_PATIENCE: Duration = Duration::from_secs(5);
 const INSTALL_PATIENCE: Duration = Duration::from_secs(120);
-/// Extra timeout per byte, assuming 1 Mbit/s. An entry that always times out would block all later ones.
+/// The time added to a Raft message's timeout for each of its bytes, assuming a link of 1 Mbit/s. Without it, a large
+/// log entry could time out on every attempt and block all later ones.
 const BYTE: Duration = Duration::from_micros(8);
 /// Snapshot chunk size in bytes.
 const PIECE: usize = 768 << 10;

@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, VecDeque};
 use std::hash::Hash;
 
-/// The number of replies cached. At the highest request rate, this covers the retry period several times.
+/// The number of replies that are stored so that a retried request is not executed twice. Even at the highest request
+/// rate, a reply is kept several times as long as its request can be retried.
 const REMEMBERED: usize = 10_000;
 /// The key prefix of cached replies.
 const PREFIX: u8 = b'q';
@@ -27,7 +28,8 @@ enum Stored {
     Cluster(ClusterOutcome),
 }
 
-/// The most recent replies. Those to requests with an idempotency key are kept apart, and for longer.
+/// The replies to the most recent requests, stored so that a retry gets the original reply. Replies to requests with a
+/// client's idempotency key are stored separately and for longer.
 #[derive(Debug, Default)]
 pub(crate) struct Answers {
     internal: Recent<RequestId, Stored>,

@@ -73,7 +73,8 @@ impl Replica {
         Ok(answers)
     }
 
-    /// Writes the batch without a sync: the Raft log is synced, and precedes it in the same write-ahead log.
+    /// Writes the effects of applied Raft entries to the store without syncing. No sync is needed, because the entries
+    /// themselves are already synced earlier in the same write-ahead log and can be applied again after a crash.
     fn write(&self, state: &mut State, effects: &mut Effects) -> Result<(), Error> {
         let batch = &mut effects.batch;
         batch.put(Family::Cluster, APPLIED_KEY, store::encode(&state.applied)?);
@@ -135,8 +136,9 @@ impl Replica {
     }
 }
 
-/// Commits the revisions in order. Commits none if the base revision differs or one is already committed, in which case
-/// a retry finds the cached reply.
+/// Applies the revisions of one Raft log entry to the tables, in order. Applies none if the tables are not at the
+/// revision that the entry was based on, or if one of its requests was already applied. A retry of such a request gets
+/// the stored reply.
 fn commit(
     replica: &Replica,
     state: &mut State,

@@ -75,8 +75,9 @@ impl Imports {
     }
 }
 
-/// The part of an import's first `pieces` chunks that must be applied first: deletions, then the header rows of plans
-/// and decks. All those chunks must be staged.
+/// Extracts the changes that must be applied before the rest of an import: its deletions, then the rows of routing
+/// plans and rate decks themselves (without their routes and rates). Reads the import's first `pieces` chunks, which
+/// must all be stored.
 pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<Change, Error> {
     let mut heads = Change::default();
     each::<Heads>(engine, import, pieces, |piece| {
@@ -91,7 +92,8 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
     Ok(heads)
 }
 
-/// The tables with an import applied, given its `heads`. Rows are streamed chunk by chunk and never all held at once.
+/// Returns the tables that result from an import. `heads` holds the import's deletions and its plan and deck rows,
+/// which are applied first. The other rows are read chunk by chunk, and never all held at once.
 pub(crate) fn filled(
     engine: &Engine,
     import: RequestId,

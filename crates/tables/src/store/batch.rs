@@ -45,7 +45,7 @@ impl Family {
     }
 }
 
-/// Batch size in bytes above which a flush starts immediately.
+/// The size of a write batch, in bytes, above which RocksDB is told to flush its memtables to disk immediately.
 pub(super) const LARGE: usize = 8 << 20;
 
 /// Maximum overhead per batch operation, in bytes: type, column family, and key and value lengths.

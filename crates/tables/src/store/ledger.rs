@@ -14,8 +14,8 @@ use model::{Change, RowKey};
 /// The most rows in one stored chunk of a past change. A chunk's size in bytes, excluding its last row, is limited too.
 const PIECE: usize = 1024;
 const PIECE_BYTES: usize = 1 << 20;
-/// The most bytes of chunks in the batch that commits a revision; more are written ahead of that batch. The value is
-/// below the batch size that triggers a flush.
+/// The most bytes of a revision's history data that go into the write batch that commits the revision. More than that
+/// is written in separate batches beforehand. The value is below the batch size that triggers a RocksDB flush.
 pub(super) const AHEAD: usize = 4 << 20;
 
 /// Whether a stored change makes its revision or undoes it. This is part of its storage key.
@@ -61,8 +61,8 @@ impl<'e> Writer<'e> {
         self.counted()
     }
 
-    /// Returns the unwritten chunks. If any were already written ahead of the revision's commit, writes the rest too
-    /// and returns an empty batch.
+    /// Returns a write batch with the chunks of the change that are not on disk yet, to be written with the revision's
+    /// commit. If some chunks were already written separately, writes the rest that way too and returns an empty batch.
     pub(super) fn finish(mut self) -> Result<Batch, Error> {
         self.end_piece()?;
         if self.is_ahead {
@@ -71,7 +71,8 @@ impl<'e> Writer<'e> {
         Ok(self.pieces)
     }
 
-    /// Deletes chunks left by a crashed attempt at this revision number.
+    /// Deletes any history chunks that are stored under this revision number from an earlier write, which a crash
+    /// interrupted.
     fn forget_others(&self) -> Result<(), Error> {
         let (start, mut others) = (start(self.revision, self.way), false);
         self.engine.scan(Family::Changes, &start, |key, _| {

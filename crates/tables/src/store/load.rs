@@ -64,8 +64,9 @@ pub(crate) fn count(tables: &Tables) -> u64 {
     (rates + routes + rest.into_iter().sum::<usize>()) as u64
 }
 
-/// Returns the tables, the row count on disk, and the digest, which is computed only if not `known`. The count reveals
-/// orphaned rows, which would otherwise be dropped silently.
+/// Reads all rows from disk. Returns the tables, the number of rows read, and the tables' digest, which is computed
+/// only if it is not `known`. The caller can use the count to detect rows whose plan or deck is missing, which would
+/// otherwise be dropped silently.
 fn rows(engine: &Engine, known: Option<Sum>) -> Result<(Tables, u64, Sum), Error> {
     let (mut tables, mut found, mut sum) = (Tables::default(), 0, Sum::default());
     engine.scan(Family::Rows, &[], |key, value| {

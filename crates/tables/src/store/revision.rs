@@ -14,8 +14,8 @@ use crate::history::{Revision, RevisionInfo};
 use model::Step;
 use routing::Touched;
 
-/// Writes a revision's changes, given the previous row count and digest, and returns the new ones. A bounded remainder
-/// goes into `batch`, which commits the revision.
+/// Writes the changed rows of a revision, and returns the tables' new row count and digest. Most rows of a large
+/// revision are written directly; the rest are added to `batch`, which commits the revision.
 pub(crate) fn put_revision(
     engine: &Engine,
     batch: &mut Batch,
@@ -70,8 +70,8 @@ struct Ahead<'e> {
     revision: Revision,
     /// Whether rows may be written ahead of the batch that commits the revision.
     may_go: bool,
-    /// The part of the inverse change that is not written yet. It is held here until the revision's first row is
-    /// written.
+    /// The undo data of the revision that is not written yet. It is held here until just before the revision's first
+    /// row is written.
     back: Option<Batch>,
     rows: Batch,
 }

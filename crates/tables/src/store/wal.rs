@@ -39,7 +39,8 @@ pub(super) struct Mark {
 }
 
 impl Mark {
-    /// The initial mark of a freshly opened database, whose previous WAL has been flushed to SST files.
+    /// Creates the initial write marker for a database that was just opened. Its previous write-ahead log has been
+    /// flushed to SST files by then.
     pub(super) fn new(db: &DB) -> Self {
         Self { life: db.latest_sequence_number(), ..Self::default() }
     }
