@@ -5,22 +5,24 @@ use crate::proto::{Identity, OLDEST_PROTOCOL, PROTOCOL};
 use placement::{Cluster, Liveness};
 use tonic::Status;
 
-/// The kind of request, from least to most trusted.
+/// The kind of request that another node makes. Later kinds require more trust in the sender.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Purpose {
     /// Discovering this node's identity.
     Hello,
-    /// Raft messages. Raft stays correct across node restarts and must reach nodes whose tables are behind, so a member
-    /// that the tables do not list yet is accepted on its certificate.
+    /// Raft messages. A sender with a valid certificate is accepted even if this node's tables do not list it as a
+    /// member yet, because Raft must be able to reach nodes whose tables are behind. Raft itself stays correct across
+    /// node restarts.
     Raft,
     /// Heartbeats and lease renewals.
     Control,
-    /// Messages to this node's actors. They are not allowed from a fenced node, because other nodes own its shards.
+    /// Messages to this node's actors. A node that was declared failed (fenced) may not send them, because other nodes
+    /// have taken over its work.
     Parcels,
 }
 
-/// Returns the reason if a request is not allowed. A temporary condition is `Unavailable`. An unknown sender gets
-/// `NotFound`, which may be temporary too.
+/// Checks whether another node may make a request of this kind, and returns the reason if not. The status is
+/// `Unavailable` for a temporary condition, and `NotFound` for an unknown sender, which may be temporary too.
 pub(crate) fn admit(
     me: &Me,
     cluster: &Cluster,

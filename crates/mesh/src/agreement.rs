@@ -6,8 +6,8 @@ use placement::NodeId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// How long a difference between a member's tables and the leader's must persist before action is taken. By then all
-/// other members have reported their tables.
+/// How long a member's tables must differ from the Raft leader's before the leader treats either side as diverged. By
+/// then all other members have reported their tables, which shows which side is wrong.
 const PROOF: Duration = Duration::from_millis(1000);
 
 /// The leader's verdict on whether a member's tables have diverged from its own.

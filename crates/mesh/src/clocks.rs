@@ -10,8 +10,8 @@ use placement::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The jump in other nodes' clocks, in milliseconds, that indicates a stall of this machine. The lease's own margin is
-/// smaller.
+/// If other nodes' clocks jump ahead by this many milliseconds, this machine must have been paused. The safety margin
+/// of a node's lease is shorter than this.
 const JUMP: i64 = 500;
 /// Jumps of several nodes' clocks within this time count as simultaneous.
 const TOGETHER: Duration = Duration::from_millis(1000);

@@ -34,8 +34,9 @@ pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The flow control windows of a stream and of a whole connection. A snapshot transfer leaves room for other traffic.
 pub(crate) const STREAM_WINDOW: u32 = 1 << 20;
 pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
-/// The frame size. Most checkpoint batches fit in one frame, and each frame costs a system call. A heartbeat waits for
-/// at most one frame of another stream: five milliseconds at 100 Mbit/s.
+/// The HTTP/2 frame size between nodes. Each frame costs a system call, and most batches of replicated call state fit
+/// in one frame of this size. A heartbeat waits for at most one frame of another stream, which takes five milliseconds
+/// at 100 Mbit/s.
 pub(crate) const FRAME: u32 = 64 << 10;
 /// The most requests queued per connection.
 const WAITING: usize = 256;
@@ -62,7 +63,8 @@ pub(crate) struct Connections {
     me: watch::Sender<Me>,
     /// The known members, from the tables or, until those arrive, from the join response.
     known: ArcSwap<BTreeMap<NodeId, Neighbour>>,
-    /// Members whose address differs from the tables: the address in the tables, and the actual one.
+    /// The members that are reachable at a different address from the one in the tables, each with the address in the
+    /// tables and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
     connections: Mutex<BTreeMap<(NodeId, String), Connection>>,
 }

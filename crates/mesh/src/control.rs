@@ -352,7 +352,8 @@ impl Control {
         }
     }
 
-    /// Whether a node's tables allow renewing its lease. A node with diverged tables would misroute calls.
+    /// Compares a node's tables with this Raft leader's, and returns whether the node's lease may be renewed. A node
+    /// whose tables have diverged would misroute calls.
     fn agrees(&mut self, node: NodeId, incarnation: u64, renew: &Renew, replies: &Queue<ControlReply>) -> bool {
         let (now, tables) = (self.core.now(), self.core.tables.clone());
         let content = renew.content.filter(|content| content.protocol == PROTOCOL);

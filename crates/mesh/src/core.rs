@@ -28,8 +28,8 @@ pub(crate) struct Core {
     pub(crate) receiver: Arc<dyn Receiver>,
     /// One link to each other member.
     pub(crate) links: ArcSwap<BTreeMap<NodeId, Arc<Link>>>,
-    /// The route to each peer, written by the control loop. Kept here so that route generations keep increasing when
-    /// that loop restarts.
+    /// The route to each peer: direct, or through a third node. The control loop writes it. It is stored outside that
+    /// loop so that each route's generation number keeps increasing when the loop restarts.
     pub(crate) routes: ArcSwap<BTreeMap<NodeId, Route>>,
     pub(crate) inbound: Inbound,
     /// Recent join responses by request ID, so that a retry after a lost response is not rejected as a duplicate name.

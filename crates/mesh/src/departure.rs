@@ -74,7 +74,7 @@ pub enum NoRescue {
     /// Other nodes are up.
     #[error("{0} is still reachable and would be cut off by a rescue; fix the connection between the voters instead")]
     Heard(String),
-    /// The request did not name all other members as lost.
+    /// The rescue request did not list every other member as permanently lost.
     #[error("to confirm, name all other nodes as permanently lost: {0}")]
     Unnamed(String),
     /// The tables returned an error.

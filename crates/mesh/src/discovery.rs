@@ -61,8 +61,9 @@ async fn look(core: &Core) {
     }
 }
 
-/// The address of a node that was reached at `address`. Older releases do not report their own, so `address` is used,
-/// unless it is a host name that may resolve to several nodes. Empty if it is unknown.
+/// Returns the address to record for a node that was reached at `address` and reported `said` as its own. Older
+/// releases report none, so `address` is used for them, unless it is a host name that may resolve to several nodes. The
+/// result is then empty.
 fn place<'a>(said: &'a str, address: &'a str) -> &'a str {
     if said.is_empty() && address.parse::<SocketAddr>().is_ok() { address } else { said }
 }

@@ -47,8 +47,8 @@ pub(crate) fn receive(
     }
 }
 
-/// Checks the original sender by the same rules as on a direct stream, so that a fenced node cannot bypass them through
-/// a third node.
+/// Whether a message that a third node forwarded may be delivered. Its original sender is checked as on a direct link,
+/// so that a node that was declared failed cannot get around the check through a third node.
 fn is_admitted(core: &Core, forwarder: &Identity, ends: Forwarding) -> bool {
     let cluster = core.tables.cluster();
     let Some(member) = cluster.member(ends.from) else { return false };

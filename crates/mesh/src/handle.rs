@@ -80,8 +80,8 @@ impl Handle {
         self.core.tables.cluster()
     }
 
-    /// Whether this node holds its lease and may therefore act as a shard owner. `now` must come from
-    /// [`crate::Options::clock`].
+    /// Whether this node holds its lease: the Raft leader's time-limited permission to serve the shards (partitions of
+    /// calls and registrations) that it owns. `now` must come from [`crate::Options::clock`].
     #[must_use]
     pub fn holds_lease(&self, now: Instant) -> bool {
         !self.lease_remaining(now).is_zero()

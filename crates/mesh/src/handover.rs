@@ -23,7 +23,7 @@ pub enum Input<'a> {
     Released {
         /// The previous owner.
         from: NodeId,
-        /// The released shards, each with the epoch in which it passed to the next owner.
+        /// The released shards, each with its epoch (count of ownership changes) after it passed to the next owner.
         shards: &'a [(u16, u32)],
     },
 }
@@ -54,8 +54,8 @@ struct Ownership {
     clear_at: Instant,
 }
 
-/// A pending notice to a shard's new owner that this node has stopped serving the shard. It is sent once this node's
-/// own wait for the previous owner has ended.
+/// A notice, not yet sent, that tells a shard's new owner that this node has stopped serving the shard. If this node
+/// was itself still waiting for an even earlier owner to stop, the notice is sent only after that wait.
 #[derive(Clone, Copy, Debug)]
 struct Owed {
     due: Instant,
@@ -181,8 +181,8 @@ impl Handover {
         }
     }
 
-    /// Whether none of the shard's owners since our last view can still be serving it: each is now fenced or is this
-    /// node.
+    /// Whether every node that has owned the shard since the state `before` has certainly stopped serving it, because
+    /// it has been declared failed (fenced) or is this node.
     fn all_silent(&self, cluster: &Cluster, before: &Ownership, state: &Shard) -> bool {
         let silent = |node: NodeId| {
             node == self.me || cluster.member(node).is_some_and(|member| member.liveness == Liveness::Fenced)

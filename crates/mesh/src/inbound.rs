@@ -54,9 +54,9 @@ impl Inbound {
         self.0.lock().get(&node).is_none_or(|known| known.incarnation <= incarnation)
     }
 
-    /// Whether a message may be delivered, which requires that none from a later incarnation or route of its sender has
-    /// arrived. A stalled link delivers its backlog when it recovers, and a stale checkpoint in it could revive an
-    /// ended call.
+    /// Whether a message from `node` may be delivered. It may not if a message that the node sent after a later restart
+    /// (`incarnation`) or route change (`generation`) has already arrived. A stalled link delivers its backlog when it
+    /// recovers, and outdated call state in that backlog could revive an ended call.
     pub(crate) fn is_in_order(&self, node: NodeId, incarnation: u64, generation: u64) -> bool {
         let mut nodes = self.0.lock();
         let known = nodes.entry(node).or_default();

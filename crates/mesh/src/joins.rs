@@ -82,9 +82,9 @@ fn member(request: JoinRequest, from: &Identity) -> Member {
     }
 }
 
-/// Removes a member that returns without its disk, as `tandem cluster remove` would. It is recognised by name and
-/// address. Having forgotten its Raft vote, it could vote twice. So it must rejoin as a new member, which it can once
-/// the old member is fenced and its shards have moved.
+/// Removes the old member entry of a node that rejoins with an empty disk, as `tandem cluster remove` would. The entry
+/// is recognised by its name and address. The node cannot reuse it, because it has lost the record of its Raft vote and
+/// could vote twice. It can join as a new member once the old one has been declared failed and its shards have moved.
 async fn make_way(core: &Core, newcomer: &Member) -> Result<(), Refused> {
     let cluster = core.tables.cluster();
     let is_former = |member: &&Member| member.mesh == newcomer.mesh;

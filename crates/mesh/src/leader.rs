@@ -24,12 +24,14 @@ const TICK: Duration = Duration::from_millis(50);
 const PLACE_PAUSE: Duration = Duration::from_millis(200);
 /// The pause between Raft membership changes, and after gaining leadership.
 const VOTERS_PAUSE: Duration = Duration::from_millis(2000);
-/// The longest that non-urgent shard moves are suspended while a call-carrying node is suspect.
+/// The longest that the leader postpones non-urgent shard moves while a node that carries calls is suspected of having
+/// failed.
 const TROUBLE: Duration = Duration::from_secs(10);
-/// A node without a lease for this long serves no shards, and is fenced even if other nodes can reach it.
+/// If the leader has not renewed a node's lease for this long, it declares the node failed (fences it), even if other
+/// nodes can reach it. A node may not serve its shards without a lease.
 const UNLEASED: Duration = Duration::from_millis(4000);
-/// A node without a lease for this long cannot reach this leader. Leadership moves to a voter that it can reach, if
-/// there is one.
+/// If a node has not renewed its lease for this long, it is assumed to be unable to reach this Raft leader. Leadership
+/// then moves to a voter that the node can reach, if there is one.
 const OUT_OF_REACH: Duration = Duration::from_millis(2000);
 /// The minimum interval between leadership transfers by this node.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
@@ -42,8 +44,8 @@ pub enum Input {
     Leads(Option<Lead>),
     /// The cluster as this node sees it now.
     Cluster(Arc<Cluster>),
-    /// An observer's view of a node's liveness. This node reports every change; others report about every 200 ms, if at
-    /// all.
+    /// One node's report on whether another node is alive. This node reports each change at once; other nodes report
+    /// about every 200 ms, if at all.
     Opinion {
         /// The observing node.
         observer: NodeId,
@@ -226,8 +228,8 @@ impl Duties {
         self.effects.pop_front()
     }
 
-    /// Detects a stall of this process. Another leader may have been elected and granted leases meanwhile, so this
-    /// leader then waits for those leases to expire, as a new leader does.
+    /// Detects that this process was stalled. Another Raft leader may have been elected and granted leases meanwhile,
+    /// so this node waits for such leases to expire before it declares any node failed, as a new leader does.
     fn notice_stall(&mut self, now: Instant) {
         if let Some(term) = self.leads.filter(|_| now > self.tick_at + LATE) {
             self.grantor.lead(now, term, None);
@@ -309,9 +311,9 @@ impl Duties {
         self.opinions.get(&(self.me, about))
     }
 
-    /// Whether a node is dead in our view and no live observer has recently reported it up. A node that has just
-    /// rejoined was alive at that moment, whatever its earlier state. It counts as dead only if it has died since, or
-    /// has been silent for the whole timeout for a first heartbeat.
+    /// Whether this leader considers a node dead and no other live node has recently reported it alive. Earlier reports
+    /// do not count for a node that has just rejoined. Such a node is dead only if it has failed since, or has sent no
+    /// first heartbeat within the timeout.
     fn is_dead(&self, now: Instant, node: NodeId) -> bool {
         let heard = |observer: NodeId| self.own_opinion(observer).is_some_and(|opinion| opinion.state == State::Up);
         let vetoed = self.opinions.iter().any(|((observer, about), opinion)| {
@@ -330,9 +332,9 @@ impl Duties {
         lives && self.grantor.unleased(node, now) >= long
     }
 
-    /// Transfers leadership during a partial partition. If the link between two sites is cut, the nodes behind it get
-    /// no lease from this leader although others reach them. Another voter may reach both them and all the nodes that
-    /// this one reaches.
+    /// Transfers Raft leadership to a voter that more nodes can reach. If the link between two sites is cut, the nodes
+    /// at the far end cannot renew their leases with this leader, although other nodes still reach them. A voter in a
+    /// third site may be reachable from both ends.
     fn transfer_lead(&mut self, now: Instant) {
         if now < self.transfer_at || !self.slots.is_free(now, Slot::Raft, 0) {
             return;
@@ -358,8 +360,9 @@ impl Duties {
         }
     }
 
-    /// Fences dead nodes and those without a lease. Also completes any fencing that was started, because a half-fenced
-    /// node would never get a lease again.
+    /// Declares nodes failed (fences them) if they are dead or have been without a lease for too long. Also completes
+    /// any fencing that was already started, because the leader never grants that node a lease again until it is
+    /// complete.
     fn fence(&mut self, now: Instant) {
         let cluster = Arc::clone(&self.cluster);
         for member in cluster.members().values() {
@@ -376,8 +379,8 @@ impl Duties {
         }
     }
 
-    /// Proposes the next set of shard moves. Skips the shards of a fenced node that may still hold a lease, which
-    /// happens if another leader fenced it.
+    /// Proposes the next set of shard moves. It skips the shards of a node that another leader declared failed, for as
+    /// long as that node may still hold a lease and be serving them.
     fn place(&mut self, now: Instant) {
         if self.slots.fencing() || !self.slots.is_free(now, Slot::Place, self.cluster.version) {
             return;
@@ -406,7 +409,8 @@ impl Duties {
         }
     }
 
-    /// Whether a call-carrying node has just gone silent or was never seen. Shards moved now might have to move twice.
+    /// Whether a node that carries calls has just stopped responding, or has never responded. If it turns out to have
+    /// failed, shards that are moved now might have to move again.
     fn in_trouble(&self, now: Instant) -> bool {
         let carriers = self.cluster.members().values().filter(|member| member.carries() && member.id != self.me);
         carriers.map(|member| self.own_opinion(member.id)).any(|opinion| {

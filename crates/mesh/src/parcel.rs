@@ -33,7 +33,7 @@ pub enum Kind {
     Call = 5,
     /// A query about the other node's calls or state.
     Query = 6,
-    /// A call checkpoint, for its standby.
+    /// A snapshot of a call's state (a checkpoint), sent to the standby node that would take the call over.
     Checkpoint = 7,
     /// CDRs, for the node that holds their replica.
     Records = 8,

@@ -13,8 +13,8 @@ use std::time::Duration;
 /// The first protocol version that supports forwarding through a third node.
 pub(crate) const FORWARDING: u32 = 8;
 
-/// How long the direct link must be unusable before a detour is taken. When a process dies, all its links close at
-/// once, and by this time the other nodes have stopped listing it.
+/// How long the direct link to a node must be unusable before messages are sent through a third node. If the node has
+/// died instead, all its links closed at once, and by this time no third node still reports a link to it.
 const DETOUR_AFTER: Duration = FAR.suspect;
 
 /// The route to one peer.

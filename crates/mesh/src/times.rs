@@ -10,12 +10,12 @@ pub const OWN_LEASE: Duration = Duration::from_millis(500);
 const _: () = assert!(OWN_LEASE.as_millis() + MARGIN.as_millis() <= tables::NO_VOTE.as_millis());
 /// How often a lease is renewed.
 pub const RENEW: Duration = Duration::from_millis(200);
-/// The margin added to a lease before others rely on its expiry. It covers clock drift and an action already in
-/// progress.
+/// The extra time that other nodes wait after a node's lease has expired before they take over its work. It covers
+/// clock drift and any action that the node had already started.
 pub const MARGIN: Duration = Duration::from_millis(200);
-/// How long a shard's new owner waits for a live previous owner that has not reported that it stopped serving the
-/// shard. By then that node's lease has expired, because it is not renewed while its view of the cluster is older than
-/// the move.
+/// How long a shard's new owner waits for a running previous owner to confirm that it has stopped serving the shard.
+/// After this time the previous owner must have stopped anyway: either it has learnt of the move, or its lease has
+/// expired, because a renewal takes effect only on a node that knows of the move.
 pub const HANDOVER: Duration = Duration::from_millis(1200);
 
 /// The safety delays that keep two nodes from serving the same shard. All nodes must use the same values, so they are

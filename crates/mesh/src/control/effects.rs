@@ -121,8 +121,8 @@ impl Control {
         }
     }
 
-    /// Grants the leader its own lease by the same rules as any other node's, but only for as long as no other leader
-    /// can be elected.
+    /// Renews the lease of this node while it is the Raft leader. The rules are the same as for other nodes, but the
+    /// lease lasts only as long as no other leader can be elected.
     fn renew_here(&mut self, incarnation: u64) {
         let now = self.core.now();
         let Some(age) = self.leads.and_then(|_| self.core.tables.quorum_age()) else { return };

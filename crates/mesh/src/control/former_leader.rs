@@ -5,7 +5,7 @@ use crate::times::{LEASE, MARGIN};
 use clock::Instant;
 use placement::NodeId;
 
-/// The last other leader that was seen.
+/// Tracks which other node was most recently seen as Raft leader.
 #[derive(Debug, Default)]
 pub(super) struct FormerLeader(Option<Seen>);
 
@@ -25,8 +25,9 @@ impl FormerLeader {
         }
     }
 
-    /// The previous leader, if it can hold no lease other than one that it granted itself. That is the case if the log
-    /// shows no leader in between, and it led long enough for any lease from its own predecessor to expire.
+    /// Returns the previous Raft leader if a new leader need not wait for that node's lease to expire. This requires
+    /// that the node granted its last lease to itself: the log (`by_the_log`) shows no leader in between, and the node
+    /// led long enough for any lease from its own predecessor to expire.
     pub(super) fn node(&self, now: Instant, by_the_log: Option<NodeId>) -> Option<NodeId> {
         let Seen { node, since, .. } = self.0?;
         (by_the_log == Some(node) && now.since(since) >= LEASE + MARGIN).then_some(node)

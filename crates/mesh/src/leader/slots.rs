@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// The delay before the leader retries a failed fencing, shard move or Raft membership change.
 const AGAIN: Duration = Duration::from_millis(300);
-/// The timeout after which a duty without a result counts as failed.
+/// If an action of the leader, such as moving shards, has no result after this time, it counts as failed.
 const FORGOTTEN: Duration = Duration::from_secs(10);
 /// How long to wait for a completed change to appear in the cluster state.
 const SHOWN: Duration = Duration::from_millis(1000);
@@ -38,7 +38,8 @@ pub(super) struct Slots {
 }
 
 impl Slots {
-    /// Whether the next duty of this kind may start on this cluster version. Pass 0 if the version is irrelevant.
+    /// Whether the leader may start another action of the kind `slot`, given this version of the cluster state. Pass 0
+    /// if the version is irrelevant.
     pub(super) fn is_free(&self, now: Instant, slot: Slot, version: u64) -> bool {
         let rested = self.rests.get(&slot).is_none_or(|until| now >= *until);
         rested
@@ -79,7 +80,8 @@ impl Slots {
         }
     }
 
-    /// Discards all duties in progress. Late results are ignored, because tickets are never reused.
+    /// Forgets all of the leader's actions that are in progress. Their late results are ignored, because action IDs
+    /// (tickets) are never reused.
     pub(super) fn drop_all(&mut self) {
         self.stages.clear();
         self.rests.clear();

@@ -39,13 +39,14 @@ pub enum Denial {
 pub struct Grantor {
     leading_since: Option<Instant>,
     term: u64,
-    /// The previous leader, if it can hold no lease other than one that it granted itself.
+    /// The previous Raft leader, if its last lease was one that it granted itself. Such a lease expired before this
+    /// node was elected, so there is no need to wait for it.
     former: Option<NodeId>,
     /// When each node was granted its lease last.
     granted: BTreeMap<NodeId, Instant>,
     waits: Waits,
-    /// The nodes that are being fenced, each with its incarnation (membership period). They get no more leases, because
-    /// the fencing may be in the log even without a confirmation.
+    /// The nodes that this leader has started to declare failed (fence), each with its incarnation (membership period).
+    /// They get no more leases, because the decision may already be in the Raft log even if it was not confirmed.
     being_fenced: BTreeMap<NodeId, u64>,
 }
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 const START_AGAIN: Duration = Duration::from_millis(300);
 /// The timeout after which an attempt to rejoin the cluster is retried if it has no result.
 const START_PATIENCE: Duration = Duration::from_secs(5);
-/// The most lease grants queued until this node's view of the cluster reaches their version. This covers the renewals
-/// within one lease period.
+/// The most lease grants that can wait for this node to catch up. A grant takes effect only once this node has applied
+/// the version of the cluster state that the leader had. This many covers all renewals within one lease period.
 const WAITING: usize = 8;
 
 /// An input to the state machine that holds this node's lease.
@@ -36,8 +36,8 @@ pub enum Input<'a> {
     StartFailed,
     /// The cluster permanently rejects this node, for example because it was removed.
     Refused,
-    /// Give up the lease, because others may consider it expired before we do: this node is transferring leadership, or
-    /// stalled along with its clocks.
+    /// This node must give up its lease, because other nodes may consider the lease expired earlier than this node
+    /// does. This happens when it transfers Raft leadership, or was paused together with its clocks.
     Waived,
     /// Another node does not recognise this one as a member. Its view may be stale, but if this node also has no lease,
     /// it may have been removed. Trying to rejoin with a new incarnation shows whether it was.
@@ -56,8 +56,9 @@ pub enum Effect {
         /// This node's incarnation (membership period), for which the lease is requested.
         incarnation: u64,
     },
-    /// Rejoin the cluster: propose `ClusterChange::Start` for this node, with the incarnation that its view of the
-    /// cluster shows, and report the result. A stale incarnation counts as a failure, not a rejection.
+    /// Rejoin the cluster: propose `ClusterChange::Start` with this node's last incarnation (membership period) in its
+    /// view of the cluster, and report the result. If that incarnation turns out to be outdated, report a failed
+    /// attempt rather than a permanent rejection.
     Start,
     /// This node has rejoined the cluster with this incarnation number, which it must use from now on.
     Begun(u64),

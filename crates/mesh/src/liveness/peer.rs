@@ -6,12 +6,13 @@ use placement::NodeId;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How many consecutive heartbeats revive a dead peer that has not been flapping.
+/// How many consecutive heartbeats a peer that was declared dead must send to count as alive again, unless it has
+/// failed repeatedly.
 const PROOF: u32 = 3;
-/// The cap on the heartbeats needed for revival. The number doubles with each time the peer was declared dead in the
-/// last minute.
+/// The most consecutive heartbeats that a dead peer must send to count as alive again. The required number doubles each
+/// time that the peer was declared dead in the last minute.
 const MOST_PROOF: u32 = 12;
-/// How long being declared dead counts towards a peer's flapping.
+/// How long the failure detector remembers that a peer was declared dead, in order to recognise repeated failures.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
 /// A peer's liveness state.
@@ -148,8 +149,8 @@ impl Peer {
         (self.state, self.met) = (State::Up, true);
     }
 
-    /// Restarts the timeouts after our own stall, during which silence proves nothing. After a long stall the links
-    /// must reconnect too.
+    /// Restarts the peer's timeouts after this process was stalled, because missing heartbeats during the stall do not
+    /// show that the peer failed. `slept` means that the stall was so long that the links must reconnect too.
     pub(super) fn begin_anew(&mut self, now: Instant, slept: bool) {
         (self.heard_at, self.beat_at, self.inquiry) = (now, now, None);
         self.met &= !slept;
