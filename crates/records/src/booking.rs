@@ -16,8 +16,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The interval for posting charges when few accounts are active. It grows by this much for every `SUMS` account
-/// totals, because every node writes each total.
+/// The interval for posting CDR charges to the account balances when few accounts are active. The interval grows by
+/// this much for every `SUMS` per-account totals in a posting, because every node has to write each total to disk.
 pub(crate) const EVERY: Duration = Duration::from_secs(1);
 const SUMS: u32 = 200;
 /// The maximum interval for posting CDR charges to the ledger.
@@ -28,7 +28,8 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(2);
 /// The ledger's response to a posting.
 pub type Booked<'a> = Pin<Box<dyn Future<Output = Result<Outcome, String>> + Send + 'a>>;
 
-/// A future that resolves to whether the ledger knows about all calls that other nodes have taken over.
+/// A future that resolves to whether the ledger has been informed of the credit used by all calls that other nodes have
+/// taken over.
 pub type Heard<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
 
 /// The ledger interface that this crate needs.
@@ -46,8 +47,9 @@ pub trait Ledger: Cluster {
     /// Returns the calculator of row charges for the current tables.
     fn scale(&self) -> Scale;
 
-    /// Whether the ledger knows about all calls that other nodes have taken over. Until then, the credit allocated to
-    /// each node's processes before the given run number must not be released.
+    /// Whether the ledger has been informed of the credit used by all calls that other nodes have taken over. Until
+    /// then, the credit allocated to the failed processes must not be released. `due` identifies those processes: for
+    /// each node, all those before the given run number.
     fn has_heard_of_heirs<'a>(&'a self, due: &'a [(NodeId, u64)]) -> Heard<'a>;
 
     /// Posts a batch of CDR charges. After an error, the ledger's cursor for the outbox shows whether it took effect.
@@ -64,10 +66,11 @@ pub(crate) fn booked_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
 /// How far this node's CDR charges have been posted to the ledger, as far as this process knows.
 pub(crate) struct Progress {
     reader: Reader,
-    /// An outbox's ID, and the first unposted row that the ledger last returned for it. This node's own copy of the
-    /// ledger may be older.
+    /// The ID of this node's CDR store, and the number of its first uncharged row according to the ledger's last
+    /// response. This node's own copy of the ledger may be older than that response.
     told: (u64, Option<u64>),
-    /// Some members ran a release without the ledger. Rows written during that time are not posted.
+    /// Whether the ledger was unavailable because some members ran a release without it. CDRs written during that time
+    /// are not charged to account balances.
     was_closed: bool,
     /// The nodes whose CDRs the ledger knows to be fully posted.
     settled: BTreeSet<NodeId>,
@@ -168,8 +171,8 @@ impl Progress {
         outbox.state().begin_booking(former, self.was_closed)
     }
 
-    /// Posts one batch of charges and returns whether the ledger accepted it. The ledger rejects a batch if its cursor
-    /// is at another row; that cursor is then saved for the retry.
+    /// Posts one batch of CDR charges, and returns whether the ledger accepted it. The ledger rejects a batch that does
+    /// not start at the first row that it has not charged yet; that row number is then saved for the retry.
     async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: Booking) -> Result<bool, Error> {
         let (number, until) = (booking.outbox, booking.until);
         let answer = tokio::time::timeout(PATIENCE, ledger.book(booking)).await;
@@ -188,8 +191,8 @@ impl Progress {
         }
     }
 
-    /// The processes whose CDR charges are all posted, but for which the ledger has not been notified of that yet: this
-    /// node's earlier processes, and removed nodes whose rows it has taken over.
+    /// Lists the ended processes whose CDRs are all charged, but whose remaining credit the ledger has not been told to
+    /// release. They are this node's earlier processes, and those of removed nodes whose CDRs this node has taken over.
     fn to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: Run) -> Vec<(NodeId, u64)> {
         let (cluster, taken) = (ledger.replicated(), outbox.state().kept.taken_over());
         // A previous cluster's node ID is valid in this ledger only if the ledger knows that node's outbox.

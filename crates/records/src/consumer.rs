@@ -58,7 +58,8 @@ impl Consumer {
         Ok(())
     }
 
-    /// Up to `limit` uncommitted rows that can no longer be withdrawn. Blocks on the disk.
+    /// Returns up to `limit` CDR rows that this consumer has not committed yet. Only rows that can no longer be
+    /// withdrawn are returned. Blocks on the disk.
     ///
     /// # Errors
     /// [`Error::Storage`].

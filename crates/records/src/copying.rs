@@ -81,7 +81,7 @@ struct Way {
     sent: Option<Sent>,
 }
 
-/// A cursor over the rows remaining in the initial transfer.
+/// A cursor over the existing CDR rows that still have to be sent to a new replica.
 #[derive(Clone, Debug)]
 pub(crate) struct Rest {
     from: Vec<u8>,
@@ -295,9 +295,9 @@ fn others(replicated: &Replicated, me: NodeId) -> BTreeSet<NodeId> {
     others.filter(|member| member.liveness != Liveness::Draining).map(|member| member.id).collect()
 }
 
-/// Picks the node that holds this node's CDR replica, among those that are up. Prefers another site, then the current
-/// holder, then the next node by ID, which spreads the replicas. With three or more sites, no two nodes hold each
-/// other's replicas, so one replica survives the loss of any two.
+/// Picks the node that holds this node's CDR replica, among those that are up. It prefers a node in another site, then
+/// the current holder, then the next node by ID, which spreads the replicas evenly. With three or more sites, no two
+/// nodes hold each other's replicas, so when two nodes are lost, the CDRs of at least one survive.
 fn holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: Option<NodeId>) -> Option<NodeId> {
     let site = |node: NodeId| replicated.member(node).map(|member| &member.site);
     let elsewhere: BTreeSet<NodeId> = up.iter().copied().filter(|node| site(*node) != site(me)).collect();

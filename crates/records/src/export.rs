@@ -13,7 +13,8 @@ use rust_decimal::Decimal;
 /// Columns that reveal nothing about the other party of a call.
 const NEUTRAL: [&str; 10] =
     ["id", "call_id", "started", "ringing", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
-/// Further columns of a customer's export. It is an allowlist, so that a new column stays private until it is added.
+/// The CDR columns that a customer's export has in addition to `NEUTRAL`. This is an allowlist, so that a new column
+/// stays hidden from customers until it is added here.
 const CUSTOMER: [&str; 13] = [
     "billed_seconds",
     "ingress_trunk",
@@ -29,7 +30,7 @@ const CUSTOMER: [&str; 13] = [
     "sell_prefix",
     "payer",
 ];
-/// Further columns of a carrier's export.
+/// The CDR columns that a carrier's export has in addition to `NEUTRAL`.
 const CARRIER: [&str; 9] = [
     "egress_trunk",
     "caller_out",
@@ -122,8 +123,9 @@ pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
     Some(row)
 }
 
-/// The row as an account may see it in its own call history; `None` if the call is not its own. A call that is charged
-/// to it appears as in the export for a payer. Any other call from or to it has only its own side, and no amounts.
+/// Reduces a CDR row to what `account` may see in its call history; `None` if the call does not involve that account.
+/// If the account pays for the call, the row appears as in a customer's export. For any other call from or to the
+/// account, the row shows only the account's own side and no amounts.
 #[must_use]
 pub fn customer_row(account: &str, mut columns: Columns) -> Option<Columns> {
     let filter = Filter { payer: Some(account.to_owned()), ..Filter::default() };

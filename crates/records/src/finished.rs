@@ -18,7 +18,8 @@ pub(super) struct Finished {
     pub(super) row: Row,
     /// The node that produced the row; `None` if it is this node.
     pub(super) origin: Option<Origin>,
-    /// The charge was posted to the ledger before the row arrived here. Only stored for priced rows.
+    /// Whether the row's charge had already been posted to the account balance when this node took the row over from
+    /// another. Stored only for rows with a price.
     pub(super) is_booked: bool,
 }
 
@@ -64,8 +65,8 @@ impl Finished {
     }
 }
 
-/// Encodes a row and the fields that follow it, up to the last of those that has a value. Earlier ones without a value
-/// get placeholders.
+/// Encodes a CDR row followed by its optional fields, such as `origin` and `is_booked`. Fields after the last one that
+/// has a value are omitted, and empty fields before it are written as placeholders.
 fn encode(row: &Row, origin: Option<&Origin>, is_booked: bool) -> postcard::Result<Vec<u8>> {
     let is_booked = is_booked && row.deal.is_some();
     let mut extension = Cow::Borrowed(&row.extension);

@@ -35,7 +35,8 @@ enum Stage {
     Nobody,
     /// The replica must be rebuilt, because the backlog was dropped or a different node now holds it.
     Torn,
-    /// The initial transfer is in progress; the backlog holds the changes since it began.
+    /// The existing CDR rows are being sent to a new replica. The backlog holds the changes made since that transfer
+    /// began.
     Copying,
     /// The replica is complete except for the changes in the backlog.
     Following,
@@ -160,7 +161,8 @@ impl Lag {
         }
     }
 
-    /// Returns how many of the `pending` rows are unreplicated, and for how long.
+    /// Returns how many of the `pending` (not yet exported) CDR rows have no replica, and how long replication has been
+    /// behind.
     pub(crate) fn lack(&self, pending: u64, now: Instant) -> (u64, Duration) {
         if self.stage != Stage::Following {
             let lacking = if self.has_others { pending } else { 0 };

@@ -254,7 +254,8 @@ impl State {
         Ok((page, next))
     }
 
-    /// Atomically adopts or drops a removed node's rows, and returns the number adopted.
+    /// Moves a removed node's CDR rows from its replica into this node's own log, or drops those that another node is
+    /// responsible for, atomically. Returns the number of rows moved.
     pub(crate) fn take_over(
         &mut self,
         copy: &Copy,

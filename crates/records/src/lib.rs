@@ -49,7 +49,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use supervise::ActorHandle;
 
-/// The group sync interval: how far the disk may lag behind the log.
+/// The interval at which the CDR log is synced to disk. Entries written since the last sync are lost in a power
+/// failure.
 const GROUP: Duration = Duration::from_millis(50);
 /// The default CSV export interval; `node.toml` can override it.
 pub const FILE_EVERY: Duration = Duration::from_secs(5);
@@ -85,14 +86,14 @@ pub struct Handle {
     door: ActorHandle<Tick>,
     /// Whether a removed node's CDRs are being taken over.
     is_inheriting: Arc<AtomicBool>,
-    /// Progress of posting to the ledger.
+    /// How far the charges of this node's CDRs have been posted to the account balances.
     booking: Arc<tokio::sync::Mutex<Progress>>,
 }
 
 impl Handle {
-    /// Opens the outbox. Calls left open by an earlier process ended with it (`ended_by = switch`), unless another node
-    /// took them over. A standalone node closes them immediately; a cluster node first queries the others, see
-    /// [`Handle::waiting`].
+    /// Opens this node's CDR store. Calls that were active when an earlier process died get their final CDR
+    /// (`ended_by = switch`), unless another node took them over. A standalone node writes these CDRs immediately; a
+    /// cluster node first queries the others, see [`Handle::waiting`].
     ///
     /// # Errors
     /// [`Error::Storage`] if the directory cannot be opened.
@@ -139,8 +140,8 @@ impl Handle {
         }
     }
 
-    /// Stores a finished row provisionally, because another node may write the same row. It stays open until
-    /// [`Handle::put`] closes it or its call is abandoned.
+    /// Stores a finished CDR row without releasing it for export, because another node may write the same row. The row
+    /// stays provisional until [`Handle::put`] stores it again or this node gives up the call.
     ///
     /// # Errors
     /// As [`Handle::put`].
@@ -148,13 +149,14 @@ impl Handle {
         self.outbox.put_held(row)
     }
 
-    /// Gives up a call that another node may have taken over. Its open CDR rows wait until it is known whether one has.
+    /// Gives up a call that another node may have taken over. The call's provisional CDR rows are kept until it is
+    /// known whether another node has it.
     pub fn abandon(&self, call: call::CallId) {
         self.outbox.abandon(call);
     }
 
-    /// Stores a call's final CDR row without finalising it, because a standby may still take the call over. It stays
-    /// open until [`Handle::finalise`] or [`Handle::abandon`].
+    /// Stores a call's final CDR row without releasing it for export, because the standby node may still take the call
+    /// over. The row stays provisional until [`Handle::finalise`] or [`Handle::abandon`].
     ///
     /// # Errors
     /// As [`Handle::put`].
@@ -162,7 +164,8 @@ impl Handle {
         self.outbox.defer(row)
     }
 
-    /// Closes the deferred row of a call that no other node can take over. Does nothing if the call was abandoned.
+    /// Releases a call's deferred final CDR row for export, once no other node can take the call over. Does nothing if
+    /// this node has given up the call.
     ///
     /// # Errors
     /// As [`Handle::put`].
@@ -170,7 +173,8 @@ impl Handle {
         self.outbox.finalise(call)
     }
 
-    /// Whether the call has ended here and its final row is deferred.
+    /// Whether the call has ended on this node, but its final CDR row is held back because the standby node may still
+    /// take the call over.
     #[must_use]
     pub fn is_deferred(&self, call: call::CallId) -> bool {
         self.outbox.state().deferred.contains_key(&call)
@@ -195,7 +199,7 @@ impl Handle {
         nodes.into_iter().all(|node| self.outbox.has_asked(node))
     }
 
-    /// Up to `limit` calls whose open rows are waiting for a decision on which node closes them.
+    /// Lists up to `limit` calls for which it is not yet known whether this node or another must finalise the CDR.
     #[must_use]
     pub fn waiting(&self, limit: usize) -> Vec<call::CallId> {
         self.outbox.state().orphans.keys().copied().take(limit).collect()
@@ -207,7 +211,8 @@ impl Handle {
         self.outbox.state().orphans.len()
     }
 
-    /// The call's takeover count when this node last carried it; `None` if none of its rows are waiting.
+    /// How many times the call had been taken over when this node last handled it; `None` if this node has no undecided
+    /// CDR rows for the call.
     #[must_use]
     pub fn waiting_takeovers(&self, call: call::CallId) -> Option<u32> {
         self.outbox.state().waiting_takeovers(call)
@@ -234,16 +239,16 @@ impl Handle {
         self.outbox.state().has_passed_on(call)
     }
 
-    /// Whether another node has only just taken the call over from this one. A node that queries all members may then
-    /// have reached the new owner too early.
+    /// Whether another node took the call over from this one in the last few seconds. A node that is asking all members
+    /// for the call may then have asked the new owner before the call arrived there.
     #[must_use]
     pub fn has_just_passed_on(&self, call: call::CallId) -> bool {
         self.outbox.state().has_just_passed_on(call, supervise::now().wall)
     }
 
-    /// Whether this process took the call over and still carries it. Only then are the call's rows from before this
-    /// node restarted or rejoined redundant. A node that took a call over and crashed must close those rows itself,
-    /// because other nodes rely on [`Self::has_taken`].
+    /// Whether the current process took the call over and still handles it. Only then may the call's CDR rows from
+    /// before this node restarted or rejoined be discarded. If this node took the call over and then crashed, it must
+    /// finalise those rows itself, because [`Self::has_taken`] tells other nodes not to.
     #[must_use]
     pub fn has_retaken(&self, call: call::CallId) -> bool {
         self.outbox.state().retaken.has(call)
@@ -263,8 +268,9 @@ impl Handle {
         self.outbox.state().has_booked_its_past()
     }
 
-    /// Prepares this node for removal: pauses export for [`HELD`], so that rows in the replica are not also exported
-    /// here. Waits briefly for the replica to catch up, and returns whether it did.
+    /// Prepares this node for removal from the cluster. Pauses the CSV export for [`HELD`], because the node that holds
+    /// the replica will export the same rows. Then waits briefly for the replica to catch up, and returns whether it
+    /// did.
     pub async fn hand_over(&self) -> bool {
         let (reply, held) = tokio::sync::oneshot::channel();
         if !self.door.tell(Tick::Hold(reply)) || held.await.is_err() {
@@ -289,7 +295,8 @@ impl Handle {
         self.outbox.stores()
     }
 
-    /// The consumer of finished rows with this name. It is open if an earlier process left it open.
+    /// Returns the named consumer, which reads finished CDR rows with its own cursor. The consumer is already open if
+    /// an earlier process of this node did not close it.
     #[must_use]
     pub fn consumer(&self, name: &'static str) -> Consumer {
         Consumer::new(Arc::clone(&self.outbox), name)
@@ -345,7 +352,7 @@ impl Handle {
     }
 }
 
-/// The actor for group syncs and CSV export.
+/// The actor that periodically syncs the CDR log to disk and exports CSV files.
 struct Cdrs;
 
 /// Messages to the `Cdrs` actor.
@@ -383,8 +390,8 @@ impl State {
         metrics::gauge!("tandem_cdr_storing").set(f64::from(u8::from(self.handle.stores())));
     }
 
-    /// Starts the requested pause, with no export running. The pause expires by itself, because the requester may be
-    /// gone.
+    /// Pauses the CSV export as requested; no export may be running. The pause ends by a timeout, because the node that
+    /// requested it may have failed.
     fn hold(&mut self) {
         if !self.holders.is_empty() {
             self.held_until = Some(supervise::now().mono + HELD);

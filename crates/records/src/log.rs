@@ -79,7 +79,7 @@ pub(crate) struct Log {
     recent_bytes: usize,
     /// The number of the next finished row.
     next_row: u64,
-    /// Finished rows withdrawn before any reader consumed them.
+    /// The numbers of the finished CDR rows that were deleted again before any reader consumed them. Readers skip them.
     withdrawn: BTreeSet<u64>,
     /// The key from which the log's in-memory table still has to be rewritten into the active segment.
     carrying: Option<Vec<u8>>,
@@ -94,7 +94,7 @@ pub(crate) struct Segment {
     pub(crate) bytes: u64,
     /// Disk space is preallocated up to this offset.
     pub(crate) room: u64,
-    /// For a closed segment, the exclusive upper bound of its finished row numbers.
+    /// For a segment that is no longer written: a number above that of every finished CDR row in it.
     rows: u64,
 }
 
@@ -145,8 +145,8 @@ impl Log {
         Ok(log)
     }
 
-    /// Replays an entry of an earlier process. Entries not known to be synced may exist only in the page cache despite
-    /// being readable, so they are written again.
+    /// Applies a log entry that an earlier process wrote. If the entry is not known to have been synced, it is queued
+    /// to be written again, because it may exist only in the page cache.
     fn replay(&mut self, entry: Entry, bytes: &[u8]) {
         if entry.number < self.next {
             return;
@@ -163,8 +163,8 @@ impl Log {
         entry.changes.into_iter().for_each(|op| self.apply(op));
     }
 
-    /// Appends changes atomically and passes the entry to `note`. On return they survive a process crash, unless disk
-    /// writes are [failing](Self::is_behind).
+    /// Appends a batch of changes to the CDR log as one atomic entry, and passes that entry to `note`. On return, the
+    /// changes survive a process crash, unless disk writes are [failing](Self::is_behind).
     pub(crate) fn append(&mut self, batch: Batch, note: impl FnOnce(&Bytes, &[Op])) -> Result<(), Error> {
         let entry = self.write(&batch.0)?;
         note(&entry, &batch.0);
@@ -308,7 +308,7 @@ impl Log {
         self.carrying = Some(Vec::new());
     }
 
-    /// Abandons a segment whose creation failed. All its content is also in memory.
+    /// Abandons a log segment that could not be created. Nothing is lost, because its entries are also in memory.
     pub(crate) fn give_up(&mut self, number: u64) {
         self.segments.remove(&number);
         self.left_over.push(number);
@@ -347,9 +347,9 @@ impl Log {
         self.carrying.as_ref().map_or(0, |_| self.table_bytes)
     }
 
-    /// Rewrites one page of the log's in-memory table into the active segment, and returns whether more remain. The
-    /// page also deletes absent keys, so that data loss in earlier segments cannot resurrect the open row of an ended
-    /// call.
+    /// Copies the next range of keys from the log's in-memory table into the active segment, and returns whether more
+    /// remain. It also records that all other keys in that range are deleted. Otherwise, losing a deletion in an
+    /// earlier segment could bring back the provisional CDR of an ended call.
     pub(crate) fn carry(&mut self) -> Result<bool, Error> {
         let Some(from) = self.carrying.clone().filter(|_| !self.is_behind()) else { return Ok(false) };
         let (mut page, mut bytes, mut next) = (Vec::new(), 0, None);
@@ -368,8 +368,8 @@ impl Log {
         Ok(self.carrying.is_some())
     }
 
-    /// The segments no longer needed. Remove them in this order, because a later one may undo an earlier one's changes.
-    /// Call this only when everything written so far is synced.
+    /// Lists the log segments that are no longer needed. Delete them in the listed order, because a later segment may
+    /// undo an earlier one's changes. Call this only when everything written so far is synced.
     pub(crate) fn passed_segments(&mut self) -> Vec<u64> {
         self.forget_withdrawn();
         if let (None, Some((last, _))) = (&self.carrying, self.last_segment()) {

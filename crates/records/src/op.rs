@@ -42,7 +42,7 @@ impl Op {
         }
     }
 
-    /// Prepends `prefix` to the change's keys.
+    /// Returns the same operation with `prefix` prepended to its keys.
     pub(crate) fn under(self, prefix: &[u8]) -> Self {
         match self {
             Self::Put(key, value) => Self::Put([prefix, &key].concat(), value),

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 /// The name of the column.
 pub(crate) const COLUMN: &str = "other_charges";
 
-/// One element of the array. Amounts are strings, so that no reader rounds them.
+/// One element of the JSON array in the CDR column `other_charges`. Amounts are strings, so that no reader rounds them.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct OtherCharge {
     role: String,
@@ -22,7 +22,7 @@ pub(crate) struct OtherCharge {
     pub(crate) currency: String,
 }
 
-/// The column's value for a row; empty if it has no other charges.
+/// Formats a CDR row's `other_charges` column; empty if the row has no such charges.
 pub(crate) fn written(row: &Row) -> String {
     let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) else { return String::new() };
     let rated = |Charge { role, account, number, deck, tariff }: &Charge| {
@@ -44,7 +44,7 @@ pub(crate) fn written(row: &Row) -> String {
     serde_json::to_string(&deal.other_charges.iter().map(rated).collect::<Vec<_>>()).unwrap_or_default()
 }
 
-/// The charges in a value of the column that `account` pays.
+/// Parses a value of the CDR column `other_charges`, and returns the charges that `account` pays.
 pub(crate) fn paid_by(value: &str, account: &str) -> Vec<OtherCharge> {
     if value.is_empty() {
         return Vec::new();

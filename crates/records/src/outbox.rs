@@ -71,7 +71,7 @@ pub(crate) struct State {
     open: Open,
     /// The final CDR rows that are not finalised until the call's standbys confirm the end of the call.
     pub(crate) deferred: FxHashMap<CallId, Box<Row>>,
-    /// Open rows of calls that this process does not carry.
+    /// The provisional CDR rows of calls that this process no longer handles, such as calls interrupted by a crash.
     pub(crate) orphans: Orphans,
     /// Calls that this process has taken over and still has.
     pub(crate) retaken: Retaken,
@@ -83,11 +83,13 @@ pub(crate) struct State {
     pub(crate) past: Past,
     /// Which finished rows are posted to the ledger.
     pub(crate) booked: Booked,
-    /// This node was permanently removed, so the replica holder exports the replicated rows.
+    /// Whether this node was permanently removed from the cluster. The node that holds its replica then exports the
+    /// replicated CDR rows.
     pub(crate) is_disowned: bool,
 }
 
-/// Index of the open rows of live calls. One entry per call and per transfer, so it is bounded by the node's calls.
+/// An index of the provisional CDR rows of active calls. It has one entry per call and per transfer, so its size is
+/// bounded by the number of calls on the node.
 #[derive(Default)]
 struct Open {
     last: u64,
@@ -165,8 +167,8 @@ impl Outbox {
         supervise::now().mono.since(self.opened.mono)
     }
 
-    /// The wall time at startup plus the monotonic time since. A call whose end was not observed is charged for the
-    /// difference between two such values.
+    /// The wall time at startup plus the monotonic time since, which is unaffected by changes to the system clock. The
+    /// duration of a call that was interrupted by a crash is computed from two such values.
     pub(crate) fn steady(&self) -> Wall {
         Wall(self.opened.wall.0 + u64::try_from(self.age().as_millis()).unwrap_or(0))
     }
@@ -209,8 +211,8 @@ impl Outbox {
         state.write(batch)
     }
 
-    /// Stores a call's end time without closing its row, because this node may not be entitled to close it yet.
-    /// Whichever node closes the row then uses this end time.
+    /// Stores a call's end time in its provisional CDR row without finalising the row, because another node may have
+    /// taken over the call. Whichever node finalises the row uses this end time.
     pub(crate) fn put_ended(&self, row: &Row) -> Result<(), Error> {
         let mut state = self.state();
         let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
@@ -244,8 +246,9 @@ impl Outbox {
 }
 
 impl Open {
-    /// After a failed attempt, builds the final row to use if the process crashes now, since every call with rows needs
-    /// a final one. `None` if the call has an open answered row or this was its last row.
+    /// After a failed attempt, builds the CDR row that becomes the call's final one if the process crashes now, because
+    /// every call that has rows needs a final one. Returns `None` if the call already has a provisional row from being
+    /// answered, or if `row` is itself final.
     fn after_attempt(&mut self, row: &Row) -> Option<(u64, Row)> {
         if row.is_final || row.answered.is_some() {
             return None;
@@ -329,7 +332,7 @@ impl State {
         self.write(batch)
     }
 
-    /// Writes a finished row in place of its open one.
+    /// Writes a finished CDR row, and deletes the provisional row that it replaces.
     fn close(&mut self, row: &Row) -> Result<(), Error> {
         let (mut batch, name) = (Batch::default(), name_of(row));
         // A failed attempt has an open row only if it was held.
@@ -349,9 +352,9 @@ impl State {
         Ok(())
     }
 
-    /// If this process has taken the row's call over, adds a record of that to the batch that writes the row. Older
-    /// waiting rows of the call are dropped now, because after a restart nothing would show that this row replaces
-    /// them.
+    /// If this process has taken over the call of `row`, adds a record of the takeover to `batch`, which writes the
+    /// row. Also deletes the call's undecided rows from before the takeover, because after a restart nothing would show
+    /// that `row` replaces them.
     fn note_if_taken(&mut self, batch: &mut Batch, row: &Row) -> Result<(), Error> {
         if row.takeovers > 0 {
             let now = supervise::now().wall;
@@ -421,8 +424,9 @@ impl State {
         self.write(batch)
     }
 
-    /// Writes this process's heartbeat, and the time up to which this disk has all CDRs. That time is later than the
-    /// heartbeat if the clock was set back since the previous process, whose timestamps other nodes still hold.
+    /// Writes two times to the log: `wall` as a heartbeat that shows this process was alive, and the time up to which
+    /// this disk has all of the node's CDRs. The second time can be later if the clock was set back since the previous
+    /// process, because other nodes still hold that process's timestamps.
     pub(crate) fn beat(&mut self, wall: Wall) -> Result<(), Error> {
         let known = if self.homes.is_settled() { wall } else { wall.max(self.past.until) };
         let mut batch = Batch::default();
@@ -437,8 +441,9 @@ impl State {
         both.map_or_else(|| self.last_beat(), |(_, known)| Ok(Wall(known)))
     }
 
-    /// The previous process's last heartbeat, which is the end time of the calls it left open. Without one they end
-    /// immediately, because downtime must not be charged.
+    /// The last time at which the previous process recorded that it was alive. It is used as the end time of the calls
+    /// that its crash interrupted. If there is no such record, no further time is charged to those calls, because
+    /// downtime must not be billed.
     pub(crate) fn last_beat(&self) -> Result<Wall, Error> {
         self.log.get(HEARTBEAT_KEY).map_or(Ok(Wall(0)), |beat| postcard::from_bytes(beat).map(Wall).map_err(failed))
     }
@@ -452,8 +457,9 @@ impl State {
 /// The CDR reason for a call whose end was not observed because its process died.
 const DIED: &str = "process_died";
 
-/// Finalises the open row of a call whose process died; returns `false` if it had already ended. An open row stores its
-/// duration so far and its write time, so that the difference between two clocks is never charged.
+/// Finalises the provisional CDR row of a call whose process died at about `last_alive`; returns `false` if the call
+/// had already ended. The row stores its duration so far and when it was written, so the final duration never depends
+/// on comparing two different clocks.
 pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
     match row.answered {
         _ if &*row.reason == DIED => return false,

@@ -14,7 +14,8 @@ use std::str::FromStr;
 const SCANNED: usize = 500_000;
 /// The approximate bytes that the column names add to each row of a response.
 const NAMES: usize = 800;
-/// Minimum digits for a suffix match on a number. Users omit the country code or add leading zeros.
+/// The fewest digits for which a number filter also matches the end of a phone number. Users often omit the country
+/// code or add leading zeros.
 const DIGITS: usize = 6;
 
 /// One row, as a map from column name to value.

@@ -20,8 +20,8 @@ use std::time::Duration;
 const PROTOCOL: u32 = 4;
 /// The timeout for asking another node for its replica of this node's CDRs.
 const PATIENCE: Duration = Duration::from_secs(1);
-/// How many milliseconds newer a replica must be to count as newer than the local disk. The heartbeats of both can each
-/// be a second old, so a smaller difference does not mean missing data.
+/// How many milliseconds later than the local log's last heartbeat a CDR replica's must be for the replica to count as
+/// newer. Each heartbeat can be a second old, so a smaller difference does not mean that the local log lacks data.
 const SLACK: u64 = 2_500;
 
 /// Asks the reachable nodes that have not been asked yet for their replicas of this node's CDRs.

@@ -21,8 +21,8 @@ const VERSION: u8 = 1;
 pub(crate) enum Message {
     /// A replication batch for the replica holder. The response is the replica's position, an optional [`Mark`].
     Part(Part),
-    /// Drop the sender's replica, which is now held elsewhere. The response is the position of any replica that
-    /// remains.
+    /// Asks the receiver to delete its replica of the sender's CDRs, because another node now holds one. The response
+    /// is the position of any replica that remains.
     LetGo(Mark),
     /// Asks for the position of the receiver's replica of a removed node's CDRs. The response is an optional [`Mark`].
     Whose {

@@ -24,13 +24,15 @@ use std::time::Duration;
 
 /// The name under which the ledger's reader stores its cursor in the log.
 pub(crate) const LEDGER: &str = "ledger";
-/// If the ledger was up to date within this time, a row is not exported until its charge is posted, because an exported
-/// row is no longer replicated.
+/// If the account balances were up to date within this time, the CSV export waits until each row's charge is posted to
+/// them. An exported row is no longer replicated, so its charge could otherwise be lost with this node.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// The delay before the credit allocated to an earlier process of this node is released. Older releases do not confirm
-/// that they have reported taken-over calls to the ledger, but do report them within this time.
+/// The delay before the credit allocated to an earlier process of this node is released. Nodes that took over that
+/// process's calls must first report the calls' credit to the ledger. Older releases do not confirm that they have, but
+/// always do so within this time.
 const SETTLING: Duration = Duration::from_secs(5);
-/// One posting to the ledger ends after the row with which it reaches this many per-account totals, or `ROWS` rows.
+/// The most per-account totals in one posting to the ledger; the row that reaches this number is the posting's last.
+/// `ROWS` limits the rows per posting.
 const CHARGES: usize = 2_000;
 const ROWS: usize = 10_000;
 
@@ -50,7 +52,8 @@ pub(crate) struct Booked {
     priced: u64,
     /// When the ledger was last fully up to date.
     heard: Option<Instant>,
-    /// Since when all rows left by earlier processes and removed nodes have been ready for posting.
+    /// The time since which all CDR rows left by this node's earlier processes and by removed nodes have been ready to
+    /// be charged.
     clean: Option<Instant>,
 }
 
@@ -121,10 +124,10 @@ impl State {
         Ok(())
     }
 
-    /// Chooses the first row to post for an outbox that the ledger does not know yet. Posting resumes at a stored
-    /// cursor if there is one. Otherwise it starts after all rows of earlier processes, or after all existing rows if
-    /// some were written `before` the ledger existed. It never starts below `former`, the cursor under the node's
-    /// former identity. The choice is stored first, so that the next process starts there too after a crash.
+    /// Chooses the first CDR row to charge when the ledger has no position for this node yet. If a local cursor is
+    /// stored, charging resumes there. Otherwise it starts after the rows of earlier processes, or after all existing
+    /// rows if some were written `before` the ledger existed. It never starts below `former`, the position reached
+    /// under the node's identity in a previous cluster. The choice is stored, so that it survives a crash.
     pub(crate) fn begin_booking(&mut self, former: u64, before: bool) -> Result<u64, Error> {
         let first = match self.log.get(&cursor_key(LEDGER)) {
             Some(_) => self.log.cursor(LEDGER),
@@ -146,7 +149,8 @@ impl State {
         self.booked.clean.is_some()
     }
 
-    /// Whether all rows left by earlier processes and removed nodes are below `until`, and have been for a while.
+    /// Whether a posting of the rows below `until` completes the charges of this node's earlier processes and of
+    /// removed nodes. Their rows must all be below `until`, and must have been ready for `SETTLING`.
     pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
         let waits = |why: Why| matches!(why, Why::Left | Why::Closed);
         let is_clean = until >= self.booked.first
@@ -160,8 +164,8 @@ impl State {
 }
 
 impl Outbox {
-    /// Sums the charges of the rows from the ledger's cursor on. `others` are the members that may hold rows of this
-    /// node.
+    /// Sums the charges of the CDR rows that are not yet posted to the ledger. `others` are the members that may hold
+    /// replicas of this node's rows.
     pub(crate) fn charges(
         &self,
         reader: &mut Reader,

@@ -52,7 +52,8 @@ impl Outbox {
         Ok(())
     }
 
-    /// Advances the export's cursor past the rows of a file that was renamed just before a failure.
+    /// Marks the rows of the last CSV file as exported, if the file was completed (renamed) just before a failure
+    /// prevented that.
     fn pass_named(&self) -> Result<(), Error> {
         let intent = self.state().log.get(FILE_KEY).map(<[u8]>::to_vec);
         let Some(intent) = intent else { return Ok(()) };
@@ -172,7 +173,7 @@ pub(crate) struct Pace {
 }
 
 impl Pace {
-    /// A pace without pauses, for when the node has no more calls.
+    /// An export pace without pauses, used when the node has no calls left that the export could delay.
     pub(crate) fn hurried() -> Self {
         Self { rests: false, rows: 0, since: Instant::now() }
     }

@@ -34,7 +34,7 @@ const MARK_KEY: &[u8] = b"m";
 /// The progress of migrating an earlier release's outbox into the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 struct Mark {
-    /// The number of the first migrated finished row.
+    /// The row number in the new log that the first finished CDR row of the old store gets.
     finished: u64,
     /// The key number that precedes that of the first migrated open row.
     open: u64,
@@ -166,8 +166,8 @@ impl Former {
         families.map(|entry| entry.map_err(failed))
     }
 
-    /// Before migration, drops the rows of a file that was already renamed, because a collector may remove that file
-    /// meanwhile.
+    /// Deletes from the old store the rows of a CSV file that was already complete. This must happen before the
+    /// migration, because a billing system may collect and remove the file meanwhile.
     fn finish_file(&self, files: &Path) -> Result<(), Error> {
         let Some(intent) = self.get(b"f")? else { return Ok(()) };
         let (first, last, name): (u64, u64, String) = postcard::from_bytes(&intent).map_err(failed)?;
@@ -182,7 +182,8 @@ impl Former {
         self.0.write_opt(batch, &synced).map_err(failed)
     }
 
-    /// Chooses row numbers above all ever used, so that file names stay unique.
+    /// Starts the migration by choosing the numbers for the migrated CDR rows. They are above all numbers ever used, so
+    /// that CSV file names stay unique.
     fn begin(&self, outbox: &Outbox) -> Result<Mark, Error> {
         {
             // Rows left open by a process of this release ended with that process, regardless of the earlier release's

@@ -19,7 +19,8 @@ const FORMER: NodeId = 1 << 63;
 /// In the ID for a node of a previous cluster, the number of low bits that hold its ID in that cluster. The bits above
 /// come from the cluster's name, which earlier releases omitted.
 const NUMBER: u32 = 32;
-/// How long nodes of a previous cluster may still join with their own rows.
+/// After this node has moved to a new cluster, how long it keeps the CDR replicas of the previous cluster's nodes
+/// without exporting them. Those nodes may still join and export their own rows.
 const GRACE: Duration = Duration::from_hours(1);
 /// The number of previous clusters for which this node's ID is remembered.
 const CLUSTERS: usize = 16;
@@ -101,7 +102,7 @@ impl Homes {
         })
     }
 
-    /// Whether the grace period for a node of a previous cluster has expired.
+    /// Whether the wait for `node`, a node of a previous cluster, to join and export its own CDRs has ended.
     pub(crate) fn is_over(&self, node: NodeId) -> bool {
         let formers = self.now.iter().flat_map(|home| &home.formers);
         let since = formers.rev().find(|former| cluster_of(former.node) == cluster_of(node));
@@ -157,8 +158,9 @@ impl State {
         Ok(())
     }
 
-    /// The position of the replica that this node holds of `node`'s CDRs. If this node itself was `node` in a previous
-    /// cluster, it has the original rows, which outrank any replica.
+    /// The position (last replication batch) of the replica that this node holds of `node`'s CDRs. If this node itself
+    /// had the ID `node` in a previous cluster, it has the original rows, and the position ranks above that of any
+    /// replica.
     pub(crate) fn mark_of(&self, node: NodeId) -> Option<Mark> {
         if self.homes.was(node) {
             return Some(Mark { incarnation: u64::MAX, term: u64::MAX, number: 0, is_whole: true });

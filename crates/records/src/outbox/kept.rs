@@ -45,8 +45,8 @@ pub(crate) struct Copy {
     /// The number of CDR rows that the source node had at its last heartbeat.
     pub(crate) rows: u64,
     pub(crate) origin: Origin,
-    /// The source node was removed and this node adopted its rows. Only the replica's position is kept, to answer later
-    /// queries.
+    /// Whether the node that wrote these CDRs was removed, and this node has moved them into its own log. Only the
+    /// replica's position is then kept, to answer other nodes' queries.
     pub(crate) is_taken: bool,
 }
 
@@ -149,8 +149,9 @@ impl Kept {
 }
 
 impl Outbox {
-    /// Applies and syncs a batch if it is the next in sequence or starts a newer replica. Returns the replica's current
-    /// position. A duplicate is confirmed again.
+    /// Applies a batch of `node`'s CDR changes to the replica held here, and syncs it. The batch must be the next in
+    /// sequence or start a newer replica. Returns the replica's current position, which also acknowledges a batch that
+    /// was received before.
     pub(crate) fn keep(&self, node: NodeId, origin: Origin, part: Part) -> Result<Option<Mark>, Error> {
         let is_alive_alone = part.changes.is_empty() && part.mark.number != 1;
         let known = self.state().kept.copy(node).map(|copy| copy.mark);
@@ -172,8 +173,9 @@ impl Outbox {
         Ok(mark)
     }
 
-    /// Deletes most of a replica's key range in small steps, ahead of a change that deletes the whole range, because
-    /// one large deletion would block all calls. Stops if the replica changes meanwhile.
+    /// Deletes most rows of `node`'s replica between the keys `from` and `to` in small steps, before the caller deletes
+    /// the whole range. One large deletion would hold the log's lock long enough to block all calls. Stops if the
+    /// replica's position is no longer `known`.
     fn thin(&self, node: NodeId, known: Mark, from: &[u8], to: &[u8]) -> Result<(), Error> {
         loop {
             let mut state = self.state();

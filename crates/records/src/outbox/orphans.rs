@@ -16,11 +16,12 @@ use std::time::Duration;
 /// How long this node remembers that it took a call over (key `t` + call). The previous owner asks within this time.
 const REMEMBERED: Duration = Duration::from_hours(7 * 24);
 
-/// A call closed this shortly before a crash may still look open to its standby, if a release before protocol 9 closed
-/// it. Later releases [defer](crate::Handle::defer) the row instead.
+/// If a call's CDR was finalised within this time before a crash, the standby node may have missed the end of the call
+/// and taken it over. This affects only releases before inter-node protocol 9; later ones [defer](crate::Handle::defer)
+/// the row until the standby confirms the end.
 pub(crate) const LAST_MOMENTS: Duration = Duration::from_secs(3);
-/// How long a call that another node took from this one is reported as undecided. A node querying all members in turn
-/// may have asked the new owner too early.
+/// After another node takes a call from this one, how long this node answers queries about the call with "undecided". A
+/// node that asks all members in turn may have asked the new owner before the call arrived there.
 const PASSED_ON: Duration = Duration::from_secs(5);
 /// Rows closed just before a crash are exported after this timeout even if their calls are still undecided, so that a
 /// long outage of another node does not block them.
@@ -29,8 +30,8 @@ const HELD_UP: Duration = Duration::from_secs(60);
 /// Rows processed per batch.
 const PAGE: usize = 1_024;
 
-/// An orphaned CDR row: one of a call that this process does not carry. If it is open, it already stores when its call
-/// was last active here, because a later process may close it.
+/// A CDR row of a call that this process does not handle, for example one interrupted by a crash. A provisional row
+/// already stores when the call was last active on this node, because only a later process may be able to finalise it.
 pub(crate) struct Orphan {
     pub(crate) key: [u8; 9],
     pub(crate) why: Why,
@@ -171,8 +172,8 @@ impl State {
         open.map(|row| row.takeovers).max()
     }
 
-    /// Records that another node may now be responsible for closing a call. Rows from before this process took the call
-    /// over are dropped, because newer rows supersede them.
+    /// Records that another node may have taken over a call, and may therefore be the one to finalise its CDR. Deletes
+    /// the call's rows from before this process took it over, because newer rows replace them.
     pub(crate) fn doubt(&mut self, call: CallId) -> Result<(), Error> {
         let left = if self.retaken.has(call) { self.resolve(call, false) } else { Ok(0) };
         self.retaken.0.remove(&call);
@@ -206,8 +207,9 @@ impl State {
         self.write(ends)
     }
 
-    /// Resolves a call's orphaned rows: either another node closes them, or none does and the call ended with the
-    /// process that carried it. Returns the row count.
+    /// Settles the undecided CDR rows of a call that this process does not handle, and returns their count. If
+    /// `is_ours`, no other node took the call over, so the rows are finalised here. Otherwise they are left to the node
+    /// that did.
     pub(crate) fn resolve(&mut self, call: CallId, is_ours: bool) -> Result<usize, Error> {
         let Some(rows) = self.orphans.remove(&call) else { return Ok(0) };
         let (count, mut rows) = (rows.iter().filter(|row| row.why != Why::Closed).count(), rows.into_iter());
@@ -223,8 +225,8 @@ impl State {
         Ok(count)
     }
 
-    /// Records that another node closes this call. This node must stop claiming any earlier takeover, or the call's
-    /// current owner would leave the CDR to this node.
+    /// Records that another node will finalise this call's CDR. This node must stop reporting that it once took the
+    /// call over, or the call's current node would leave the CDR to this one.
     fn pass_on(&mut self, call: CallId) -> Result<(), Error> {
         if self.retaken.has(call) {
             return Ok(());

@@ -59,7 +59,8 @@ impl Reader {
 }
 
 impl State {
-    /// Commits a reader's cursor, from which it resumes even after a crash.
+    /// Stores that the named reader has consumed the CDR rows below `next`, together with the changes in `batch`. The
+    /// reader resumes from there even after a crash.
     pub(crate) fn pass(&mut self, reader: &str, next: u64, mut batch: Batch) -> Result<(), Error> {
         batch.put(cursor_key(reader), next.to_be_bytes());
         self.write(batch)
@@ -67,8 +68,9 @@ impl State {
 }
 
 impl Outbox {
-    /// Returns the number below which finished rows may be shown to readers, because they can no longer be withdrawn.
-    /// They are synced and, if `waits`, either replicated or past the replication timeout.
+    /// Returns the row number below which finished CDR rows may be given to readers, because they can no longer be
+    /// withdrawn. Those rows are synced to disk. If `waits` is set, they have also been replicated or have waited too
+    /// long for that.
     pub(crate) fn visible(&self, waits: bool) -> Result<u64, Error> {
         let bound = {
             let state = self.state();
