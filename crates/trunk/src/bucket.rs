@@ -10,7 +10,8 @@ use std::time::Duration;
 /// One token, in millionths of a call.
 const CALL: u64 = 1_000_000;
 
-/// A token bucket for a CPS limit. Levels are in millionths of a call, which equals microseconds times CPS.
+/// A token bucket that enforces a limit on calls per second (CPS). Its level is counted in millionths of a call, so
+/// that each microsecond adds exactly the CPS value.
 #[derive(Clone, Debug)]
 pub(crate) struct Bucket {
     per_second: u32,
@@ -71,7 +72,8 @@ impl Bucket {
         self.level = (self.level + tokens).min(self.depth().saturating_sub(self.lent));
     }
 
-    /// Records allocated tokens as spent no later than `when`, and credits the refill missed since then.
+    /// Records that another node spent `tokens` allocated to it, no later than `when`. Allocated tokens keep the bucket
+    /// from refilling, so this also adds the refill that was missed since `when`.
     pub(crate) fn spend(&mut self, now: Instant, tokens: u32, when: Instant) {
         self.settle(now);
         let tokens = (u64::from(tokens) * CALL).min(self.lent);

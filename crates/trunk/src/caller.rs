@@ -11,7 +11,8 @@ use routing::{Attempt, Origin, View};
 pub struct Presented<'a> {
     /// User part of From; empty if there is none.
     pub from: &'a str,
-    /// User part of P-Asserted-Identity (RFC 3325), else of P-Preferred-Identity; only from a trunk that may assert.
+    /// The user part of P-Asserted-Identity (RFC 3325), or else of P-Preferred-Identity. It is set only if the trunk is
+    /// trusted to assert identities.
     pub asserted: Option<&'a str>,
     /// Whether the Privacy header asks for `id`, `user`, `header` or `full` (RFC 3323, RFC 3325), or From is anonymous.
     pub privacy: bool,
@@ -111,8 +112,9 @@ pub fn identity(ingress: &Ingress, presented: &Presented<'_>, owned: impl Fn(E16
     identify(ingress.caller_policy, ingress.default_caller, presented, owned)
 }
 
-/// The caller identity under a policy. A caller with no permitted number and no default presents none, never another
-/// party's. An anonymous caller stays hidden from the callee, while P-Asserted-Identity carries the number.
+/// Determines the caller identity to send, according to a caller ID policy. If the caller presents no number that it is
+/// allowed to use and has no default number, no number is sent, so it can never show another party's. An anonymous
+/// caller stays hidden from the callee, while P-Asserted-Identity carries the number.
 #[must_use]
 pub fn identify(
     policy: CallerPolicy,

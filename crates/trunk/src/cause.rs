@@ -137,7 +137,8 @@ impl Failure {
     }
 }
 
-/// The effective status code of a rejection, given its Q.850 cause. `None` means no answer, which never fails over.
+/// The status code by which a rejection is judged for failover, taking its Q.850 cause into account. `None` means that
+/// the callee did not answer the ringing call, which never causes a failover.
 const fn meant(code: u16, q850: Option<u8>, rang: bool) -> Option<u16> {
     match q850 {
         // No answer from the user; subscriber absent.

@@ -122,8 +122,8 @@ impl Gateway {
         self.state != State::Down && is_over(self.paused_until) && is_over(self.spared_until)
     }
 
-    /// Notes that a call is about to use the gateway. If it is the recovery probe, other calls keep avoiding the
-    /// gateway.
+    /// Records that a call is about to use the gateway. If the gateway is down and this call tests whether it has
+    /// recovered, other calls keep avoiding it.
     fn handle_trial(&mut self, now: Instant) {
         if self.spared_until.is_some() {
             self.spared_until = Some(now + TRIAL);
@@ -140,8 +140,8 @@ impl Gateway {
         }
     }
 
-    /// Handles a call attempt's outcome. A failure can advance the next ping but never delays it, or repeated calls
-    /// would suppress all pings.
+    /// Updates the gateway's health from the outcome of a call attempt. A failure can bring the next OPTIONS ping
+    /// forward but never postpones it, because a stream of failing calls would otherwise prevent all pings.
     pub fn handle_call(&mut self, now: Instant, outcome: Outcome) {
         if let Outcome::Unavailable { retry_after: Some(pause) } = outcome {
             self.paused_until = Some(now + pause.min(MAX_PAUSE));
@@ -194,7 +194,7 @@ impl Gateway {
         self.effects.pop_front()
     }
 
-    /// Updates the row of the same gateway, keeping its health state. Priority and interval may change.
+    /// Applies changed settings of the same gateway, such as its priority or ping interval, and keeps its health state.
     fn replace_row(&mut self, row: model::Gateway, now: Instant) {
         if self.row.ping_seconds != row.ping_seconds {
             self.next_ping = (row.ping_seconds > 0).then_some(now);

@@ -25,27 +25,30 @@ use std::time::Duration;
 
 /// Retransmission interval of unanswered messages.
 pub const RETRY: Duration = Duration::from_millis(150);
-/// Timeout after which the leader of a trunk's limits counts as unreachable. Until then calls wait, because a failed
-/// leader is replaced. Its successor may have to grant nothing for 1.2 s, until no earlier leader can still be acting.
+/// How long calls wait for a response from the node that allocates a trunk's limits (the trunk's leader) before it
+/// counts as unreachable. This allows time to replace a failed leader, whose successor may have to wait 1.2 s before it
+/// grants anything.
 pub const PATIENCE: Duration = Duration::from_secs(2);
 /// The interval at which a node retries an unreachable leader of a trunk's limits.
 pub const PROBE: Duration = Duration::from_secs(1);
-/// Maximum time a call waits for quota from the leader of its trunk's limits. It exceeds [`SETTLE`] plus the time to
-/// create a leader, so that a node failure alone rejects no call.
+/// The longest that a call waits for its node to be granted a channel or call start on a trunk. It exceeds [`SETTLE`]
+/// plus the time to replace the node that allocates the trunk's limits, so that a node failure alone rejects no call.
 pub const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The most calls on one node that may wait for a trunk's quota at the same time.
 pub const MAX_WAITING: usize = 4096;
-/// Granted CPS tokens expire this long after the member requested them.
+/// How long a node may use the CPS tokens (permissions to start a call) that it was granted, counted from when it
+/// requested them.
 pub const VALID: Duration = Duration::from_millis(500);
 /// The delay between spending a CPS token and reporting it to the leader.
 pub const TELL: Duration = Duration::from_millis(50);
 /// The idle time after which a node returns unused channels.
 pub const IDLE: Duration = Duration::from_secs(5);
-/// How long the quota of a failed (fenced) node still counts as in use. The leader then asks all nodes twice for their
-/// usage, so that it also waits for the node that took over the calls, even if that node is unreachable.
+/// How long a node's share of a trunk's limits still counts as in use after the node is declared failed. The trunk's
+/// leader then asks all nodes twice for their usage. It thereby waits for whichever node took over the calls, even if
+/// that node is unreachable.
 pub const SETTLE: Duration = Duration::from_secs(1);
-/// How long a quota request waits if it needs quota held by an unreachable node. In that time the node may be fenced or
-/// become reachable again.
+/// How long a node's request for channels or call starts waits if an unreachable node holds what it needs. In that time
+/// the unreachable node may be declared failed or become reachable again.
 pub const MISSED: Duration = Duration::from_secs(2);
 /// Limits the spare quota that a node holds in order to save requests: at most the trunk's limit divided by this value.
 const STOCK_SHARE: u32 = 16;
@@ -82,7 +85,7 @@ impl Limits {
         Self { channels: limit(trunk.channels), cps: limit(trunk.cps) }
     }
 
-    /// Whether there are no limits, so that no leader is needed.
+    /// Whether the trunk has neither a channel nor a CPS limit, so that no node has to allocate them.
     #[must_use]
     pub const fn is_none(&self) -> bool {
         self.channels.is_none() && self.cps.is_none()

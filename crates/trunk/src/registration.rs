@@ -10,7 +10,8 @@ use std::time::Duration;
 pub const BASE_BACKOFF: Duration = Duration::from_secs(10);
 /// The longest delay between retries of a failed registration.
 pub const MAX_BACKOFF: Duration = Duration::from_secs(600);
-/// Challenges answered in one round; a registrar that asks more often does not accept our credentials.
+/// The most digest challenges that are answered in one registration attempt. A registrar that challenges more often
+/// does not accept the credentials.
 pub const MAX_CHALLENGES: u8 = 2;
 /// Longest expiry that a 423 may ask for, in seconds.
 pub const MAX_EXPIRES: u32 = 86_400;
@@ -223,7 +224,8 @@ impl Registration {
         self.effects.push_back(Effect::Register { expires: self.expires, challenged });
     }
 
-    /// Tries again after a pause that doubles. The binding that the registrar holds stays ours until it expires.
+    /// Schedules a retry after a failed registration, with a delay that doubles on each failure. An existing binding at
+    /// the registrar remains valid until it expires.
     fn failed(&mut self, now: Instant, retry_after: Option<Duration>) {
         let doubled = BASE_BACKOFF * (1 << self.failures.min(10));
         self.failures = self.failures.saturating_add(1);

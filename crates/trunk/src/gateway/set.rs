@@ -47,8 +47,9 @@ impl GatewaySet {
         self.gateways.get_mut(index)
     }
 
-    /// Indexes of the gateways to try, in order: by priority, then by weighted random choice from `seed`. If none is
-    /// usable all are tried, so that a wrong verdict cannot reject calls that would succeed.
+    /// Returns the indexes of the gateways to try, ordered by priority and then by weighted random choice from `seed`.
+    /// If all gateways are marked unusable, all are returned, so that a wrong health status cannot reject calls that
+    /// would succeed.
     #[must_use]
     pub fn candidates(&self, now: Instant, seed: u64) -> Vec<usize> {
         let rows: Vec<&model::Gateway> = self.gateways.iter().map(|gateway| &gateway.row).collect();

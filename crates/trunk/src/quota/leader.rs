@@ -19,8 +19,9 @@ use std::collections::{BTreeMap, VecDeque};
 pub enum Input {
     /// A quota request from a node.
     Request(Request),
-    /// The current list of nodes that have joined and are not fenced. A known node that is missing from it but not yet
-    /// fenced counts as dead, and keeps its quota.
+    /// The current list of nodes that have joined the cluster and have not been declared failed (fenced). A node that
+    /// disappears from the list counts as dead, but keeps its share of the trunk's limits until it is reported as
+    /// fenced.
     Members(Vec<Peer>),
     /// A node's incarnation (one run of its process) has been fenced and uses no more quota.
     Fenced {
@@ -43,11 +44,12 @@ pub enum Effect {
         /// The message.
         reply: Reply,
     },
-    /// A member follows a newer leader. This one grants nothing more and can be dropped.
+    /// A node has reported that a newer leader allocates this trunk's limits. This leader grants nothing more and can
+    /// be dropped.
     Superseded(Term),
 }
 
-/// The leader of one trunk's limits.
+/// The coordinator that divides one trunk's channel and CPS limits among the nodes. It is unrelated to the Raft leader.
 #[derive(Clone, Debug)]
 pub struct Leader {
     node: u64,
@@ -56,16 +58,17 @@ pub struct Leader {
     members: BTreeMap<Key, Entry>,
     /// The nodes whose quota requests await a reply, in order.
     queue: VecDeque<Key>,
-    /// The number of the latest round of quota queries to the nodes. The first rounds count all nodes' quota; every
-    /// later one recalls idle quota.
+    /// The number of the latest round in which this leader asked the nodes about their quota (their share of the
+    /// trunk's limits). The first rounds find out what each node holds; every later one asks for unused quota back.
     round: u64,
-    /// Whether the leader is still counting the nodes' quota. Nothing is granted until all have answered the latest
-    /// round of queries.
+    /// Whether this new leader is still finding out how much of the trunk's limits each node holds. It grants nothing
+    /// until all nodes have answered its latest round of queries.
     counting: bool,
     /// Set after a node failed with unknown channel usage: no quota is granted before this time.
     unsettled_until: Option<Instant>,
     settling: Option<Settling>,
-    /// Whether no call can have started in the second before the initial count of members' quota ended.
+    /// Whether it is certain that no call started on the trunk in the last second before this leader finished
+    /// collecting the nodes' usage.
     rested: bool,
     /// The CPS bucket; `None` until all members have reported their quota.
     bucket: Option<Bucket>,

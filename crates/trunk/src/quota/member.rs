@@ -67,8 +67,8 @@ struct Waiter {
     until: Instant,
 }
 
-/// A node's part of a trunk's limits. Each call that acquired a channel, or was restored with one after a takeover, is
-/// matched by one [`Member::release`].
+/// Tracks one node's share of a trunk's channel and CPS limits, and requests more from the trunk's leader. Each call
+/// that acquired a channel, or was restored with one after a takeover, must be matched by one [`Member::release`].
 #[derive(Clone, Debug)]
 pub struct Member {
     node: u64,
@@ -79,8 +79,8 @@ pub struct Member {
     term: Term,
     /// The leader has not answered for too long.
     lost: bool,
-    /// The limits that apply while this node is isolated from the cluster. Set by the first call that arrives without
-    /// the node's lease.
+    /// The reduced limits that apply while this node is cut off from the cluster. They are set when the first call
+    /// arrives after the node has lost its lease.
     alone: Option<Alone>,
     /// The leader has reported that the nodes together hold more channels than the trunk's limit allows.
     over: bool,
@@ -100,9 +100,11 @@ pub struct Member {
     open: Option<Open>,
     /// When to report this node's quota to the leader, even if it needs no more.
     tell_at: Option<Instant>,
-    /// No spare quota is requested before this time, because the leader had none left.
+    /// This node requests no reserve of channels or CPS tokens before this time, because the trunk's leader had none
+    /// left.
     no_stock_until: Instant,
-    /// The end of the idle period, and the fewest free channels during it.
+    /// When the current period for measuring unused channels ends, and the lowest number of free channels seen during
+    /// it.
     idle: Option<(Instant, u32)>,
     effects: VecDeque<Effect>,
 }

@@ -35,7 +35,8 @@ impl Amount {
     }
 }
 
-/// A member's message to the leader, with the quota it holds and requests. A retransmission differs only in `round`.
+/// A node's message to the leader of a trunk's limits, stating how many channels and CPS tokens the node holds and how
+/// many more it needs. A retransmission differs only in `round`.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Request {
     /// The term of the addressed leader.
@@ -66,7 +67,8 @@ pub struct Request {
 /// From the leader to a member.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Reply {
-    /// The leader's term; a member refuses all but the greatest that it has seen.
+    /// The sending leader's term (its period of leadership). A node ignores replies with a lower term than the highest
+    /// that it has seen.
     pub term: Term,
     /// The leader's node.
     pub leader: u64,
@@ -87,7 +89,8 @@ pub enum Notice {
         granted: Amount,
         /// The limit that was reached, if less quota was granted than the request needed.
         short: Option<Refusal>,
-        /// The leader's query round at the time of the decision. A notice from a later round overrides `over`.
+        /// The number of the leader's latest round of queries when it made this decision. If the node has seen a notice
+        /// from a later round, that notice's `over` value applies instead of this one's.
         round: u64,
         /// Whether the nodes hold more channels than the limit allows, so freed ones must not be reused. `None` while
         /// the leader is still counting the members' quota.

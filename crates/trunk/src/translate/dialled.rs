@@ -77,8 +77,8 @@ static TRUNK_PREFIXES: LazyLock<BTreeMap<&'static str, &'static str>> = LazyLock
     countries.map(|country| (country.code(), country.trunk_prefix())).filter(|(_, trunk)| !trunk.is_empty()).collect()
 });
 
-/// Removes a trunk prefix that follows the country code, as in `+44 (0)20…`; `None` if there is none. Carriers complete
-/// such numbers, but no blocklist or rate would match them.
+/// Removes a national dialling prefix that was left in after the country code, like the 0 in `+44 (0)20…`; `None` if
+/// there is none. Carriers would connect such a number, but it would match no blocklist entry or rate.
 fn without_trunk_prefix(number: &str) -> Option<String> {
     let digits = number.strip_prefix('+').filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?;
     let (&code, &trunk) = (1..=3_usize).find_map(|length| TRUNK_PREFIXES.get_key_value(digits.get(..length)?))?;
@@ -178,7 +178,8 @@ fn anywhere(text: &str, notation: &Notation) -> Result<Read, Unread> {
     Ok(Read { number: number.unwrap_or_else(|| text.to_owned()), way })
 }
 
-/// Normalises a caller number. ISDN presents national numbers without a prefix, and a wrong guess here places no call.
+/// Converts a calling number to international format. It also accepts a national number without its prefix, as ISDN
+/// presents it. Such guessing is safe here, because no call is placed to this number.
 pub(super) fn shown(text: &str, notation: &Notation) -> Option<String> {
     let read = read(text, notation).ok().filter(|read| read.number.starts_with('+'));
     // Anything shorter is an extension.

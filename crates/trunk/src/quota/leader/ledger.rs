@@ -227,8 +227,8 @@ impl Leader {
         }
     }
 
-    /// Suspends grants, because a node failed without reporting its quota and other nodes may be taking over its calls
-    /// right now.
+    /// Stops granting channels and call starts for a while, because a node failed before it reported how many it was
+    /// using. Other nodes may be taking over its calls right now.
     fn wait_for_the_unknown(&mut self, at: Instant) {
         self.unsettled_until = self.unsettled_until.max(Some(at + SETTLE));
         self.rested = false;
@@ -250,9 +250,9 @@ impl Leader {
         }
     }
 
-    /// Asks all nodes for their quota once they have had time to take over a failed node's calls. Each replies after it
-    /// has handed on those calls. Then asks a second time, because a node that received calls may have replied before
-    /// the handover.
+    /// Asks all nodes how much of the trunk's limits they use, once they have had time to take over a failed node's
+    /// calls. A node that holds replicas of those calls replies only after it has sent them to their new nodes. The
+    /// query is then repeated, because a new node may have replied before the calls reached it.
     fn settle(&mut self, now: Instant) {
         let due = |entry: &Entry| entry.settles_at().is_some_and(|at| at <= now);
         let unknown = self.unsettled_until.take_if(|until| *until <= now).is_some();

@@ -77,7 +77,8 @@ impl Leader {
         }
     }
 
-    /// Decides a request from the remaining quota; `None` if it cannot be decided yet.
+    /// Decides a node's request for channels and call starts, given the unallocated amount `left`; `None` if it cannot
+    /// be decided yet.
     fn judge(&self, key: Key, left: &mut Amount) -> Option<Verdict> {
         let entry = self.members.get(&key)?;
         if entry.need.is_none() {
@@ -100,14 +101,16 @@ impl Leader {
         Some(Verdict { key, granted, short: (!lack.is_none()).then_some(refusal) })
     }
 
-    /// Whether no other node has idle quota of the lacking kind, according to replies given after this request arrived.
+    /// Whether the trunk's limit is really exhausted: every other node has replied, after the request from node `key`
+    /// arrived, that it has no unused quota of the kind in `lack` (channels or CPS tokens).
     fn is_exhausted(&self, key: Key, lack: Amount, round: u64) -> bool {
         let silent = |entry: &Entry| entry.could_give(lack) && (round == 0 || entry.answered < round);
         let waits_for = |entry: &Entry| lack.channels > 0 && entry.is_uncertain();
         !self.members.iter().any(|(other, entry)| waits_for(entry) || *other != key && silent(entry))
     }
 
-    /// Adds the spare quota that nodes requested to their grants, from what is left, at most a fair share each.
+    /// Adds spare channels and CPS tokens to the grants in `verdicts`, for nodes that asked for a reserve. They come
+    /// from the unallocated amount `left`, and each node gets at most a fair share of it.
     fn add_stock(&self, verdicts: &mut [Verdict], mut left: Amount) {
         let alive = self.members.values().filter(|entry| entry.alive).count();
         let alive = u32::try_from(alive).unwrap_or(u32::MAX).max(1);
@@ -140,7 +143,8 @@ impl Leader {
         self.effects.push_back(Effect::Send { to: key.0, reply });
     }
 
-    /// Recalls idle quota for all waiting requests, one round at a time.
+    /// Asks the nodes to return their unused channels and CPS tokens, for the requests that are waiting. Only one round
+    /// of such queries runs at a time.
     fn ask_for_more(&mut self, now: Instant) {
         if self.counting || self.queue.is_empty() {
             return;

@@ -38,8 +38,9 @@ impl Alone {
 }
 
 impl Member {
-    /// Acquires a channel within the CPS limit on an isolated node, without waiting. `nodes` is the number sharing the
-    /// limits, including failed ones.
+    /// Takes a channel for a new call on a node that is cut off from the cluster, within this node's share of the
+    /// channel and CPS limits, without waiting. `nodes` is the number of nodes that share the limits, including failed
+    /// ones.
     pub fn try_alone(&mut self, now: Instant, nodes: u32) -> Acquire {
         if self.policy == WithoutLeader::Refuse {
             return Acquire::Refused(Refusal::Leader);

@@ -123,7 +123,8 @@ impl Member {
             && (!self.waiting.is_empty() || self.tell_at.is_some_and(|at| at <= now) || self.wants_stock(now))
     }
 
-    /// Whether to request more spare quota: half of it is used, and the leader still had some at the last request.
+    /// Whether this node should ask for more reserve channels or CPS tokens. It should if half of its reserve is used
+    /// and the trunk's leader still had some to spare at the last request.
     fn wants_stock(&self, now: Instant) -> bool {
         let stock = self.limits.stock();
         self.used > 0
