@@ -269,10 +269,9 @@ pub(crate) fn registrations(client: &Client, page: &Page) -> anyhow::Result<Exit
         ("CONTACT", "contact"),
         ("EXPIRES", "expires_seconds"),
         ("VIA", "transport"),
-        ("NODE", "node"),
         ("SOURCE", "source"),
         ("AGE", "age_seconds"),
-        ("USER AGENT", "user_agent"),
+        ("AGENT", "user_agent"),
     ];
     list(client, &page.path("registrations"), &columns, "nothing is registered", |_| {})
 }
