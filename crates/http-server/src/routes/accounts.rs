@@ -71,8 +71,7 @@ fn currency(state: &AppState, name: &str) -> Result<Option<Currency>, Problem> {
 struct PaymentsPage {
     /// Continue after the payment with this reference, the `next` of the previous page.
     after: Option<String>,
-    /// Maximum number of rows to return; 1,000 by default.
-    #[schemars(range(min = 1, max = LIMIT_MAX))]
+    /// Maximum number of rows to return; 1,000 by default. A value outside 1 to 10,000 counts as the nearest limit.
     limit: Option<usize>,
 }
 
