@@ -7,7 +7,7 @@ use tests::agent::digest;
 use tests::cluster::Member;
 use tests::datagram::{Datagrams, request};
 use tests::process::wait_until;
-use tests::{Cluster, Lab};
+use tests::{Cluster, Lab, Page};
 
 const WAIT: Duration = Duration::from_secs(10);
 /// How long to wait for a response that should not come.
@@ -97,8 +97,12 @@ fn a_guesser_is_banned_on_all_nodes_until_the_ban_is_lifted() {
     }
     assert!(!office.registers(&cluster.members()[0], "bob", SILENCE));
 
+    // No user is banned here, so the page's command for a user is left out.
+    let commands = Page::read("operate/bans.md").commands("List and lift bans");
+    for command in commands.iter().filter(|command| !command.contains("user:")) {
+        cluster.type_at("lon-1", command, &[("198.51.100.66", &address)]);
+    }
     let lift = |subject: &str| cluster.members()[1].cli(&["bans", "lift", subject]);
-    assert_eq!(lift(&address).0, Some(0));
     wait_until("the ban to end", WAIT, || cluster.members().iter().all(|node| !banned(node).contains(&address)));
     assert!(guesser.registers(&cluster.members()[0], "bob", WAIT));
     assert!(lift(&address).1.contains("is not banned") && lift("bob").1.contains("neither an address nor a user"));

@@ -52,7 +52,7 @@ fn every_mistake_says_where_it_is() {
         ("kill = \"leader\"", "kil = \"leader\"", "p:5: unknown field"),
         ("kill = \"leader\"", "kill = \"leader\"\nstop = \"all\"", "p: step 1: at_ms: it has two actions"),
         ("kill = \"leader\"\n", "", "p: step 1: at_ms: nothing happens"),
-        ("at_ms = 2000", "at_ms = 900", "p: step 2: at_ms: 900 ms is before"),
+        ("at_ms = 2000", "at_ms = 900", "p: step 2: at_ms: 900 ms is earlier"),
         ("\"node:lon-1\"]", "\"leader\"]", "p: step 2: cut: there is no link to cut"),
         ("\"node:lon-1\"]", "\"site:fra\"]", "p: step 2: cut: there is no link to cut"),
         (", \"node:lon-1\"]", "]", "p: step 2: cut: 1 ends"),
