@@ -5,12 +5,16 @@ It has no login of its own. Put one in front of it before anyone else can reach 
 
 import argparse
 import uuid
+from collections.abc import Callable
+from functools import partial
 from html import escape
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
 from urllib.parse import parse_qsl, quote, unquote
 
 from tandem_client.api.default import get_accounts, get_numbers, get_numbers_number, patch_numbers_number, post_changes
 from tandem_client.models import Changes, NumberPatch
+from tandem_client.types import Response
 
 from cluster import Cluster, RefusedError
 
@@ -47,23 +51,28 @@ class Portal:
         body = Changes.from_dict({"changes": changes})
         self.cluster.send(post_changes.sync_detailed, body=body, idempotency_key=sent["key"], comment="sign-up")
 
+    def acting_for(self, account: str) -> Callable[..., Response[Any]]:
+        """Sends requests with `Tandem-Account`, so that Tandem checks the customer's input and hides our costs."""
+        # Quoting leaves a valid name unchanged, and makes any other fit for a header.
+        return partial(self.cluster.send, tandem_account=quote(account, safe="+"))
+
     def forward(self, account: str, sent: Form) -> None:
-        """Changes one field. `account` keeps the request off other customers' DIDs, and the ETag off newer changes."""
-        self.cluster.send(
+        """Changes one field. The ETag keeps the request from overwriting a newer change."""
+        self.acting_for(account)(
             patch_numbers_number.sync_detailed,
             sent["number"],
             body=NumberPatch(to=sent["to"]),
-            account=account,
             if_match=sent["etag"],
             idempotency_key=sent["key"],
         )
 
     def customer(self, account: str) -> str:
+        send = self.acting_for(account)
         page = f"<h1>{escape(account)}</h1>"
-        for one in self.cluster.send(get_accounts.sync_detailed, account=account).parsed.accounts:
+        for one in send(get_accounts.sync_detailed).parsed.accounts:
             page += f"<p>Balance: {escape(one.balance)} {escape(one.currency)}"
-        for listed in self.cluster.send(get_numbers.sync_detailed, account=account).parsed.numbers:
-            row = self.cluster.send(get_numbers_number.sync_detailed, listed.number, account=account)
+        for listed in send(get_numbers.sync_detailed).parsed.numbers:
+            row = send(get_numbers_number.sync_detailed, listed.number)
             hidden = {"number": listed.number, "etag": row.headers["etag"]}
             page += f"<h2>{escape(listed.number)}</h2>"
             page += form(f"/customers/{quote(account)}", "Forward", {"to": row.parsed.to}, hidden)

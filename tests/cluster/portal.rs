@@ -109,6 +109,7 @@ fn forwarding_is_changed_once(portal: &str) {
     let etag = page.split("name=\"etag\" value=\"").nth(1).and_then(|rest| rest.split('"').next());
     let etag = etag.unwrap_or_else(|| panic!("no form: {page}")).replace("&quot;", "\"");
     let forward = |number, to, key| submit(&url, &[("number", number), ("to", to), ("etag", &etag), ("key", key)]).0;
+    assert_eq!(forward("+442077700000", "plan:retail", "forward-0"), 422, "only the provider may choose a plan");
     assert_eq!(forward("+442077700000", "number:+442079460000", "forward-1"), 303);
     assert!(get(&url).contains("+442079460000"));
     assert_eq!(forward("+442077700000", "number:+442079460001", "forward-2"), 412);

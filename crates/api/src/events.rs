@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub struct EventFilter {
     /// Only these event types, separated by commas, such as `call.answered,call.ended`.
     pub types: Option<String>,
-    /// Only the events of this account.
+    /// Only the events of this account. This hides no costs or carriers; the header `Tandem-Account` does.
     pub account: Option<String>,
     /// Resume after this `id` of an earlier stream. The header `Last-Event-ID` takes precedence.
     pub after: Option<String>,

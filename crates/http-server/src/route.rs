@@ -45,6 +45,12 @@ impl Content {
 /// A header's name and description.
 pub(crate) type Header = (&'static str, &'static str);
 
+/// The request header that limits any token to one account.
+pub(crate) const ACCOUNT_HEADER: Header = (
+    "Tandem-Account",
+    "Limit this request to what a `customer` token of this account may see and do. It never adds a permission",
+);
+
 /// One operation of a server whose handlers share the state `S`.
 pub(crate) struct Route<S> {
     pub(crate) method: Method,

@@ -1,10 +1,10 @@
 //! The event stream (Server-Sent Events, WHATWG HTML §9.2) and the webhooks' delivery log.
 
-use super::{AppState, Route, paging};
+use super::{AppState, Route, gate, paging};
 use crate::connection::{LongLived, STREAMS};
 use crate::request::Parameters;
 use crate::route::Content;
-use api::{Deliveries, DeliveryFilter, EventFilter, Principal, Problem, Scope, now};
+use api::{Deliveries, DeliveryFilter, EventFilter, Principal, Problem, Scope};
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{HeaderMap, Method};
@@ -110,7 +110,7 @@ impl Open {
         let began = Instant::now();
         loop {
             let messages = timeout(RECHECK, self.subscription.next()).await;
-            let principal = self.state.guard.authenticate(&self.headers, &self.state.tables.tokens(), now());
+            let principal = gate::principal(&self.state, &self.headers);
             principal.ok().filter(|principal| *principal == self.principal)?;
             if let Ok(messages) = messages {
                 let mut text = String::new();

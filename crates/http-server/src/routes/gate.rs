@@ -4,7 +4,8 @@
 use super::parameters::Declared;
 use super::{AppState, Route};
 use crate::auth::has_stored_form;
-use api::{Principal, Problem, Scope, now};
+use crate::route::ACCOUNT_HEADER;
+use api::{Code, Principal, Problem, Scope, now};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, Method};
@@ -72,11 +73,30 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
     })
 }
 
-/// Identifies the sender. A token that another node has just created works here at once, too.
+/// The sender of a request, limited to the account in [`ACCOUNT_HEADER`] if there is one.
+pub(super) fn principal(state: &AppState, headers: &HeaderMap) -> Result<Principal, Problem> {
+    let principal = state.guard.authenticate(headers, &state.tables.tokens(), now())?;
+    let mut values = headers.get_all(ACCOUNT_HEADER.0).iter();
+    let Some(value) = values.next() else { return Ok(principal) };
+    // Ignoring a malformed header would give the request the token's full access.
+    let Some(name) = value.to_str().ok().filter(|name| !name.is_empty() && values.next().is_none()) else {
+        return Err(Problem::new(400, "the header must name exactly one account").field(ACCOUNT_HEADER.0));
+    };
+    if !principal.sees(Some(name)) {
+        principal.require_staff("another account").map_err(|problem| problem.field(ACCOUNT_HEADER.0))?;
+    }
+    if state.tables.view().account(name).is_none() {
+        return Err(Problem::new(404, format!("there is no account `{name}`")).field(ACCOUNT_HEADER.0));
+    }
+    // The role and scopes stay, so the request gains nothing that only the role `customer` may do.
+    Ok(Principal { account: Some(name.to_owned()), ..principal })
+}
+
+/// Identifies the sender. A token or account that another node has just created works here at once, too.
 async fn authenticate(state: &AppState, headers: &HeaderMap) -> Result<Principal, Problem> {
-    let attempt = || state.guard.authenticate(headers, &state.tables.tokens(), now());
+    let attempt = || principal(state, headers);
     let first = attempt();
-    if first.is_ok() || !has_stored_form(headers) {
+    if !first.as_ref().is_err_and(|problem| problem.code == Code::NotFound || has_stored_form(headers)) {
         return first;
     }
     if let Ok(_permit) = CATCHING_UP.try_acquire() {

@@ -87,6 +87,9 @@ fn operations(server: &TestServer) -> Vec<Operation> {
     let (document, mut all) = (server.json("/api/v1/openapi.json"), Vec::new());
     for (path, methods) in document["paths"].as_object().unwrap() {
         for (method, operation) in methods.as_object().unwrap() {
+            let has_header =
+                operation["parameters"].as_array().unwrap().iter().any(|one| one["name"] == "Tandem-Account");
+            assert_eq!(has_header, operation["x-account-tokens"] == true, "{method} {path}");
             all.extend(operation["security"][0]["token"][0].as_str().map(|scope| Operation {
                 method: method.to_uppercase(),
                 path: path.clone(),
@@ -111,9 +114,14 @@ fn each_role_reaches_exactly_the_routes_of_its_scopes() {
         (Role::Admin, "read records metrics tables calls cluster accounts secrets tokens"),
         (Role::Customer, "read records calls"),
     ] {
-        for account in [None, Some("acme")].into_iter().filter(|account| account.is_some() || role != Role::Customer) {
-            server.token = None;
-            server.token = Some(token(&server, &format!("{role:?}{}", account.unwrap_or_default()), role, account));
+        // The account of the token, and the one in the header.
+        let limits = [(None, None), (Some("acme"), None), (None, Some("acme"))];
+        for (own, header) in limits.into_iter().filter(|(own, _)| own.is_some() || role != Role::Customer) {
+            (server.token, server.account) = (None, None);
+            let name = format!("{role:?}{}-{}", own.unwrap_or_default(), header.unwrap_or("plain"));
+            server.token = Some(token(&server, &name, role, own));
+            server.account = header;
+            let account = own.or(header);
             for operation in &operations {
                 let has_scope = scopes.split(' ').any(|scope| scope == operation.scope)
                     || role == Role::Customer && operation.for_customers;
@@ -143,8 +151,11 @@ fn no_route_shows_or_changes_anything_of_another_account_or_of_the_provider() {
     let (operations, revision) = (operations(&server), server.tables.revision());
     let tokens = [("acme", Role::Customer), ("acme", Role::Admin), ("rival", Role::Customer), ("rival", Role::Admin)]
         .map(|(account, role)| (account, token(&server, &format!("{account}{role:?}"), role, Some(account))));
-    for (account, token) in tokens {
-        server.token = Some(token);
+    let portal = token(&server, "portal", Role::Admin, None);
+    let limited = tokens.map(|(account, token)| (account, token, None));
+    let narrowed = ["acme", "rival"].map(|account| (account, portal, Some(account)));
+    for (account, token, header) in limited.into_iter().chain(narrowed) {
+        (server.token, server.account) = (Some(token), header);
         let own: &[&str] = if account == "acme" { &KEYS_OF_ACME } else { &[] };
         let hidden: &[&str] = if account == "acme" {
             &["carrier", "rival"]
@@ -175,6 +186,37 @@ fn no_route_shows_or_changes_anything_of_another_account_or_of_the_provider() {
     }
     assert_eq!(server.tables.revision(), revision);
     assert!(!server.control.hung_up.load(std::sync::atomic::Ordering::Relaxed));
+}
+
+#[test]
+fn account_header_allows_no_route_that_a_customer_lacks() {
+    for operation in operations(&server()).iter().filter(|operation| operation.for_accounts) {
+        let has_scope = Role::Customer.scopes().iter().any(|scope| scope.as_str() == operation.scope);
+        assert!(has_scope || operation.for_customers, "{} {}", operation.method, operation.path);
+    }
+}
+
+#[test]
+fn account_header_applies_the_rules_of_a_customer_and_keeps_the_token_in_the_history() {
+    let mut server = server();
+    let rival = token(&server, "rival", Role::Customer, Some("rival"));
+    server.token = Some(token(&server, "portal", Role::Commercial, None));
+    server.account = Some("acme");
+    let number = "/api/v1/numbers/+442071230000";
+    for (path, patch, status) in [
+        (number, json!({ "to": "plan:carrier-plan" }), 422),
+        ("/api/v1/trunks/pbx", json!({ "ingress": { "from": ["0.0.0.0/0"] } }), 403),
+        (number, json!({ "to": "number:+447700900123" }), 200),
+    ] {
+        let (found, text) = server.ask("PATCH", path, Some(patch));
+        assert_eq!(found, status, "{text}");
+    }
+    assert_eq!(&*server.tables.history().pop().unwrap().token, "portal");
+    for (token, account, status) in [(server.token, "", 400), (server.token, "acm", 404), (Some(rival), "acme", 403)] {
+        (server.token, server.account) = (token, Some(account));
+        let (found, text) = server.get("/api/v1/calls");
+        assert_eq!((found, crate::server::problem(&text).field.as_deref()), (status, Some("Tandem-Account")));
+    }
 }
 
 #[test]

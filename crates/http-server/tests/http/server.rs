@@ -199,6 +199,8 @@ pub(crate) struct TestServer {
     pub(crate) control: Arc<FakeControl>,
     pub(crate) tables: tables::Handle,
     pub(crate) token: Option<&'static str>,
+    /// Sent as `Tandem-Account`.
+    pub(crate) account: Option<&'static str>,
     pub(crate) access: Access,
     service: ActorCell,
     runtime: Runtime,
@@ -244,7 +246,7 @@ impl TestServer {
         });
         let address = server.address();
         runtime.spawn(server.serve(std::future::pending()));
-        Self { address, control, tables, token: None, access, service, runtime, _dir: dir }
+        Self { address, control, tables, token: None, account: None, access, service, runtime, _dir: dir }
     }
 
     /// Status and body.
@@ -253,6 +255,9 @@ impl TestServer {
         let mut request = ureq::http::Request::builder().method(method).uri(format!("http://{}{path}", self.address));
         if let Some(token) = self.token {
             request = request.header("authorization", format!("Bearer {token}"));
+        }
+        if let Some(account) = self.account {
+            request = request.header("tandem-account", account);
         }
         let response = match body {
             None => agent.run(request.body(()).unwrap()),
