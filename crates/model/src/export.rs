@@ -80,6 +80,10 @@ impl Section {
         self.keys.push(Entry { key, value, masked });
     }
 
+    fn url(&mut self, key: &'static str, url: &str) {
+        self.secret(key, quote(url), quote(&masked_url(url)));
+    }
+
     fn text(&mut self, key: &'static str, value: impl Display) {
         self.put(key, quote(&value.to_string()));
     }
@@ -173,7 +177,9 @@ fn account(to: &mut Section, row: &Account) {
     to.unless("cps", row.cps, 0);
     to.optional("timezone", row.timezone.as_ref());
     to.optional("warn_below", row.warn_below);
-    to.optional("warn_url", row.warn_url.as_ref());
+    if let Some(url) = &row.warn_url {
+        to.url("warn_url", url);
+    }
     to.optional("without_ledger", Some(row.without_ledger).filter(|word| *word != WithoutLedger::default()));
 }
 
@@ -285,7 +291,7 @@ fn screen(to: &mut Section, row: &Screen) {
 
 fn webhook(to: &mut Section, row: &Webhook) {
     to.text("name", &row.name);
-    to.text("url", &row.url);
+    to.url("url", &row.url);
     if let Some(secret) = &row.secret {
         to.secret(WEBHOOK_SECRET, quote(&secret.text()), MASK.into());
     }
@@ -381,6 +387,13 @@ fn bracket(items: impl Iterator<Item = String>) -> String {
 fn brace(keys: &Section, value: fn(&Entry) -> &String) -> String {
     let pairs: Vec<_> = keys.keys.iter().map(|entry| format!("{} = {}", entry.key, value(entry))).collect();
     format!("{{ {} }}", pairs.join(", "))
+}
+
+/// Replaces the credentials in a URL (RFC 3986 §3.2.1) with `***`. Even the user name may be an API key.
+pub(crate) fn masked_url(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    authority.rfind('@').map_or_else(|| url.to_owned(), |at| format!("{scheme}://***{}", &rest[at..]))
 }
 
 /// Quotes text as a TOML basic string.

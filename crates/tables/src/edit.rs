@@ -59,7 +59,15 @@ pub(crate) fn balance_losses(before: &Tables, after: &Tables, ledger: &Ledger) -
     let mut lines = Vec::new();
     before.accounts().differences(after.accounts(), |name, was, now| {
         let balance = ledger.books().book(name).map(credit::Book::balance).filter(|left| *left != credit::Money::ZERO);
-        let Some((was, balance)) = was.zip(balance) else { return };
+        let Some(balance) = balance else { return };
+        let Some(was) = was else {
+            // The ledger does not record a currency, so this cannot be limited to a different one.
+            lines.extend(now.map(|now| {
+                let (balance, currency) = (ledger::shown(balance, Some(now.currency)), now.currency);
+                format!("account {name} inherits a deleted account's balance of {balance}, unconverted, as {currency}")
+            }));
+            return;
+        };
         let balance = format!("{} {}", ledger::shown(balance, Some(was.currency)), was.currency);
         match now {
             None => lines.push(format!("account {name} is deleted with a balance of {balance}")),

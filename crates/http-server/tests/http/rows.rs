@@ -214,6 +214,61 @@ fn a_customer_is_deleted_with_its_rows_only_on_request() {
 }
 
 #[test]
+fn a_did_is_not_deleted_while_it_is_a_caller_id() {
+    let server = two_customers();
+    ask(&server, "DELETE numbers/+442071230001").fails(409, "in_use", "caller");
+    send(&server, "PATCH users/user-a", json!({ "caller": null })).is(200);
+    ask(&server, "DELETE numbers/+442071230001").is(204);
+    ask(&server, "DELETE numbers/+442071230002?allow_foreign=true").is(204);
+}
+
+#[test]
+fn errors_suggest_only_what_applies() {
+    let server = two_customers();
+    let suggests_cascade = |request: &str| ask(&server, request).is(409).body.to_string().contains("cascade");
+    assert!(suggests_cascade("DELETE accounts/a") && !suggests_cascade("DELETE decks/sell"));
+    let refused = send(&server, "POST users", json!({ "name": "Desk@A.test", "password": PASSWORD })).is(422);
+    assert!(refused.body.to_string().contains("Desk@a.test"), "{}", refused.body);
+}
+
+#[test]
+fn changing_the_realm_of_imported_hashes_needs_confirmation() {
+    let server = two_customers();
+    send(&server, "PATCH accounts/a", json!({ "domain": "a.test", "realm": "old" })).is(200);
+    send(&server, "POST users", json!({ "name": "desk@a.test", "account": "a", "ha1": "0".repeat(32) })).is(201);
+    send(&server, "PATCH accounts/a", json!({ "realm": null })).fails(409, "confirmation_required", "");
+    send(&server, "PATCH accounts/a", json!({ "domain": "other.test" })).fails(422, "invalid", "name");
+    send(&server, "PATCH accounts/a?confirm=true", json!({ "realm": null })).is(200);
+}
+
+#[test]
+fn inheriting_the_balance_of_a_deleted_account_needs_confirmation() {
+    let server = two_customers();
+    send(&server, "POST accounts/a/payments", json!({ "amount": "5", "reference": "first", "who": "x" })).is(200);
+    ask(&server, "DELETE accounts/a?cascade=true&confirm=true").is(204);
+    let account = json!({ "name": "a", "currency": "USD" });
+    send(&server, "POST accounts", account.clone()).fails(409, "confirmation_required", "");
+    send(&server, "POST accounts?confirm=true", account).is(201);
+}
+
+#[test]
+fn credentials_in_urls_are_masked_and_a_webhook_is_widened_only_on_confirmation() {
+    let server = two_customers();
+    let (url, masked) = ("http://u:hunter2@127.0.0.1:9/a@b", "http://***@127.0.0.1:9/a@b");
+    let secret = format!("whsec_{}", "A".repeat(32));
+    let webhook = json!({ "name": "w", "url": url, "secret": secret, "account": "a" });
+    assert_eq!(send(&server, "POST webhooks", webhook).is(201).body["url"], masked);
+    let warned = json!({ "billing": "prepaid", "warn_below": "1", "warn_url": url });
+    assert_eq!(send(&server, "PATCH accounts/a", warned).is(200).body["warn_url"], masked);
+    let history = ask(&server, "GET history/3").is(200).body.to_string();
+    assert!(history.contains(masked) && !history.contains("hunter2"), "{history}");
+    send(&server, "PATCH webhooks/w", json!({ "url": masked })).is(200);
+    assert_eq!(server.tables.export().matches(url).count(), 2);
+    send(&server, "PATCH webhooks/w", json!({ "url": "http://***@127.0.0.1:9/other" })).fails(422, "invalid", "url");
+    send(&server, "PATCH webhooks/w", json!({ "account": null })).fails(409, "confirmation_required", "");
+}
+
+#[test]
 fn rows_and_numbers_of_another_account_are_refused() {
     let server = two_customers();
     let number = "PATCH numbers/+442071230002";
@@ -260,6 +315,7 @@ fn a_repeated_idempotency_key_returns_the_first_result() {
 #[test]
 fn a_customer_changes_only_its_forwarding_addresses_and_passwords() {
     let mut server = two_customers();
+    send(&server, "PATCH trunks/pbx-a", json!({ "ingress": { "username": "pbx-a", "password": PASSWORD } })).is(200);
     let created = send(&server, "POST tokens", json!({ "name": "portal-a", "role": "customer", "account": "a" }));
     server.token = Some(created.is(201).body["token"].as_str().unwrap().to_owned().leak());
     assert_eq!(ask(&server, "GET decks").body["decks"].as_array().map(Vec::len), Some(1));
@@ -283,6 +339,10 @@ fn a_customer_changes_only_its_forwarding_addresses_and_passwords() {
         (number, json!({ "to": "trunk:carrier" }), 422),
         (number, json!({ "to": "plan:p" }), 422),
         (number, json!({ "to": "user:user-b" }), 422),
+        (number, json!({ "to": "number:+112" }), 403),
+        ("PATCH users/user-a", json!({ "ha1": "0".repeat(32) }), 403),
+        (pbx, json!({ "ingress": { "ha1": "0".repeat(32) } }), 403),
+        (pbx, json!({ "ingress": { "from": null } }), 403),
         (pbx, from("10.0.3.7"), 200),
         (number, json!({ "on_busy": "number:+447700900123" }), 200),
         ("PATCH users/user-a", json!({ "password": "chosen by the customer" }), 200),
@@ -291,5 +351,5 @@ fn a_customer_changes_only_its_forwarding_addresses_and_passwords() {
         assert_eq!(reply.status, status, "{request} {body}: {}", reply.body);
     }
     let last = server.tables.history().pop().unwrap();
-    assert_eq!((last.revision, &*last.token), (4, "portal-a"));
+    assert_eq!((last.revision, &*last.token), (5, "portal-a"));
 }

@@ -93,7 +93,13 @@ fn realm(value: &Value<'_>) -> Read<Name> {
 /// A user's name, with or without a SIP domain.
 fn user_name(value: &Value<'_>) -> Read<Name> {
     let text = text(value)?;
-    if is_domain_user(text) { Ok(text.into()) } else { name(value) }
+    if is_domain_user(text) {
+        return Ok(text.into());
+    }
+    let lowered = text.split_once('@').map(|(login, domain)| format!("{login}@{}", domain.to_ascii_lowercase()));
+    let Some(lowered) = lowered.filter(|lowered| is_domain_user(lowered)) else { return name(value) };
+    let what = format!("the SIP domain in {text:?} is not in lower case");
+    Err(Problem { span: value.span(), what, mend: format!("write {lowered:?}") })
 }
 
 fn timezone(value: &Value<'_>) -> Read<Name> {
@@ -115,7 +121,10 @@ pub(super) fn url(value: &Value<'_>) -> Read<Name> {
     if rest.is_some_and(is_host) && is_plain {
         return Ok(text.into());
     }
-    let mend = "write the full URL, for example \"https://billing.example/low-balance\"".into();
+    let mend = match rest.is_some_and(|rest| rest.starts_with("***@")) {
+        true => "write the credentials in place of `***`".into(),
+        false => "write the full URL, for example \"https://billing.example/low-balance\"".into(),
+    };
     Err(Problem { span: value.span(), what: format!("{text:?} is not an HTTP URL"), mend })
 }
 

@@ -4,6 +4,7 @@ use super::ownership::{Audience, Permits, forbidden};
 use super::{Code, Refusal, Shown, patch};
 use crate::change::Change;
 use crate::document::json;
+use crate::export::masked_url;
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::Name;
 use crate::tables::Tables;
@@ -14,6 +15,11 @@ use std::fmt;
 
 /// Minimum number of characters of a password that a phone or PBX uses to authenticate to us.
 pub const MIN_PASSWORD: usize = 12;
+
+/// The fields that store a password.
+const HASHES: [&str; 4] = ["ha1", "ha1_sha256", "ingress.ha1", "ingress.ha1_sha256"];
+/// The fields that are shown with their credentials masked.
+const URLS: [&str; 2] = ["url", "warn_url"];
 
 type Refused<T> = Result<T, Vec<Refusal>>;
 
@@ -119,6 +125,13 @@ impl Edits {
             return Err(placed(faults.into_iter().map(|fault| self.refusal(before, &after, fault)).collect()));
         }
         before.check_ownership(&after, self.permits, true).map_err(placed)?;
+        for edit in self.edits.iter().filter(|_| !self.permits.foreign) {
+            if let Action::Delete { key: RowKey::Number(number), .. } = &edit.action
+                && !after.numbers().contains_key(number)
+            {
+                after.check_unused_caller(*number).map_err(placed)?;
+            }
+        }
         Ok(Edited { change: before.diff(&after), losses: before.row_losses(&after, Vec::new(), ""), after })
     }
 
@@ -216,7 +229,16 @@ impl Edits {
         let mut sent = patch.clone();
         super::ownership::hide(&self.audience, &mut sent);
         self.audience.may_change(kind, &patch::changed_fields(patch, &sent))?;
+        // A hash would bypass the minimum length of a password.
+        let hashes = HASHES.into_iter().filter(|path| patch.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
+        self.audience.may_change(kind, &hashes.map(str::to_owned).collect::<Vec<_>>())?;
         patch::merge(&mut new, patch, "")?;
+        // A client may send back a URL as it was shown.
+        for field in URLS {
+            if old[field].as_str().is_some_and(|url| new[field] == masked_url(url)) {
+                new[field] = old[field].clone();
+            }
+        }
         let rows = read(tables, kind, key.parent(), new)?;
         let Some(now) = rows.first().filter(|now| now.key() == key) else {
             let field =
@@ -229,8 +251,8 @@ impl Edits {
         };
         if self.audience.is_customer() {
             let mut fields = patch::changed_fields(&old, &now.to_full_json());
-            // The realm follows the password, and validation ties it to the account's.
-            fields.retain(|field| field != "realm");
+            // The hashes and the realm follow the password, and validation ties the realm to the account's.
+            fields.retain(|field| field != "realm" && !HASHES.contains(&field.as_str()));
             self.audience.may_change(kind, &fields)?;
             tables.check_customer(was, now)?;
         }
@@ -271,7 +293,10 @@ impl Edits {
         }
         let refusal = match absent {
             Some(name) if before.get(&key) == row => {
-                let mend = "change or delete that row first; `cascade=true` deletes an account with all its rows";
+                let mend = match field == "account" {
+                    true => "change or delete that row first; `cascade=true` deletes an account with all its rows",
+                    false => "change or delete that row first",
+                };
                 Refusal::new(Code::InUse, format!("`{name}` is still used by `{field}` of {key}"), mend)
             }
             Some(name) => Refusal::new(Code::Invalid, what, format!("create `{name}` first, or correct `{field}`")),

@@ -12,8 +12,8 @@ use serde_json::Value;
 /// The fields that a customer may change in its own rows.
 const CUSTOMER_FIELDS: [(Kind, &[&str]); 3] = [
     (Kind::Number, &["to", "on_failure", "on_busy", "on_no_answer", "on_unreachable", "ring_seconds"]),
-    (Kind::User, &["password", "ha1", "ha1_sha256"]),
-    (Kind::Trunk, &["ingress.from", "ingress.password", "ingress.ha1", "ingress.ha1_sha256"]),
+    (Kind::User, &["password"]),
+    (Kind::Trunk, &["ingress.from", "ingress.password"]),
 ];
 
 /// The fields that reveal the provider's routing, costs or systems.
@@ -22,6 +22,9 @@ const PROVIDER_FIELDS: [&str; 4] = ["plan", "buy_deck", "warn_url", "external_id
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
 const WIDEST_BLOCK: (u8, u8) = (24, 48);
 const MOST_BLOCKS: usize = 64;
+
+/// The fewest digits of a number that a customer may forward to. Shorter ones are emergency or service numbers.
+const FEWEST_DIGITS: usize = 7;
 
 /// The party on whose behalf rows are read or edited.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -117,6 +120,21 @@ impl Tables {
         if check.found.is_empty() { Ok(()) } else { Err(check.found) }
     }
 
+    /// Checks that no user or trunk still presents the deleted DID `number` as its caller ID.
+    pub(super) fn check_unused_caller(&self, number: E164) -> Result<(), Vec<Refusal>> {
+        let term = Term::Caller(number);
+        let users = self.users().find(term).cloned().map(Row::User);
+        let rows = users.chain(self.trunks().find(term).cloned().map(Row::Trunk));
+        let refusal = |row: Row| {
+            let (key, (field, _)) = (row.key(), caller(&row)?);
+            let what = format!("`{number}` is still used by `{field}` of {key}");
+            let mend = "change that row first, or add `allow_foreign=true` to keep the caller ID";
+            Some(Refusal::new(Code::InUse, what, mend).field(field).of_row(&key))
+        };
+        let found: Vec<Refusal> = rows.filter_map(refusal).take(MAX_FAULTS).collect();
+        if found.is_empty() { Ok(()) } else { Err(found) }
+    }
+
     /// Checks the values that a customer sets. A row that does not exist gets the same answer as another account's.
     pub(super) fn check_customer(&self, was: &Row, now: &Row) -> Result<(), Vec<Refusal>> {
         let refusal = match (was, now) {
@@ -125,9 +143,14 @@ impl Tables {
                     matches!(to, Destination::Number(_)) || self.owner_of(to) == now.account.as_ref()
                 };
                 let mut added = now.destinations().filter(|new| !was.destinations().any(|old| old == *new));
-                added.find(|(_, to)| !is_own(to)).map(|(field, to)| {
+                added.find_map(|(field, to)| {
+                    if matches!(to, Destination::Number(number) if number.digits().len() < FEWEST_DIGITS) {
+                        let what = format!("a customer may not forward to a short or emergency number such as `{to}`");
+                        return Some(forbidden(what).field(field));
+                    }
                     let what = format!("`{to}` is not a user or trunk of your account");
-                    Refusal::new(Code::Foreign, what, "name one of your own, or `number:+…`").field(field)
+                    let mend = "name one of your own, or `number:+…`";
+                    (!is_own(to)).then(|| Refusal::new(Code::Foreign, what, mend).field(field))
                 })
             }
             (Row::Trunk(was), Row::Trunk(now)) => {
@@ -143,6 +166,9 @@ impl Tables {
     fn source_problem(&self, was: &Trunk, now: &Trunk) -> Option<Refusal> {
         fn blocks(trunk: &Trunk) -> &[Cidr] {
             trunk.ingress.as_ref().map_or(&[], |ingress| &ingress.from)
+        }
+        if blocks(now).is_empty() && !blocks(was).is_empty() {
+            return Some(forbidden("a customer may not remove all source addresses, which would allow any address"));
         }
         if blocks(now).len() > MOST_BLOCKS.max(blocks(was).len()) {
             return Some(forbidden(format!("a customer may list at most {MOST_BLOCKS} blocks of addresses")));

@@ -27,8 +27,8 @@ impl Row {
     /// The fields without secrets.
     pub(super) fn to_public_json(&self) -> Value {
         object(self, |entry| {
-            let value = parsed(&entry.value)?;
-            if entry.masked == entry.value { Some(value) } else { unmasked(value, &parsed(&entry.masked)?) }
+            let value = parsed(&entry.masked)?;
+            if entry.masked == entry.value { Some(value) } else { without_secrets(value) }
         })
     }
 
@@ -65,13 +65,13 @@ fn object(row: &Row, value: impl Fn(&Entry) -> Option<Value>) -> Value {
     object
 }
 
-/// Removes the parts of `value` that the export masks.
-fn unmasked(value: Value, masked: &Value) -> Option<Value> {
+/// Removes the fields that are masked as a whole.
+fn without_secrets(value: Value) -> Option<Value> {
     if let Value::Object(fields) = value {
-        let kept = |(key, field): (String, Value)| unmasked(field, &masked[&key]).map(|field| (key, field));
+        let kept = |(key, field): (String, Value)| without_secrets(field).map(|field| (key, field));
         return Some(Value::Object(fields.into_iter().filter_map(kept).collect()));
     }
-    (value == *masked && value != "***").then_some(value)
+    (value != "***").then_some(value)
 }
 
 fn parsed(toml: &str) -> Option<Value> {

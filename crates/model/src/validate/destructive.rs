@@ -4,7 +4,7 @@
 use crate::digits::Prefix;
 use crate::row::Kind;
 use crate::rows::{Account, Billing, Number, Screen, Trunk, User};
-use crate::tables::{Table, Tables};
+use crate::tables::{Table, Tables, Term};
 use std::fmt::Display;
 use std::sync::Arc;
 
@@ -32,6 +32,15 @@ impl Tables {
         changed(Kind::Trunk, (self.trunks(), after.trunks()), of_trunk, &mut lines);
         changed(Kind::User, (self.users(), after.users()), of_user, &mut lines);
         changed(Kind::Number, (self.numbers(), after.numbers()), of_number, &mut lines);
+        self.realms(after, &mut lines);
+        for was in self.webhooks().values().filter(|was| was.account.is_some()) {
+            if after.webhooks().get(&was.name).is_some_and(|now| now.account.is_none()) {
+                lines.push(format!(
+                    "webhook {}: it receives the events of all accounts, with costs and carriers",
+                    was.name
+                ));
+            }
+        }
         if !std::ptr::eq(self.screens(), after.screens()) {
             screens(self.screens().values().map(|row| &**row), after.screens().values().map(|row| &**row), &mut lines);
         }
@@ -41,6 +50,23 @@ impl Tables {
             lines.push(format!("and {more} more"));
         }
         lines
+    }
+
+    /// Reports users that keep their password hash while their realm changes. Validation cannot refuse that for a user
+    /// that was given as `ha1`, because the realm of its hash is unknown.
+    fn realms(&self, after: &Self, lines: &mut Vec<String>) {
+        self.accounts().differences(after.accounts(), |name, was, now| {
+            let realms = was.zip(now).map(|(was, now)| (was.digest_realm(), now.digest_realm()));
+            let Some((from, to)) = realms.filter(|(from, to)| from != to) else { return };
+            let users = after.users().find(Term::Account(name)).filter(|user| user.domain().is_some());
+            let stale = users.filter(|user| self.users().get(&user.name).is_some_and(|old| old.ha1 == user.ha1));
+            let count = stale.count();
+            if count > 0 {
+                lines.push(format!(
+                    "account {name}: realm `{to}` locks out the users whose `ha1` is for realm `{from}` ({count})"
+                ));
+            }
+        });
     }
 
     /// Reports tables that become empty.
