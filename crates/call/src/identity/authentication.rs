@@ -36,7 +36,7 @@ pub(crate) enum Verdicted {
 /// Identifies the sender of an INVITE by source address, certificate or digest, or by the combination that the trunk
 /// requires.
 pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> Verdicted {
-    let trunks = by_connection(env, invite, flow);
+    let trunks = without_other_accounts(env.view, invite, by_connection(env, invite, flow));
     let dialled = dialled(invite).unwrap_or_default();
     let fits = |trunk: &&Arc<Trunk>| {
         trunk.ingress.as_ref().is_some_and(|ingress| translate::has_tech_prefix(&dialled, &ingress.tech_prefix))
@@ -104,6 +104,24 @@ fn by_connection<'v>(env: &Env<'v>, invite: &Message, flow: &Flow) -> Cow<'v, [A
         return Cow::Borrowed(trunks);
     }
     Cow::Owned(trunks.iter().filter(is_proven).cloned().collect())
+}
+
+/// Drops the trunks that only the source address identifies if From is in another account's SIP domain. Customers may
+/// share a NAT address or list each other's addresses, so the address must not decide whose call that is.
+///
+/// The user part and the Request-URI do not count: a carrier's caller ID may equal any user name, and a carrier may
+/// call a DID in its customer's domain.
+fn without_other_accounts<'v>(view: &View, invite: &Message, trunks: Cow<'v, [Arc<Trunk>]>) -> Cow<'v, [Arc<Trunk>]> {
+    if trunks.is_empty() || !view.has_domains() {
+        return trunks;
+    }
+    let from = invite.from().and_then(|from| from.parsed_uri());
+    let Some(owner) = from.and_then(|uri| view.domain_owner(uri.host)) else { return trunks };
+    let needs_proof = |trunk: &Trunk| {
+        trunk.ingress.as_ref().is_some_and(|ingress| ingress.ha1.is_some() || ingress.certificate.is_some())
+    };
+    let stays = |trunk: &&Arc<Trunk>| trunk.account.as_ref() == Some(&owner.name) || needs_proof(trunk);
+    Cow::Owned(trunks.iter().filter(stays).cloned().collect())
 }
 
 /// Whether a TLS certificate with the names `proven` belongs to a configured trunk.

@@ -39,6 +39,61 @@ fn a_line_calls_with_its_digest_and_shows_its_own_number() {
     assert_eq!((&*world.node.rows[0].ingress_trunk, &*world.node.rows[0].ingress_account), ("", "acme"));
 }
 
+/// A call from the address of acme's trunk, where both acme and bravo have a SIP domain.
+fn from_shared_address(user: &'static str, password: Option<(&'static str, &'static str)>, target: &str) -> World {
+    let bravo = r#"
+[[account]]
+name = "bravo"
+currency = "EUR"
+domain = "bravo.example"
+
+[[user]]
+name = "desk@bravo.example"
+account = "bravo"
+password = "secret"
+plan = "retail"
+caller = "+442071230007"
+
+[[user]]
+name = "plain"
+account = "bravo"
+password = "secret"
+plan = "retail"
+caller = "+442071230008"
+"#;
+    let caller = Script { user, password, ..Script::hanging_up(1_000) };
+    let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
+    let acme = PARTNERS.replace("name = \"acme\"", "name = \"acme\"\ndomain = \"acme.example\"");
+    world.node.view = view(&format!("{acme}{bravo}"));
+    world.call(target);
+    world.run_for(MINUTE);
+    world
+}
+
+#[test]
+fn a_trunk_address_does_not_capture_calls_from_the_domain_of_another_account() {
+    for (from, login) in
+        [("desk@bravo.example", "desk"), ("+442071230007@Bravo.Example", "desk"), ("plain@bravo.example", "plain")]
+    {
+        let world = from_shared_address(from, Some((login, "secret")), "442071230000");
+        assert_eq!(world.agents[0].seen.finals, [200], "{from} {}", world.trace());
+        assert_eq!((&*world.node.rows[0].ingress_trunk, &*world.node.rows[0].ingress_account), ("", "bravo"), "{from}");
+        let world = from_shared_address(from, None, "442071230000");
+        assert_eq!(world.agents[0].seen.finals, [401], "{from} {}", world.trace());
+    }
+}
+
+#[test]
+fn a_trunk_is_not_challenged_for_a_caller_id_that_equals_a_user_name() {
+    for (from, target) in
+        [("plain", "442071230000"), ("desk@acme.example", "442071230000"), ("desk", "sip:442071230000@bravo.example")]
+    {
+        let world = from_shared_address(from, None, target);
+        assert_eq!(world.agents[0].seen.finals, [200], "{from} {}", world.trace());
+        assert_eq!(&*world.node.rows[0].ingress_trunk, "ingress", "{from}");
+    }
+}
+
 #[test]
 fn a_wrong_password_and_a_wrong_name_are_not_told_apart() {
     for (user, credentials, finals) in [

@@ -28,19 +28,28 @@ impl<'v> AuthDomain<'v> {
 }
 
 impl View {
+    /// Whether any account has a SIP domain.
+    #[must_use]
+    pub const fn has_domains(&self) -> bool {
+        self.accounts.domains > 0
+    }
+
+    /// The account whose SIP domain is `host`.
+    #[must_use]
+    pub fn domain_owner(&self, host: &str) -> Option<&Arc<Account>> {
+        let (accounts, host) = (self.tables.accounts(), host.trim_end_matches('.').to_ascii_lowercase());
+        let name = accounts.find(Term::Domain(&host)).next()?.name.clone();
+        accounts.get(&name)
+    }
+
     /// The domain in which `login` authenticates: that of the first of `hosts` that is an account's SIP domain.
     ///
     /// Users and trunks of that account whose names have no domain keep the default realm, so that giving an account a
     /// domain locks none of them out.
     #[must_use]
     pub fn auth_domain<'h>(&self, login: &str, hosts: impl IntoIterator<Item = &'h str>) -> AuthDomain<'_> {
-        let accounts = self.tables.accounts();
-        let owner = |host: &str| {
-            let host = host.trim_end_matches('.').to_ascii_lowercase();
-            let name = accounts.find(Term::Domain(&host)).next()?.name.clone();
-            accounts.get(&name)
-        };
-        let Some(account) = hosts.into_iter().find_map(owner) else { return AuthDomain::default() };
+        let owner = hosts.into_iter().find_map(|host| self.domain_owner(host));
+        let Some(account) = owner else { return AuthDomain::default() };
         let domain = AuthDomain(Some(account));
         let of_user = self.user(login).map(|user| &user.account);
         let plain = of_user.or_else(|| self.trunk_by_username(login).map(|trunk| &trunk.account));

@@ -22,6 +22,8 @@ pub(super) struct Accounts {
     pub(super) members: CowMap<Name, Arc<Members>>,
     /// One pseudo-trunk per account with channel or CPS limits, which holds only those limits.
     pub(super) pools: CowMap<Name, Arc<Trunk>>,
+    /// The number of accounts with a SIP domain.
+    pub(super) domains: usize,
 }
 
 /// One account's SIP users and extensions.
@@ -50,7 +52,9 @@ impl Accounts {
                 None => next.members.remove(account),
             };
         }
-        before.accounts().differences(after.accounts(), |name, _, now| {
+        before.accounts().differences(after.accounts(), |name, was, now| {
+            next.domains += usize::from(now.is_some_and(|account| account.domain.is_some()));
+            next.domains -= usize::from(was.is_some_and(|account| account.domain.is_some()));
             match now.filter(|account| account.channels > 0 || account.cps > 0) {
                 Some(row) => {
                     let (account, unlimited) = (Some(name.clone()), Trunk::named(&pool_name(name)));

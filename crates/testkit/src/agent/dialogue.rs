@@ -37,10 +37,11 @@ impl Agent {
         let branch = self.branch();
         let target = if number.contains(':') { number.to_owned() } else { format!("sip:{number}@{}", self.peer) };
         let (display_name, user) = (self.script.display_name, self.script.user);
+        let from = if user.contains('@') { user.to_owned() } else { format!("{user}@{}", self.address.ip()) };
         let mut builder = Builder::request(Method::Invite, &target)
             .header(Name::Via, self.via(&branch))
             .header(Name::MaxForwards, self.script.max_forwards)
-            .header(Name::From, format_args!("\"{display_name}\" <sip:{user}@{}>;tag=caller", self.address.ip()))
+            .header(Name::From, format_args!("\"{display_name}\" <sip:{from}>;tag=caller"))
             .header(Name::To, format_args!("<{target}>"))
             .header(Name::CallId, format_args!("call-of-{}", self.name))
             .header(Name::CSeq, "1 INVITE")

@@ -75,7 +75,7 @@ pub struct Script {
     pub mute: bool,
     /// Forgets its dialog after hanging up.
     pub forgets: bool,
-    /// As caller: the user part of From.
+    /// As caller: the user part of From. In an INVITE, it may be `user@host`.
     pub user: &'static str,
     /// The display name in the From header of its INVITE.
     pub display_name: &'static str,
