@@ -15,7 +15,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 /// The columns of a CDR file, in their fixed order.
-pub const COLUMNS: [&str; 50] = [
+pub const COLUMNS: [&str; 51] = [
     "id",
     "call_id",
     "attempt",
@@ -66,6 +66,7 @@ pub const COLUMNS: [&str; 50] = [
     "attestation",
     "payer",
     "other_charges",
+    "sell_destination",
 ];
 
 /// The extension of a file while it is being written.
@@ -222,6 +223,8 @@ impl Line {
         self.text("");
         self.text(row.deal.as_deref().map_or("", |deal| &deal.payer));
         self.text(&other_charges::written(row));
+        let sold = row.deal.as_deref().and_then(|deal| deal.sold.as_ref());
+        self.text(sold.map_or("", |tariff| tariff.destination.as_str()));
         &self.columns
     }
 

@@ -45,7 +45,8 @@ const CARRIER: [&str; 9] = [
 /// The ingress columns, which are hidden for a call that the customer forwarded. They describe a carrier or another
 /// customer, and may include a withheld number.
 const INGRESS: [&str; 4] = ["ingress_trunk", "ingress_account", "caller_in", "ingress_call_id"];
-const SOLD: [&str; 6] = ["sell_rate", "sell_amount", "currency", "sell_prefix", "exchange_rate", "profit"];
+const SOLD: [&str; 7] =
+    ["sell_rate", "sell_amount", "currency", "sell_prefix", "sell_destination", "exchange_rate", "profit"];
 const BOUGHT: [&str; 7] =
     ["buy_rate", "buy_amount", "buy_billed_seconds", "buy_currency", "buy_prefix", "exchange_rate", "profit"];
 
@@ -80,6 +81,7 @@ fn show_charges_of(account: &str, row: &mut Columns, is_for_customer: bool) {
         ("currency", first.currency.clone()),
         ("billed_seconds", first.billed_seconds.to_string()),
         ("destination", csv_cell(&first.destination).into_owned()),
+        ("sell_destination", csv_cell(&first.destination).into_owned()),
         ("sell_rate", of_single(&first.rate)),
         ("sell_prefix", of_single(&first.prefix)),
         ("exchange_rate", String::new()),
@@ -112,6 +114,10 @@ pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
     if filter.payer.is_some() {
         if !caller_pays {
             hidden.extend(INGRESS);
+        }
+        // The name then comes from the carrier's deck. Rows of older releases lack the column that tells.
+        if row.get("sell_destination").is_some_and(String::is_empty) {
+            hidden.push("destination");
         }
         // Without its `+`, the number may begin with the carrier's tech prefix.
         if !value("called_out").starts_with('+') {

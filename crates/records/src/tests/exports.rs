@@ -84,6 +84,17 @@ fn a_payer_export_reveals_no_costs_or_carriers() {
 }
 
 #[test]
+fn a_payer_export_has_no_destination_name_from_the_buy_deck() {
+    let mut unnamed = leg(2, "shop", "carrier-a", "shop");
+    let deal = Arc::make_mut(unnamed.deal.as_mut().expect("prices"));
+    deal.sold.as_mut().expect("a price").destination = model::Breakout::NONE;
+    let rows = [leg(1, "shop", "carrier-a", "shop"), unnamed];
+    let of_payer = export_of(&rows, &read::Filter { payer: Some("shop".into()), ..read::Filter::default() });
+    assert_eq!(column(&of_payer, "destination"), ["UK, mobile", ""]);
+    assert_eq!(column(&export_of(&rows, &read::Filter::default()), "destination"), ["UK, mobile"; 2]);
+}
+
+#[test]
 fn trunk_and_carrier_exports_hold_no_costs_of_other_carriers() {
     let rows = exported(&read::Filter { trunk: Some("carrier-a".into()), ..read::Filter::default() });
     assert_eq!(column(&rows, "buy_amount"), ["0.002000", ""]);
