@@ -15,7 +15,7 @@ pub(super) fn is_asked(client: &Client, yes: bool) -> bool {
 /// Fails if the user did not confirm. Nothing has changed.
 pub(super) fn ask(losses: &[String]) -> anyhow::Result<()> {
     let mut to = io::stderr();
-    writeln!(to, "This change removes:")?;
+    writeln!(to, "This change takes away:")?;
     losses.iter().try_for_each(|loss| writeln!(to, "  {loss}"))?;
     write!(to, "Continue? (yes or no) ")?;
     to.flush()?;

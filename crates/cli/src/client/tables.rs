@@ -182,7 +182,7 @@ fn changed(client: &Client, answer: &Value, dry_run: bool) -> ExitCode {
     for line in &lines {
         say(line.as_str().unwrap_or_default());
     }
-    texts(answer, "losses").iter().for_each(|loss| say(&format!("removes: {loss}")));
+    texts(answer, "losses").iter().for_each(|loss| say(&format!("takes away: {loss}")));
     let revision = answer.get("revision").and_then(Value::as_u64).unwrap_or(0);
     // Scripts expect the revision at the end of this line.
     say(&match (count(&lines), dry_run) {
