@@ -156,8 +156,8 @@ fn is_toml(file: &Path) -> bool {
     file.extension().is_some_and(|extension| extension == "toml")
 }
 
-/// Whether a skipped path looks intended: `tables.toml.txt`, `TABLES.TOML` or a directory of TOML files, but not editor
-/// backups.
+/// Whether the user probably meant a skipped path to be read: `tables.toml.txt`, `TABLES.TOML` or a directory of TOML
+/// files, but not editor backups.
 fn is_meant(file: &Path) -> bool {
     if file.is_dir() {
         let mut within = std::fs::read_dir(file).into_iter().flatten().filter_map(|entry| Some(entry.ok()?.path()));

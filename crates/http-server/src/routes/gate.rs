@@ -80,7 +80,7 @@ pub(super) fn principal(state: &AppState, headers: &HeaderMap) -> Result<Princip
     let Some(value) = values.next() else { return Ok(principal) };
     // Ignoring a malformed header would give the request the token's full access.
     let Some(name) = value.to_str().ok().filter(|name| !name.is_empty() && values.next().is_none()) else {
-        return Err(Problem::new(400, "the header must name exactly one account").field(ACCOUNT_HEADER.0));
+        return Err(Problem::new(400, "`Tandem-Account` must name exactly one account").field(ACCOUNT_HEADER.0));
     };
     if !principal.sees(Some(name)) {
         principal.require_staff("another account").map_err(|problem| problem.field(ACCOUNT_HEADER.0))?;

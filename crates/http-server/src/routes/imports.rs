@@ -166,7 +166,7 @@ async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<imp
     let place = BACKUPS.try_acquire();
     let place = place.map_err(|_| {
         Problem::new(503, "this node is already writing its maximum number of backups")
-            .mend("try again when they are done")
+            .mend("try again when the running backups have finished")
     })?;
     let (view, cluster) = (state.tables.view(), state.tables.cluster());
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();

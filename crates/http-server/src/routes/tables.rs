@@ -273,7 +273,8 @@ async fn history(State(state): State<AppState>, Parameters(page): Parameters<His
 }
 
 async fn revision(State(state): State<AppState>, Path(number): Path<String>) -> Answered<RevisionDetail> {
-    let none = || Problem::new(404, format!("there is no revision {number}")).mend("`tandem history` lists them");
+    let none =
+        || Problem::new(404, format!("there is no revision {number}")).mend("`tandem history` lists the revisions");
     let asked: u64 = number.parse().map_err(|_| none())?;
     let info = state.tables.history().into_iter().find(|info| info.revision == asked).ok_or_else(none)?;
     let changes = state.tables.show(asked).await?;
