@@ -191,7 +191,11 @@ fn call_of_a_user_in_a_domain_is_taken_over() {
     let sales = Phone::new(&lab, 130, at, "acme.test");
     let (_, cseq) = sales.request("INVITE", ("sales", "+442079460000"), PASSWORD, &sales.offer());
     sales.acknowledge(&sales.receive("SIP/2.0 200", &cseq));
-    let call = |at: &Member| send(at, "GET calls", None, &Value::Null).1["calls"][0].clone();
+    // The challenged INVITE is listed too, because this phone does not acknowledge the 401.
+    let call = |at: &Member| {
+        let calls = send(at, "GET calls", None, &Value::Null).1["calls"].as_array().cloned().unwrap_or_default();
+        calls.into_iter().find(|call| call["answered"].is_string()).unwrap_or_default()
+    };
     wait_until("the call is connected", WAIT, || call(at)["state"] == "connected");
     let owner = at.name().to_owned();
     cluster.kill(&owner);
