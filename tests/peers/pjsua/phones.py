@@ -257,7 +257,15 @@ def hold(stage):
     ours, theirs = stage.connect("alice", "bob")
     player = stage.play("spoken-by-caller", ours)
     other = stage.play("spoken-by-callee", theirs)
-    stage.record(("bob-before", "alice-before"), (theirs, ours), 2)
+    ours.player, theirs.player = player, other
+
+    def record(phase: str) -> None:
+        for call in (ours, theirs):
+            # A jitter buffer that nothing reads from fills up between the recordings.
+            call.audio().startTransmit(stage.endpoint.audDevManager().getPlaybackDevMedia())
+        record_steadily(stage, ("bob-" + phase, "alice-" + phase), (theirs, ours), 2)
+
+    record("before")
     ours.setHold(pj.CallOpParam(True))
     stage.until("bob is held", lambda: theirs.media_status() in
                 (pj.PJSUA_CALL_MEDIA_REMOTE_HOLD, pj.PJSUA_CALL_MEDIA_NONE))
@@ -275,8 +283,8 @@ def hold(stage):
                 lambda: ours.media_status() == active and theirs.media_status() == active)
     player.startTransmit(ours.audio())
     other.startTransmit(theirs.audio())
-    stage.record(("bob-after", "alice-after"), (theirs, ours), 2)
-    del player, other
+    record("after")
+    del player, other, ours.player, theirs.player
     stage.hang_up(ours, theirs)
     return {"held_status": held, "packets_while_held": [b - a for a, b in zip(before, after)]}
 
