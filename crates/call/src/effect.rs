@@ -92,7 +92,7 @@ pub enum Effect {
         ports: Wanted,
     },
     /// Configure the relay for one side of one stream.
-    UpdateMedia(Box<Steer>),
+    UpdateMedia(Box<MediaUpdate>),
     /// Release the relay's ports. Answered by [`crate::Input::MediaFreed`].
     FreeMedia,
     /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
@@ -200,7 +200,7 @@ impl MediaSide {
 
 /// The new relay configuration for one side of one stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Steer {
+pub struct MediaUpdate {
     /// Index of the m= line.
     pub stream: usize,
     /// The side of the call that this configuration applies to.

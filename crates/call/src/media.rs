@@ -18,7 +18,7 @@ pub(crate) use key_maker::KeyMaker;
 pub(crate) use keying::{Security, Way, is_certified, is_keyed, is_shaken};
 pub(crate) use room::place;
 
-use crate::effect::{Effect, MediaSide, Steer, Wanted};
+use crate::effect::{Effect, MediaSide, MediaUpdate, Wanted};
 use crate::media::keying::Keyed;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -85,7 +85,7 @@ pub(crate) struct Media {
     read: Option<Arc<Session>>,
     /// Pending relay updates for an unanswered offer.
     #[serde(skip)]
-    early: Vec<Steer>,
+    early: Vec<MediaUpdate>,
     /// The call was taken over, and this node's relay has not yet been configured with a negotiated session.
     #[serde(skip)]
     resumes: bool,

@@ -45,7 +45,7 @@ const STUCK: Duration = Duration::from_secs(30);
 pub(crate) const HEAD: Duration = Duration::from_secs(30);
 
 /// A listener that limits its connections.
-pub(crate) struct Door {
+pub(crate) struct BoundedListener {
     listener: TcpListener,
     places: Arc<Semaphore>,
     guests: Mutex<Vec<Weak<Guest>>>,
@@ -54,7 +54,7 @@ pub(crate) struct Door {
     idle: Duration,
 }
 
-impl Door {
+impl BoundedListener {
     /// Creates a listener that closes connections without traffic for `idle`.
     pub(crate) fn new(listener: TcpListener, idle: Duration) -> Self {
         let places = Arc::new(Semaphore::new(CONNECTIONS));
@@ -321,10 +321,10 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(10);
 
-    async fn door(idle: Duration) -> (Door, SocketAddr) {
+    async fn door(idle: Duration) -> (BoundedListener, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        (Door::new(listener, idle), address)
+        (BoundedListener::new(listener, idle), address)
     }
 
     async fn connect(to: SocketAddr, last: u8) -> TcpStream {

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::auth::{Guard, Token};
-use crate::connection::{Asking, CONNECTIONS, Connection, Door, Guest, HEAD, LongLived, STREAMS};
+use crate::connection::{Asking, BoundedListener, CONNECTIONS, Connection, Guest, HEAD, LongLived, STREAMS};
 use crate::https::{Https, Tls};
 use crate::recorder::Recorder;
 use crate::routes::{ALIVE, AppState, Streams, TIMEOUT_IMPORT, router};
@@ -184,13 +184,14 @@ impl Server {
     /// Serves until `stop` completes, then allows in-flight responses up to two seconds.
     pub async fn serve(self, stop: impl Future<Output = ()> + Send + 'static) {
         let Self { listener, front, recorder, .. } = self;
-        let (door, mut connections, ending) = (Door::new(listener, IDLE), JoinSet::new(), GracefulShutdown::new());
+        let (listener, mut connections, ending) =
+            (BoundedListener::new(listener, IDLE), JoinSet::new(), GracefulShutdown::new());
         tokio::select! {
-            () = welcome(&door, &mut connections, &front, &ending) => {}
+            () = welcome(&listener, &mut connections, &front, &ending) => {}
             () = upkeep(recorder) => {}
             () = stop => {}
         }
-        drop(door);
+        drop(listener);
         if timeout(LAST_ANSWERS, ending.shutdown()).await.is_err() {
             tracing::debug!("http: the node is shutting down; aborting the responses that are still in progress");
         }
@@ -198,9 +199,9 @@ impl Server {
 }
 
 /// The accept loop.
-async fn welcome(door: &Door, connections: &mut JoinSet<()>, front: &Front, ending: &GracefulShutdown) {
+async fn welcome(listener: &BoundedListener, connections: &mut JoinSet<()>, front: &Front, ending: &GracefulShutdown) {
     loop {
-        let connection = door.accept().await;
+        let connection = listener.accept().await;
         while connections.try_join_next().is_some() {}
         connections.spawn(front.clone().answer(connection, ending.watcher()));
     }

@@ -16,7 +16,7 @@ const DAMAGED: &str = "damaged";
 
 /// An in-memory disk that preserves a node's CDRs while it is down. Clones share the same storage.
 #[derive(Clone, Debug, Default)]
-pub struct Shelf(Arc<Mutex<Content>>);
+pub struct MemoryFolder(Arc<Mutex<Content>>);
 
 #[derive(Clone, Debug, Default)]
 struct Content {
@@ -35,7 +35,7 @@ struct Stored {
     is_lost: bool,
 }
 
-impl Shelf {
+impl MemoryFolder {
     /// Returns an independent snapshot of the state that a machine would boot with now.
     #[must_use]
     pub fn image(&self) -> Self {
@@ -54,7 +54,7 @@ impl Shelf {
 #[derive(Clone, Debug)]
 pub(crate) enum Folder {
     Disk(PathBuf),
-    Memory(Shelf),
+    Memory(MemoryFolder),
 }
 
 impl Folder {
@@ -175,7 +175,7 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
 #[derive(Clone, Debug)]
 pub(crate) enum File {
     Disk(Arc<fs::File>),
-    Memory(Shelf, u64),
+    Memory(MemoryFolder, u64),
 }
 
 impl File {
@@ -232,7 +232,7 @@ impl File {
 }
 
 #[cfg(test)]
-impl Shelf {
+impl MemoryFolder {
     /// Sets the free space; `None` is unlimited.
     pub(crate) fn set_room(&self, room: Option<usize>) {
         self.0.lock().room = room;

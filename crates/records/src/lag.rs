@@ -178,7 +178,7 @@ impl Lag {
 
 #[cfg(test)]
 mod tests {
-    use super::super::folder::{Folder, Shelf};
+    use super::super::folder::{Folder, MemoryFolder};
     use super::super::log::{HEADER, Log, Segment};
     use super::super::op::{Batch, row_key};
     use super::*;
@@ -188,7 +188,7 @@ mod tests {
 
     impl Noted {
         fn new() -> Self {
-            let folder = Folder::Memory(Shelf::default());
+            let folder = Folder::Memory(MemoryFolder::default());
             let mut log = Log::open(&folder, std::sync::Arc::default()).expect("empty");
             let file = folder.create(1, 0).expect("memory");
             file.write(HEADER).expect("memory");

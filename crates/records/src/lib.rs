@@ -38,7 +38,7 @@ pub use consumer::Consumer;
 pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
 pub use error::Error;
-pub use folder::Shelf;
+pub use folder::MemoryFolder;
 use outbox::Outbox;
 pub use outbox::booked::Scale;
 use outbox::files::Pace;
@@ -75,7 +75,7 @@ pub struct Options {
     /// The CSV export interval.
     pub file_every: Duration,
     /// In-memory storage for the log instead of a directory, for simulations.
-    pub shelf: Option<Shelf>,
+    pub shelf: Option<MemoryFolder>,
 }
 
 /// The handle through which calls write CDRs.

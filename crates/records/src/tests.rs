@@ -420,7 +420,7 @@ fn what_a_disk_refuses_is_stored_when_it_takes_it_and_a_crash_before_charges_nob
 #[test]
 fn a_call_is_charged_until_its_own_process_died_however_often_the_node_begins_anew() {
     let dir = tempfile::tempdir().expect("a folder");
-    let shelf = Shelf::default();
+    let shelf = MemoryFolder::default();
     let open =
         || Outbox::open(Options { alone: false, shelf: Some(shelf.clone()), ..options(dir.path()) }).expect("opens");
     let (outbox, now) = (open(), supervise::now().wall);
@@ -484,7 +484,7 @@ fn a_node_that_took_a_call_over_and_died_closes_its_row_itself() {
 
 #[test]
 fn calls_that_were_taken_over_are_remembered_for_days_and_not_for_ever() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = Outbox::open(Options { shelf: Some(shelf), ..options(dir.path()) }).expect("opens");
     let taken = |call| Row { takeovers: 1, ..row(call, 1) };
     (0..1_100).for_each(|call| outbox.put_open(&taken(call)).expect("kept"));

@@ -7,11 +7,11 @@
 //! A [`Task`] is a background loop owned by an actor, and [`tasked`] creates an actor that only runs one. An [`ActorHandle`] is
 //! a handle to an actor that may be restarted.
 
-mod door;
+mod actor_handle;
 mod now;
 mod task;
 
-pub use door::ActorHandle;
+pub use actor_handle::ActorHandle;
 pub use now::{now, see_clocks_through};
 pub use task::{Task, Work, tasked};
 

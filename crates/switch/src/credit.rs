@@ -6,7 +6,7 @@
 //! While any cluster member runs a release without a ledger, no credit limits are enforced.
 
 mod calls;
-mod desk;
+mod requests;
 pub(crate) mod settling;
 mod stakes;
 mod unbilled;
@@ -15,10 +15,10 @@ use crate::cluster::Cluster;
 use ::credit::member::Effect;
 use ::credit::{Calendar, Member, Money, Refusal, Reserve, Run, Stake, Terms, Ticket, Want, Wish};
 use clock::Now;
-pub(crate) use desk::spawn;
 use metrics::{Counter, counter};
 use model::{Account, Name, WithoutLedger};
 use parking_lot::{Mutex, RwLock};
+pub(crate) use requests::spawn;
 use rustc_hash::FxHashMap;
 pub(crate) use stakes::Stakes;
 use std::sync::{Arc, OnceLock};

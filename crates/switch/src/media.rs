@@ -7,7 +7,7 @@ use crate::chance;
 use crate::destinations::Guard;
 use crate::transport::resolver::Resolver;
 use ::call::Input;
-use ::call::effect::{self, MediaSide, Steer, Wanted};
+use ::call::effect::{self, MediaSide, MediaUpdate, Wanted};
 use ::call::input::{MediaStats, SideStats};
 use dtls::Failure;
 use relay::{Event, Events, Payload, PayloadKind, Port, Protection, Protocol, Remote, Side, Stage, Stats, Update};
@@ -62,7 +62,7 @@ impl Media {
     }
 
     /// Passes a call's negotiated or offered SDP parameters to the relay.
-    pub(crate) fn steer(&self, slot: &CallSlot, steer: &Steer) {
+    pub(crate) fn steer(&self, slot: &CallSlot, steer: &MediaUpdate) {
         let Some(session) = slot.media() else { return };
         let mut update = update(steer);
         self.guard.restrict(&mut update);
@@ -171,7 +171,7 @@ fn ports(wanted: &Wanted) -> SmallVec<[[Port; 2]; 1]> {
 }
 
 /// Converts one side of one stream to a relay update.
-fn update(steer: &Steer) -> Update {
+fn update(steer: &MediaUpdate) -> Update {
     let payload = |p: &::call::effect::Payload| Payload {
         number: p.number,
         forward_as: p.forward_as,

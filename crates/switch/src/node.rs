@@ -99,7 +99,7 @@ pub struct Shelves {
     /// The storage for the configuration tables.
     pub tables: tables::MemoryStore,
     /// The storage for CDRs.
-    pub records: cdr::Shelf,
+    pub records: cdr::MemoryFolder,
 }
 
 impl Default for Surroundings {

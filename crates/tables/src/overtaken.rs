@@ -60,5 +60,5 @@ pub(crate) fn since(replica: &Replica, view: &View, change: &Change, since: Revi
 }
 
 fn named(who: &str) -> &str {
-    if who.is_empty() { "somebody" } else { who }
+    if who.is_empty() { "an unknown author" } else { who }
 }

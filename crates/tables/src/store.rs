@@ -7,15 +7,15 @@ mod engine;
 mod folder;
 mod ledger;
 mod load;
+mod memory_store;
 mod revision;
-mod shelf;
 mod wal;
 
 pub(crate) use batch::{Batch, Family};
 pub(crate) use engine::Engine;
 pub(crate) use load::{count, load};
+pub use memory_store::MemoryStore;
 pub(crate) use revision::put_revision;
-pub use shelf::MemoryStore;
 
 use crate::content::Sum;
 use crate::error::Error;

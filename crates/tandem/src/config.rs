@@ -5,7 +5,6 @@ mod clashes;
 mod cluster;
 #[cfg(test)]
 mod documented;
-mod doubts;
 mod files;
 mod hep;
 mod http;
@@ -20,6 +19,7 @@ mod sip_section;
 #[cfg(test)]
 mod tests;
 mod wanted;
+mod warnings;
 
 pub(crate) use cluster::{Cluster, Tls as ClusterTls};
 pub(crate) use hep::Hep;

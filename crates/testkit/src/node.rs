@@ -6,7 +6,7 @@ mod failover;
 use crate::net::Net;
 use crate::wire::Wire;
 use bytes::Bytes;
-use call::effect::{AttemptFlags, Event, Moved, Outcome, Point, Port, Reservation, Stage, Steer, Wanted};
+use call::effect::{AttemptFlags, Event, MediaUpdate, Moved, Outcome, Point, Port, Reservation, Stage, Wanted};
 use call::input::{Hop, Refused};
 use call::record::{Record, Row};
 use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, Locals, Settings};
@@ -131,9 +131,9 @@ pub struct Node {
     /// The total reserved after each credit reservation for an answered call.
     pub reserved: Vec<Money>,
     /// Agreed media updates, in order.
-    pub steers: Vec<Steer>,
+    pub steers: Vec<MediaUpdate>,
     /// Media updates for offers not yet answered.
-    pub offers: Vec<Steer>,
+    pub offers: Vec<MediaUpdate>,
     /// Gateway outcomes.
     pub outcomes: Vec<(String, Outcome)>,
     /// Metric events.
@@ -503,7 +503,7 @@ impl Node {
         total
     }
 
-    fn steer(&mut self, steer: Steer) {
+    fn steer(&mut self, steer: MediaUpdate) {
         let told = if steer.stage == Stage::Agreed { &mut self.steers } else { &mut self.offers };
         told.push(steer);
     }

@@ -4,7 +4,6 @@
 //! starts, so that a wrong address is a startup error, not a restart loop. This crate frames messages, but does not
 //! interpret them and knows nothing of calls.
 
-mod anywhere;
 mod backlog;
 mod connection;
 mod error;
@@ -23,6 +22,7 @@ mod tests;
 pub mod tls;
 mod udp;
 mod web;
+mod wildcard;
 
 use bytes::Bytes;
 use connection::{Connections, Patience};

@@ -1,7 +1,7 @@
 //! OS sockets for SIP over UDP.
 
-use crate::anywhere::Anywhere;
 use crate::net::{Datagrams, Net};
+use crate::wildcard::Anywhere;
 use crate::{backlog, socket};
 use socket2::SockRef;
 use std::io;

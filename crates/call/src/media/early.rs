@@ -1,7 +1,7 @@
 //! Configures the relay from an offer before it is answered. The offerer must accept media from then on (RFC 3264
 //! §5.1), and the answerer's first packets may overtake the answer.
 
-use crate::effect::{Effect, MediaSide, Steer};
+use crate::effect::{Effect, MediaSide, MediaUpdate};
 use crate::media::{Media, handshake, steering};
 use sip::sdp::{Session, hold};
 
@@ -33,7 +33,7 @@ impl Media {
 
     /// The relay updates for an offer; none if the media bypasses the relay. Early media that may be encrypted is
     /// blocked, because its keys come with the answer, but the previous party still stops receiving media.
-    fn offering(&self, from: MediaSide, offer: &Session, to_new: bool) -> Vec<Steer> {
+    fn offering(&self, from: MediaSide, offer: &Session, to_new: bool) -> Vec<MediaUpdate> {
         let passes = !to_new || self.is_plain(from.other(), offer);
         let [told, said] = self.in_force(from);
         let live = offer.medias().enumerate().take(self.ports.len()).filter(|(_, media)| !media.is_rejected());
@@ -44,7 +44,7 @@ impl Media {
             let said = said.as_ref().and_then(|said| said.media(stream));
             let protection = self.protect(from, told, said.or(Some(media)), media.protocol());
             let steer = steering::offering(from, stream, &media, to_new, protection);
-            Steer { receives: steer.receives && passes, resumes: self.resumes, ..steer }
+            MediaUpdate { receives: steer.receives && passes, resumes: self.resumes, ..steer }
         }));
         steers
     }

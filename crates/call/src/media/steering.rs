@@ -1,6 +1,6 @@
 //! Builds the relay configuration from offer and answer: each side's address, payload types and protocol.
 
-use crate::effect::{Effect, MediaSide, Payload, Protection, Stage, Steer, Unknown};
+use crate::effect::{Effect, MediaSide, MediaUpdate, Payload, Protection, Stage, Unknown};
 use crate::media::keying::Protected;
 use crate::media::{Media, handshake};
 use sip::sdp::{self, Common, Media as Description, Negotiated, Protocol, Session, common_codec, negotiated};
@@ -46,7 +46,7 @@ impl Media {
                     None if resumes => self.progress(side, Some(stream)),
                     None => None,
                 };
-                let steer = Steer { stream, side, protocol, protection, handshake, resumes, progress, ..steer };
+                let steer = MediaUpdate { stream, side, protocol, protection, handshake, resumes, progress, ..steer };
                 out.push_back(Effect::UpdateMedia(Box::new(steer)));
             }
         }
@@ -75,11 +75,11 @@ fn protocol(offered: Option<Description<'_>>, answered: Option<Description<'_>>)
 
 /// The relay configuration for one side of one stream, from its SDP and the negotiation. The calling code fills in the
 /// side and stream.
-fn side_of(said: Option<Description<'_>>, agreed: Option<&Negotiated<'_>>, offers: bool, mux: bool) -> Steer {
+fn side_of(said: Option<Description<'_>>, agreed: Option<&Negotiated<'_>>, offers: bool, mux: bool) -> MediaUpdate {
     let media = said.filter(|_| agreed.is_some());
     let flows = agreed.map_or((false, false), |agreed| (agreed.a_to_b, agreed.b_to_a));
     let (sends, receives) = if offers { flows } else { (flows.1, flows.0) };
-    Steer {
+    MediaUpdate {
         stream: 0,
         side: MediaSide::A,
         stage: Stage::Agreed,
@@ -112,8 +112,8 @@ pub(super) fn offering(
     media: &Description<'_>,
     to_new: bool,
     Protected { protocol, protection, handshake }: Protected,
-) -> Steer {
-    Steer {
+) -> MediaUpdate {
+    MediaUpdate {
         stream,
         side,
         stage: Stage::Offered { to_new },

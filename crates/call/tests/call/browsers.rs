@@ -1,7 +1,7 @@
 //! WebRTC calls: keys come from a DTLS-SRTP handshake (RFC 5763), and the DTLS attributes stay on the browser's leg.
 
 use call::Input;
-use call::effect::{MediaSide, Protection, Steer};
+use call::effect::{MediaSide, MediaUpdate, Protection};
 use sip::Transport;
 use sip::sdp::{Protocol, Session};
 use srtp::{Keys, Suite};
@@ -52,7 +52,7 @@ pub(crate) fn told(world: &World, who: usize) -> Session {
     Session::from_bytes(world.agents[who].seen.sdp.clone().expect("told")).expect("valid")
 }
 
-pub(crate) fn steer(world: &World, side: MediaSide) -> Steer {
+pub(crate) fn steer(world: &World, side: MediaSide) -> MediaUpdate {
     world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
 }
 

@@ -1,7 +1,7 @@
 //! In-dialog requests of an answered call, and how the call ends.
 
 use call::Input;
-use call::effect::{MediaSide, Steer};
+use call::effect::{MediaSide, MediaUpdate};
 use call::record::EndedBy;
 use sip::{Builder, Method, Name};
 use std::time::Duration;
@@ -18,7 +18,7 @@ fn talking() -> World {
     world
 }
 
-fn last(world: &World, side: MediaSide) -> Steer {
+fn last(world: &World, side: MediaSide) -> MediaUpdate {
     world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
 }
 

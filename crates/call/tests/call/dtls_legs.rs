@@ -4,7 +4,7 @@ use crate::browsers::{
     ALICE, ANSWER, BOB, OFFER, PLAIN, SECOND, call, encrypted_line, end, keys, reinvite, saying, steer, told,
 };
 use call::Input;
-use call::effect::{MediaSide, Protection, Steer};
+use call::effect::{MediaSide, MediaUpdate, Protection};
 use testkit::agent::Answer;
 use testkit::{Script, World};
 
@@ -31,9 +31,9 @@ fn streams(world: &World, who: usize) -> String {
 }
 
 /// The relay's last update of the one stream on which a side has a handshake.
-fn dtls_stream(world: &World, side: MediaSide) -> Steer {
+fn dtls_stream(world: &World, side: MediaSide) -> MediaUpdate {
     let last = |stream| world.node.steers.iter().rfind(|steer| (steer.side, steer.stream) == (side, stream));
-    let found: Vec<&Steer> = (0..4).filter_map(last).filter(|steer| steer.handshake.is_some()).collect();
+    let found: Vec<&MediaUpdate> = (0..4).filter_map(last).filter(|steer| steer.handshake.is_some()).collect();
     assert_eq!(found.len(), 1, "{}", world.trace());
     found[0].clone()
 }

@@ -1,6 +1,6 @@
 //! Relay updates for offers that are not yet answered, and for parties whose SDP has no address.
 
-use call::effect::{MediaSide, Stage, Steer, Unknown};
+use call::effect::{MediaSide, MediaUpdate, Stage, Unknown};
 use std::time::Duration;
 use testkit::agent::Answer;
 use testkit::tables::transfers;
@@ -34,7 +34,7 @@ fn end(mut world: World) {
 #[test]
 fn who_calls_takes_media_from_its_offer_on() {
     let world = call(Script::default(), vec![Script::refuses(503), Script::default()]);
-    let said = |steer: &Steer| (steer.side, steer.stage, steer.receives, steer.sends, steer.remote);
+    let said = |steer: &MediaUpdate| (steer.side, steer.stage, steer.receives, steer.sends, steer.remote);
     let first = (MediaSide::A, Stage::Offered { to_new: true }, true, false, "192.0.2.1:4000".parse().ok());
     assert_eq!(world.node.offers.iter().map(said).collect::<Vec<_>>(), [first; 2], "once for each carrier");
     end(world);

@@ -1,7 +1,7 @@
 //! The negotiated session stays in effect until both parties negotiate another, whichever party asks and even if one
 //! does not respond (RFC 3261 §14, RFC 3264 §8, RFC 4028).
 
-use call::effect::{MediaSide, Steer};
+use call::effect::{MediaSide, MediaUpdate};
 use sip::{Message, Method, Name};
 use std::time::Duration;
 use testkit::agent::{Answer, Ring};
@@ -50,7 +50,7 @@ fn text(message: &Message) -> String {
     String::from_utf8_lossy(&message.body()).into_owned()
 }
 
-fn last(world: &World, side: MediaSide) -> Steer {
+fn last(world: &World, side: MediaSide) -> MediaUpdate {
     world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
 }
 

@@ -1,6 +1,6 @@
 //! Streams that come and go within a call, fax above all, and descriptions that are a little wrong (RFC 3264 §6, §8).
 
-use call::effect::{MediaSide, Steer};
+use call::effect::{MediaSide, MediaUpdate};
 use sip::sdp::{Protocol, Session};
 use std::time::Duration;
 use testkit::agent::{Answer, Ring};
@@ -44,7 +44,7 @@ fn medias<const N: usize>(medias: [(&str, u16); N]) -> Vec<(String, u16)> {
     medias.map(|(kind, port)| (kind.to_owned(), port)).to_vec()
 }
 
-fn steer(world: &World, side: MediaSide, stream: usize) -> Steer {
+fn steer(world: &World, side: MediaSide, stream: usize) -> MediaUpdate {
     let mut steers = world.node.steers.iter();
     steers.rfind(|steer| steer.side == side && steer.stream == stream).cloned().expect("steered")
 }

@@ -1,6 +1,6 @@
 //! Another node goes on with an answered call: both parties are asked in parallel to follow it.
 
-use call::effect::{MediaSide, Moved, Steer};
+use call::effect::{MediaSide, MediaUpdate, Moved};
 use call::record::EndedBy;
 use sip::{Message, Method, Name, Transport};
 use std::net::{IpAddr, SocketAddr};
@@ -49,7 +49,7 @@ fn version(body: &str) -> u64 {
     body.split(' ').nth(2).and_then(|version| version.parse().ok()).expect("an o= line")
 }
 
-fn steered(world: &World, side: MediaSide) -> Steer {
+fn steered(world: &World, side: MediaSide) -> MediaUpdate {
     world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
 }
 
@@ -294,7 +294,7 @@ fn a_hold_stays_a_hold() {
         agent.request(now, "INVITE", "application/sdp", &body);
     });
     world.run_for(SECOND);
-    let before = [MediaSide::A, MediaSide::B].map(|side| Steer { resumes: true, ..steered(&world, side) });
+    let before = [MediaSide::A, MediaSide::B].map(|side| MediaUpdate { resumes: true, ..steered(&world, side) });
     world.node.steers.clear();
     world.fail_over(SECOND);
     let after = [MediaSide::A, MediaSide::B].map(|side| steered(&world, side));

@@ -1,7 +1,7 @@
 //! REFER that the switch follows (RFC 3515, RFC 5589): blind transfer of either party.
 
 use call::Input;
-use call::effect::{MediaSide, Steer};
+use call::effect::{MediaSide, MediaUpdate};
 use call::record::EndedBy;
 use sip::{Builder, Message, Method, Name};
 use std::net::SocketAddr;
@@ -51,7 +51,7 @@ fn answer_to(world: &mut World, who: usize, fill: impl FnOnce(&mut Builder)) -> 
     replies.iter().rfind(|(method, _)| *method == Method::Refer).map_or(0, |(_, code)| *code)
 }
 
-fn last(world: &World, side: MediaSide) -> Steer {
+fn last(world: &World, side: MediaSide) -> MediaUpdate {
     world.node.steers.iter().rfind(|steer| steer.side == side).cloned().expect("steered")
 }
 

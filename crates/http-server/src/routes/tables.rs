@@ -325,7 +325,7 @@ fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
     let named = |info: &&RevisionInfo| {
         let why = if info.comment.is_empty() { String::new() } else { format!(" ({})", info.comment) };
         let author = Some(info.author()).filter(|author| !author.is_empty());
-        format!("{} by {}{why}", info.revision, author.as_deref().unwrap_or("somebody"))
+        format!("{} by {}{why}", info.revision, author.as_deref().unwrap_or("an unknown author"))
     };
     let mut all: Vec<String> = since.iter().rev().take(NAMED).map(named).collect();
     if since.len() > NAMED {

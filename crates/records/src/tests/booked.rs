@@ -216,8 +216,8 @@ async fn files_wait_for_a_ledger_that_answers_and_for_no_other() {
 #[tokio::test]
 async fn a_machine_that_was_put_back_books_what_is_new() {
     let (dir, node) = (tempfile::tempdir().expect("a folder"), Node::new());
-    let shelf = Shelf::default();
-    let open = |shelf: &Shelf| {
+    let shelf = MemoryFolder::default();
+    let open = |shelf: &MemoryFolder| {
         let options = Options { shelf: Some(shelf.clone()), ..options(dir.path()) };
         Arc::new(Outbox::open(options).expect("opens"))
     };

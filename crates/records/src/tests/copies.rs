@@ -13,7 +13,7 @@ use std::path::Path;
 /// The node whose rows are copied.
 const NODE: NodeId = 2;
 
-fn among_others(dir: &Path, shelf: &Shelf) -> Outbox {
+fn among_others(dir: &Path, shelf: &MemoryFolder) -> Outbox {
     let options = Options { alone: false, shelf: Some(shelf.clone()), ..options(dir) };
     Outbox::open(options).expect("opens")
 }
@@ -87,7 +87,7 @@ fn copy(outbox: &Outbox, node: NodeId) -> Option<super::super::outbox::kept::Cop
 
 #[test]
 fn a_copy_is_the_outbox_whatever_happens_to_its_rows() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [Shelf::default(), Shelf::default()]);
+    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
     let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
     for call in 0..2_000 {
         ours.put_open(&row(call, 1)).expect("kept");
@@ -123,7 +123,7 @@ fn a_copy_is_the_outbox_whatever_happens_to_its_rows() {
 /// The disk has refused rows: the others have them all the same.
 #[test]
 fn what_is_in_memory_alone_is_copied() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [Shelf::default(), Shelf::default()]);
+    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
     let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
     for call in 0..3 {
         ours.put_open(&row(call, 1)).expect("kept");
@@ -147,7 +147,7 @@ fn what_is_in_memory_alone_is_copied() {
 
 #[test]
 fn parts_are_taken_in_their_order_or_not_at_all() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let theirs = among_others(dir.path(), &shelf);
     let mark = |term, number| Mark { incarnation: 1, term, number, is_whole: true };
     let part = |mark, changes| Part { mark, alive: T0, rows: 1, changes };
@@ -174,7 +174,7 @@ fn parts_are_taken_in_their_order_or_not_at_all() {
 /// The files of a node are not written for hours: its rows lie in memory here.
 #[test]
 fn a_node_with_too_many_rows_is_without_a_copy_and_the_others_are_not() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let theirs = among_others(dir.path(), &shelf);
     let keep = |node, number, rows| {
         let mark = Mark { incarnation: 1, term: 1, number, is_whole: true };
@@ -190,7 +190,7 @@ fn a_node_with_too_many_rows_is_without_a_copy_and_the_others_are_not() {
 /// A part that could not be forced to the disk comes again, and is not confirmed before it is there.
 #[test]
 fn a_part_is_confirmed_when_it_outlives_the_machine() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let theirs = among_others(dir.path(), &shelf);
     let mark = Mark { incarnation: 1, term: 1, number: 1, is_whole: true };
     let part = || Part { mark, alive: T0, rows: 1, changes: vec![Op::Put(b"o1".to_vec(), vec![1])] };
@@ -206,7 +206,7 @@ fn a_part_is_confirmed_when_it_outlives_the_machine() {
 
 #[test]
 fn no_row_is_seen_outside_before_it_has_a_copy_or_has_waited() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [Shelf::default(), Shelf::default()]);
+    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
     let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
     ours.put_closed(&row(1, 1)).expect("kept");
     assert_eq!(ours.export(Pace::hurried()).expect("exports"), 0, "nobody has a copy yet");
@@ -245,7 +245,7 @@ fn inherit(outbox: &Outbox, verdict: impl Fn(u64) -> Verdict, dies: bool) -> u64
 
 #[test]
 fn rows_of_a_removed_node_are_written_once_under_its_name_and_the_calls_of_others_are_not() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [Shelf::default(), Shelf::default()]);
+    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
     let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
     // 1 and 2 are up, 3 is up and not decided, 4 is over, 5 has failed once, 6 is over while the copy is made.
     for call in [1, 2, 3, 4, 6] {
@@ -301,7 +301,7 @@ fn rows_of_a_removed_node_are_written_once_under_its_name_and_the_calls_of_other
 /// Most nodes are lost for good, and those that are left begin another cluster.
 #[test]
 fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [Shelf::default(), Shelf::default()]);
+    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
     let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
     ours.state().settle_in("old", NODE, 7).expect("noted");
     theirs.state().settle_in("old", 1, 3).expect("noted");
@@ -355,7 +355,7 @@ fn copies_of_a_cluster_that_is_lost_wait_for_their_nodes_and_are_written_then() 
 /// A node continues as its own cluster, admits others, and restarts some time later.
 #[test]
 fn copies_of_members_stay_theirs_after_a_rescue() {
-    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [Shelf::default(), Shelf::default()]);
+    let (dir, shelves) = (tempfile::tempdir().expect("a folder"), [MemoryFolder::default(), MemoryFolder::default()]);
     let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dir.path(), shelf));
     theirs.state().settle_in("old", 1, 3).expect("noted");
     theirs.state().settle_in("rescued", 1, 3).expect("noted");
@@ -370,7 +370,7 @@ fn copies_of_members_stay_theirs_after_a_rescue() {
 #[test]
 fn a_node_whose_disk_is_older_than_its_copy_goes_by_the_copy() {
     let (dirs, shelves) =
-        ([(); 2].map(|()| tempfile::tempdir().expect("a folder")), [Shelf::default(), Shelf::default()]);
+        ([(); 2].map(|()| tempfile::tempdir().expect("a folder")), [MemoryFolder::default(), MemoryFolder::default()]);
     let [ours, theirs] = shelves.each_ref().map(|shelf| among_others(dirs[0].path(), shelf));
     for call in 1..=3 {
         ours.put_open(&row(call, 1)).expect("kept");
@@ -427,7 +427,7 @@ fn a_node_whose_disk_is_older_than_its_copy_goes_by_the_copy() {
 #[test]
 fn a_clock_that_was_set_back_makes_the_disk_no_older() {
     let dir = tempfile::tempdir().expect("a folder");
-    let shelf = Shelf::default();
+    let shelf = MemoryFolder::default();
     let open =
         || Outbox::open(Options { alone: false, shelf: Some(shelf.clone()), ..options(dir.path()) }).expect("opens");
     let until = |outbox: &Outbox| outbox.state().past.until.0;

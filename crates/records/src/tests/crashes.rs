@@ -59,7 +59,7 @@ const OTHER: &str = "other";
 /// A node alone, and what must come of its calls.
 struct World {
     dir: tempfile::TempDir,
-    shelf: Shelf,
+    shelf: MemoryFolder,
     outbox: Outbox,
     next: u64,
     /// The attempt of each call that is up.
@@ -75,7 +75,7 @@ struct World {
 
 impl World {
     fn new() -> Self {
-        let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+        let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
         let outbox = Self::open(dir.path(), &shelf);
         outbox.state().pass(OTHER, 0, Batch::default()).expect("kept");
         outbox.force().expect("synced");
@@ -84,7 +84,7 @@ impl World {
         Self { dir, shelf, outbox, next, up, now, stored, due, reader, read }
     }
 
-    fn open(dir: &Path, shelf: &Shelf) -> Outbox {
+    fn open(dir: &Path, shelf: &MemoryFolder) -> Outbox {
         let outbox = Outbox::open(Options { shelf: Some(shelf.clone()), ..options(dir) }).expect("opens");
         close_orphans(&outbox);
         outbox

@@ -68,7 +68,7 @@ fn from(log: &Log, key: &[u8]) -> Model {
     there.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
-fn in_memory(dir: &Path, shelf: &Shelf) -> Outbox {
+fn in_memory(dir: &Path, shelf: &MemoryFolder) -> Outbox {
     Outbox::open(Options { shelf: Some(shelf.clone()), ..options(dir) }).expect("opens")
 }
 
@@ -76,7 +76,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
     #[test]
     fn the_log_is_one_map_at_any_moment_and_after_any_death(steps in prop::collection::vec(step(), 1..40)) {
-        let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+        let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
         let (mut outbox, mut model) = (in_memory(dir.path(), &shelf), Model::new());
         for step in steps {
             match step {
@@ -118,7 +118,7 @@ proptest! {
 /// Whatever a machine that died has left of the last entry, and whatever is damaged.
 #[test]
 fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &shelf);
     let mut expected = vec![Model::new()];
     for number in 0..5 {
@@ -141,7 +141,7 @@ fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
         zeroed[cut..].fill(0);
         flipped[cut] ^= 0x10;
         for damaged in [&bytes[..cut], &zeroed, &flipped] {
-            let folder = Folder::Memory(Shelf::default());
+            let folder = Folder::Memory(MemoryFolder::default());
             folder.create(1, 0).expect("memory").write(damaged).expect("memory");
             let Ok(log) = Log::open(&folder, Arc::default()) else {
                 assert_eq!(cut, HEADER.len() - 1, "a later version of the format");
@@ -226,7 +226,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
 
 #[test]
 fn a_sync_is_asked_of_the_disk_only_if_there_is_something_to_force() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &shelf);
     outbox.put_closed(&row(1, 1)).expect("kept");
     outbox.force().expect("synced");
@@ -264,7 +264,7 @@ fn a_segment_has_room_for_the_ends_of_calls() {
 
 #[test]
 fn a_disk_that_is_almost_full_lets_the_node_begin_and_it_takes_no_calls() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     shelf.set_room(Some(1 << 20));
     let outbox = in_memory(dir.path(), &shelf);
     outbox.sync().expect("there is room for that");
@@ -283,7 +283,7 @@ fn a_disk_that_is_almost_full_lets_the_node_begin_and_it_takes_no_calls() {
 /// The log itself may be what fills it.
 #[test]
 fn a_full_disk_gets_back_what_nobody_needs_any_more() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &shelf);
     for call in 0..400 {
         outbox.put_closed(&row(call, 1)).expect("kept");
@@ -301,7 +301,7 @@ fn a_full_disk_gets_back_what_nobody_needs_any_more() {
 /// The disk takes what is written, and is not done with forcing it.
 #[test]
 fn no_call_is_taken_while_too_much_waits_for_the_disk() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &shelf);
     let write = |_| {
         let mut batch = Batch::default();
@@ -318,7 +318,7 @@ fn no_call_is_taken_while_too_much_waits_for_the_disk() {
 
 #[test]
 fn a_row_that_was_taken_back_is_read_by_nobody() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &shelf);
     (0..3).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
     let mut batch = Batch::default();

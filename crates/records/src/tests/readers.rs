@@ -23,7 +23,7 @@ fn pass(outbox: &Outbox, next: u64) {
     outbox.state().pass(OTHER, next, Batch::default()).expect("kept");
 }
 
-fn in_memory(dir: &Path, shelf: &Shelf) -> Outbox {
+fn in_memory(dir: &Path, shelf: &MemoryFolder) -> Outbox {
     Outbox::open(Options { shelf: Some(shelf.clone()), ..options(dir) }).expect("opens")
 }
 
@@ -38,7 +38,7 @@ fn round(outbox: &Outbox, round: u64) {
 
 #[test]
 fn a_reader_that_is_down_finds_all_that_came_meanwhile_and_holds_up_no_other() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &shelf);
     pass(&outbox, 0);
     (0..6).for_each(|number| round(&outbox, number));
@@ -69,7 +69,7 @@ fn a_reader_that_is_down_finds_all_that_came_meanwhile_and_holds_up_no_other() {
 
 #[test]
 fn a_reader_that_stays_away_costs_a_limited_room() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &shelf);
     pass(&outbox, 0);
     (0..60).for_each(|number| round(&outbox, number));
@@ -83,7 +83,7 @@ fn a_reader_that_stays_away_costs_a_limited_room() {
 /// Open rows live on in each new segment, and what is gone does not come back out of an old one.
 #[test]
 fn segments_go_while_calls_stay_up() {
-    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), Shelf::default());
+    let (dir, shelf) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &shelf);
     for call in 10_000..10_050 {
         outbox.put_open(&row(call, 1)).expect("kept");

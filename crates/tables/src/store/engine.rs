@@ -4,7 +4,7 @@
 
 use super::batch::{Batch, Family, LARGE, Op, handle, rocks_batch};
 use super::folder::Folder;
-use super::shelf::MemoryStore;
+use super::memory_store::MemoryStore;
 use super::wal::Mark;
 use crate::priority::give_way;
 use crate::{Error, Storage};
