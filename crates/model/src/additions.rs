@@ -6,6 +6,7 @@
 
 use crate::document::Document;
 use crate::error::Error;
+use crate::qualifier::Conditions;
 use crate::row::Row;
 use crate::rows::{ByReason, Destination, Egress, Srtp, User, WithoutLedger};
 use crate::tables::Tables;
@@ -93,7 +94,26 @@ const ADDITIONS: &[Addition] = &[
         is_used: |row| matches!(row, Row::Account(account) if account.without_ledger != WithoutLedger::default()),
     },
     Addition { column: "webhook", since: 9, is_used: |row| matches!(row, Row::Webhook(_)) },
+    Addition { column: "zone", since: 10, is_used: |row| matches!(row, Row::Zone(_)) },
+    Addition { column: "state", since: 10, is_used: |row| matches!(row, Row::State(_)) },
+    Addition { column: "band", since: 10, is_used: |row| matches!(row, Row::Band(_)) },
+    Addition { column: "origin", since: 10, is_used: |row| conditions(row).origin.is_some() },
+    Addition { column: "origin", since: 10, is_used: |row| matches!(row, Row::Route(route) if route.origin.is_some()) },
+    Addition { column: "jurisdiction", since: 10, is_used: |row| conditions(row).jurisdiction.is_some() },
+    Addition { column: "band", since: 10, is_used: |row| conditions(row).band.is_some() },
+    Addition { column: "surcharge", since: 10, is_used: |row| conditions(row).surcharge },
+    Addition {
+        column: "first_rate",
+        since: 10,
+        is_used: |row| matches!(row, Row::Rate(rate) if rate.first_rate.is_some()),
+    },
+    Addition { column: "base", since: 10, is_used: |row| matches!(row, Row::Deck(deck) if deck.base.is_some()) },
 ];
+
+/// The conditions of a rate; none for other rows.
+fn conditions(row: &Row) -> Conditions<'static> {
+    if let Row::Rate(rate) = row { rate.qualifier.conditions() } else { Conditions::default() }
+}
 
 /// Whether a row sets `numbering`. Losing that column would route calls to the wrong country.
 fn has_numbering(row: &Row) -> bool {
@@ -103,6 +123,7 @@ fn has_numbering(row: &Row) -> bool {
         Row::User(user) => user.numbering.is_some(),
         Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) => false,
     }
 }
 
@@ -129,6 +150,7 @@ fn wants_encryption(row: &Row) -> bool {
         Row::User(user) => user.srtp != Srtp::Off,
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => false,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => false,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) => false,
     }
 }
 
@@ -139,6 +161,7 @@ fn wants_digest(row: &Row) -> bool {
         Row::Trunk(trunk) => trunk.ingress.as_ref().map(|ingress| ingress.digest),
         Row::Account(_) | Row::Deck(_) | Row::Rate(_) | Row::Plan(_) | Row::Route(_) => None,
         Row::Number(_) | Row::Ported(_) | Row::Screen(_) | Row::Exchange(_) | Row::Webhook(_) => None,
+        Row::Zone(_) | Row::State(_) | Row::Band(_) => None,
     };
     digest.is_some_and(|digest| digest != Algorithm::default())
 }

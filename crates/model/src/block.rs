@@ -10,6 +10,7 @@ mod wire;
 
 use crate::breakout::Breakout;
 use crate::digits::E164;
+use crate::qualifier::Qualifier;
 use crate::rows::{Ported, Price};
 use clock::Wall;
 use rust_decimal::Decimal;
@@ -26,6 +27,8 @@ const PORTED: u8 = b'O';
 const VERSION: u8 = 1;
 /// The block format version for rates that are blocked (`closed`) or have a destination name.
 const NAMED: u8 = 2;
+/// The block format version for rates with a qualifier or a `first_rate`. Each rate ends with a second byte of flags.
+const QUALIFIED: u8 = 3;
 
 /// Why bytes cannot be decoded as a block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -34,7 +37,7 @@ pub enum BadBlock {
     #[error("a block of rates or of ported numbers was expected, not one that begins with byte {0:#04x}")]
     Kind(u8),
     /// The block was written in a later format version than this release supports.
-    #[error("the block has version {0}, and this program reads up to version {NAMED}")]
+    #[error("the block has version {0}, and this program reads up to version {QUALIFIED}")]
     Version(u8),
     /// The block is truncated or contains invalid data.
     #[error("the block is damaged: {0}")]
@@ -44,33 +47,47 @@ pub enum BadBlock {
 /// Encodes up to [`MAX_ROWS`] rates.
 ///
 /// # Panics
-/// Panics if there are more, or they are not in ascending order of prefix and effective date.
+/// Panics if there are more, or they are not in ascending order of their keys.
 #[must_use]
 pub fn encode_rates(rates: &[Price]) -> Vec<u8> {
     assert!(rates.len() <= MAX_ROWS, "at most {MAX_ROWS} rates");
     let is_plain = rates.iter().all(|rate| !rate.closed && rate.destination.is_empty());
-    let mut writer = Writer::begin(RATES, if is_plain { VERSION } else { NAMED }, rates.len());
+    let is_qualified = rates.iter().any(|rate| !rate.qualifier.is_none() || rate.first_rate.is_some());
+    let version = if is_qualified {
+        QUALIFIED
+    } else if is_plain {
+        VERSION
+    } else {
+        NAMED
+    };
+    let mut writer = Writer::begin(RATES, version, rates.len());
     let mut before = ORIGIN;
     for (at, rate) in rates.iter().enumerate() {
         assert!(at == 0 || key(&before) < key(rate), "rates must ascend");
         put_rate(&mut writer, &before, rate);
+        if is_qualified {
+            put_qualifier(&mut writer, &before, rate);
+        }
         before = *rate;
     }
     writer.into_bytes()
 }
 
-/// Decodes the output of [`encode_rates`]: rates in ascending order of prefix and effective date.
+/// Decodes the output of [`encode_rates`]: rates in ascending order of their keys.
 ///
 /// # Errors
 /// Fails unless the bytes are a valid rate block of a supported version.
 pub fn decode_rates(bytes: &[u8]) -> Result<Vec<Price>, BadBlock> {
-    let version = if bytes.get(1) == Some(&NAMED) { NAMED } else { VERSION };
+    let version = bytes.get(1).copied().filter(|version| matches!(*version, NAMED | QUALIFIED)).unwrap_or(VERSION);
     let (mut reader, count) = Reader::begin(bytes, RATES, version, MAX_ROWS)?;
-    let known = if version == NAMED { differs::ALL } else { differs::FIRST };
+    let known = if version >= NAMED { differs::ALL } else { differs::FIRST };
     let mut rates: Vec<Price> = Vec::with_capacity(count);
     let mut before = ORIGIN;
     for at in 0..count {
-        let rate = take_rate(&mut reader, &before, known)?;
+        let mut rate = take_rate(&mut reader, &before, known)?;
+        if version == QUALIFIED {
+            take_qualifier(&mut reader, &mut rate)?;
+        }
         if at > 0 && key(&before) >= key(&rate) {
             return Err(BadBlock::Damaged("its rates are not sorted by prefix"));
         }
@@ -125,7 +142,9 @@ pub fn decode_ported(bytes: &[u8]) -> Result<Vec<Ported>, BadBlock> {
 /// The baseline against which a block's first row is delta-encoded.
 const ORIGIN: Price = Price {
     prefix: crate::Prefix::EMPTY,
+    qualifier: Qualifier::NONE,
     rate: Decimal::ZERO,
+    first_rate: None,
     connect_fee: Decimal::ZERO,
     initial: 1,
     next: 1,
@@ -135,8 +154,8 @@ const ORIGIN: Price = Price {
     destination: Breakout::NONE,
 };
 
-const fn key(price: &Price) -> (u64, Option<Wall>) {
-    (price.prefix.word(), price.from)
+const fn key(price: &Price) -> (u64, Option<Wall>, Qualifier) {
+    (price.prefix.word(), price.from, price.qualifier)
 }
 
 /// Flags in the byte after a rate's prefix, marking the fields that differ from the previous rate.
@@ -216,6 +235,33 @@ fn take_rate(reader: &mut Reader<'_>, before: &Price, known: u8) -> Result<Price
         rate.destination = Breakout::named(reader.text()?);
     }
     Ok(rate)
+}
+
+/// Flags in a rate's second byte: its qualifier differs from the previous rate's, and it has a `first_rate`.
+const OTHER_QUALIFIER: u8 = 1;
+const HAS_FIRST_RATE: u8 = 2;
+
+fn put_qualifier(writer: &mut Writer, before: &Price, rate: &Price) {
+    let is_other = before.qualifier != rate.qualifier;
+    writer.byte((u8::from(is_other) * OTHER_QUALIFIER) | (u8::from(rate.first_rate.is_some()) * HAS_FIRST_RATE));
+    if is_other {
+        writer.text(rate.qualifier.as_str());
+    }
+    if let Some(first_rate) = rate.first_rate {
+        writer.money(first_rate);
+    }
+}
+
+fn take_qualifier(reader: &mut Reader<'_>, rate: &mut Price) -> Result<(), BadBlock> {
+    let bits = reader.byte()?;
+    if bits & !(OTHER_QUALIFIER | HAS_FIRST_RATE) != 0 {
+        return Err(BadBlock::Damaged("a rate has unknown fields"));
+    }
+    if bits & OTHER_QUALIFIER != 0 {
+        rate.qualifier = Qualifier::stored(reader.text()?).map_err(|_| BadBlock::Damaged("a qualifier is invalid"))?;
+    }
+    rate.first_rate = if bits & HAS_FIRST_RATE == 0 { None } else { Some(reader.money()?) };
+    Ok(())
 }
 
 #[cfg(test)]

@@ -95,6 +95,15 @@ impl Tables {
         if declares(Kind::Webhook) {
             keys.extend(self.webhooks().keys().cloned().map(RowKey::Webhook));
         }
+        if declares(Kind::Zone) {
+            keys.extend(self.zones().keys().cloned().map(RowKey::Zone));
+        }
+        if declares(Kind::State) {
+            keys.extend(self.states().keys().cloned().map(RowKey::State));
+        }
+        if declares(Kind::Band) {
+            keys.extend(self.bands().keys().cloned().map(RowKey::Band));
+        }
         if declares(Kind::Exchange) {
             keys.extend(self.exchanges().map(|row| Row::Exchange(*row).key()));
         }

@@ -22,6 +22,7 @@ impl Row {
             Self::Account(_) | Self::Deck(_) | Self::Plan(_) | Self::Route(_) => mix.bytes(&self.written()),
             Self::Trunk(_) | Self::Number(_) | Self::User(_) | Self::Screen(_) => mix.bytes(&self.written()),
             Self::Exchange(_) | Self::Webhook(_) => mix.bytes(&self.written()),
+            Self::Zone(_) | Self::State(_) | Self::Band(_) => mix.bytes(&self.written()),
         }
         mix.0
     }
@@ -51,6 +52,7 @@ impl Row {
                 return Cow::Borrowed(self);
             }
             Self::Rate(_) | Self::User(_) | Self::Ported(_) | Self::Screen(_) => return Cow::Borrowed(self),
+            Self::Zone(_) | Self::State(_) | Self::Band(_) => return Cow::Borrowed(self),
         })
     }
 }
@@ -73,7 +75,20 @@ impl Mix {
     }
 
     fn rate(&mut self, row: &Rate) {
-        let Rate { deck, prefix, rate, connect_fee, initial, next, from, to, closed, destination } = row;
+        let Rate {
+            deck,
+            prefix,
+            qualifier,
+            rate,
+            first_rate,
+            connect_fee,
+            initial,
+            next,
+            from,
+            to,
+            closed,
+            destination,
+        } = row;
         self.bytes(deck.as_bytes());
         self.word(prefix.word());
         self.bytes(&rate.normalize().serialize());
@@ -86,6 +101,12 @@ impl Mix {
         if *closed || !destination.is_empty() {
             self.word(u64::from(*closed));
             self.bytes(destination.as_str().as_bytes());
+        }
+        if !qualifier.is_none() {
+            self.bytes(qualifier.as_str().as_bytes());
+        }
+        if let Some(first_rate) = first_rate {
+            self.bytes(&first_rate.normalize().serialize());
         }
     }
 }

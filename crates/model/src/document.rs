@@ -21,6 +21,7 @@ mod trunk;
 mod value;
 mod webhook;
 mod written;
+mod zones;
 
 use crate::error::{Error, Place};
 use crate::row::{Kind, Row, RowKey};
@@ -171,7 +172,7 @@ impl Document {
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
                 "account" | "deck" | "plan" | "trunk" | "number" | "user" | "ported" | "screen" | "exchange"
-                | "webhook" => {
+                | "webhook" | "zone" | "state" | "band" => {
                     self.read_rows(source, name, value);
                 }
                 _ => match WITHIN.iter().find(|(within, _)| *within == name) {
@@ -239,6 +240,9 @@ impl Document {
             Kind::Screen => self.add(source, accounts::screen(&mut fields), fields),
             Kind::Exchange => self.add(source, routes::exchange(&mut fields), fields),
             Kind::Webhook => self.add(source, webhook::webhook(&mut fields), fields),
+            Kind::Zone => self.add(source, zones::zone(&mut fields), fields),
+            Kind::State => self.add(source, zones::state(&mut fields), fields),
+            Kind::Band => self.add(source, zones::band(&mut fields), fields),
             Kind::Trunk => self.add(source, trunk::trunk(&mut fields), fields),
             Kind::Plan => {
                 let head = routes::plan(&mut fields);
@@ -286,5 +290,7 @@ const WITHIN: [(&str, &str); 5] = [
     ("emergency", "[[screen.emergency]]"),
 ];
 
-const DOCUMENT_KEYS: [&str; 10] =
-    ["account", "trunk", "plan", "deck", "exchange", "number", "user", "ported", "screen", "webhook"];
+const DOCUMENT_KEYS: [&str; 13] = [
+    "account", "trunk", "plan", "deck", "exchange", "number", "user", "ported", "screen", "webhook", "zone", "state",
+    "band",
+];

@@ -29,6 +29,7 @@ fn write_row(text: &mut String, row: &Row) {
         Kind::Rate => "deck.rate",
         kind @ (Kind::Account | Kind::Deck | Kind::Plan | Kind::Trunk | Kind::Number) => kind.as_str(),
         kind @ (Kind::User | Kind::Ported | Kind::Screen | Kind::Exchange | Kind::Webhook) => kind.as_str(),
+        kind @ (Kind::Zone | Kind::State | Kind::Band) => kind.as_str(),
     };
     if !text.is_empty() {
         text.push('\n');
@@ -146,6 +147,14 @@ pub(crate) fn sections(row: &Row) -> Vec<Section> {
         Row::Screen(row) => screen(&mut section, row),
         Row::Exchange(row) => exchange(&mut section, row),
         Row::Webhook(row) => webhook(&mut section, row),
+        Row::Zone(row) | Row::State(row) => {
+            section.text("name", &row.name);
+            section.put("prefixes", bracket(row.prefixes.iter().map(|prefix| quote(&prefix.to_string()))));
+        }
+        Row::Band(row) => {
+            section.text("name", &row.name);
+            section.text("hours", &row.hours);
+        }
         Row::Ported(row) => {
             section.text("number", row.number);
             section.text("lrn", row.lrn);
@@ -205,11 +214,18 @@ fn deck(to: &mut Section, row: &Deck) {
     to.text("name", &row.name);
     to.optional("external_id", row.external_id.as_ref());
     to.text("currency", row.currency);
+    to.optional("base", row.base.as_ref());
 }
 
 fn rate(to: &mut Section, row: &Rate) {
     to.text("prefix", row.prefix);
+    let conditions = row.qualifier.conditions();
+    to.optional("origin", conditions.origin);
+    to.optional("jurisdiction", conditions.jurisdiction);
+    to.optional("band", conditions.band);
+    to.unless("surcharge", conditions.surcharge, false);
     to.text("rate", row.rate);
+    to.optional("first_rate", row.first_rate);
     to.text("connect_fee", row.connect_fee);
     to.put("initial", row.initial.to_string());
     to.put("next", row.next.to_string());
@@ -238,6 +254,7 @@ fn route(to: &mut Section, row: &Route) {
     to.text("prefix", row.prefix);
     to.put("trunks", bracket(row.trunks.iter().map(route_trunk)));
     to.optional("hours", row.hours.as_ref());
+    to.optional("origin", row.origin.as_ref());
 }
 
 fn route_trunk(item: &RouteTrunk) -> String {

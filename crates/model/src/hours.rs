@@ -66,6 +66,12 @@ impl Hours {
         &self.text
     }
 
+    /// The total length of the periods, in minutes per week.
+    #[must_use]
+    pub fn minutes(&self) -> usize {
+        self.open.iter().map(ExactSizeIterator::len).sum()
+    }
+
     /// Whether these opening hours overlap with `other`, or might because their time zones differ.
     #[must_use]
     pub fn may_overlap(&self, other: &Self) -> bool {

@@ -20,6 +20,7 @@ mod export;
 pub mod hours;
 pub mod import;
 pub mod notation;
+pub mod qualifier;
 pub mod resource;
 pub mod row;
 mod rows;
@@ -37,6 +38,7 @@ pub use digits::{E164, Prefix};
 pub use document::{Document, Scope};
 pub use error::{Error, Place};
 pub use notation::Notation;
+pub use qualifier::{CallClass, Conditions, Jurisdiction, Qualifier};
 pub use row::{Kind, Row, RowKey};
 pub use rows::{
     Account, BadExtension, Billing, ByReason, CallerPolicy, Cidr, Currency, Deck, Destination, Dials, Egress,
@@ -44,6 +46,7 @@ pub use rows::{
     Numbering, Order, PlanHead, Ported, Price, Rate, Redirect, Referral, Registration, RequestUri, Route, RouteTrunk,
     Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
 };
+pub use rows::{Band, Zone};
 pub use tables::Tables;
 
 /// The digest realm of trunks, and of SIP users whose names have no domain.

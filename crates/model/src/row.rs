@@ -1,8 +1,10 @@
 //! Table rows, the unit of storage and change, and their keys.
 
 use crate::digits::{E164, Prefix};
+use crate::qualifier::Qualifier;
 use crate::rows::{
-    Account, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Rate, Route, Screen, Trunk, User, Webhook, words,
+    Account, Band, Currency, Deck, Exchange, Name, Number, PlanHead, Ported, Rate, Route, Screen, Trunk, User, Webhook,
+    Zone, words,
 };
 use clock::Wall;
 use serde::{Deserialize, Serialize};
@@ -36,6 +38,12 @@ words! {
         Exchange = "exchange",
         /// `[[webhook]]`.
         Webhook = "webhook",
+        /// `[[zone]]`.
+        Zone = "zone",
+        /// `[[state]]`.
+        State = "state",
+        /// `[[band]]`.
+        Band = "band",
     }
 }
 
@@ -66,6 +74,12 @@ pub enum Row {
     Exchange(Exchange),
     /// A subscription to events.
     Webhook(Arc<Webhook>),
+    /// An origin zone.
+    Zone(Arc<Zone>),
+    /// The NPA-NXX codes of a state.
+    State(Arc<Zone>),
+    /// A time band.
+    Band(Arc<Band>),
 }
 
 impl Row {
@@ -105,12 +119,13 @@ impl Row {
         match self {
             Self::Account(row) => RowKey::Account(row.name.clone()),
             Self::Deck(row) => RowKey::Deck(row.name.clone()),
-            Self::Rate(row) => RowKey::Rate { deck: row.deck.clone(), prefix: row.prefix, from: row.from },
+            Self::Rate(row) => row.price().key(&row.deck),
             Self::Plan(row) => RowKey::Plan(row.name.clone()),
             Self::Route(row) => RowKey::Route {
                 plan: row.plan.clone(),
                 prefix: row.prefix,
                 hours: row.hours.as_ref().map(|hours| hours.as_str().into()),
+                origin: row.origin.clone(),
             },
             Self::Trunk(row) => RowKey::Trunk(row.name.clone()),
             Self::Number(row) => RowKey::Number(row.number),
@@ -119,6 +134,9 @@ impl Row {
             Self::Screen(row) => RowKey::Screen(row.name.clone()),
             Self::Exchange(row) => RowKey::Exchange { from: row.from, to: row.to, since: row.since },
             Self::Webhook(row) => RowKey::Webhook(row.name.clone()),
+            Self::Zone(row) => RowKey::Zone(row.name.clone()),
+            Self::State(row) => RowKey::State(row.name.clone()),
+            Self::Band(row) => RowKey::Band(row.name.clone()),
         }
     }
 }
@@ -130,7 +148,7 @@ pub enum RowKey {
     Account(Name),
     /// A rate deck, by name.
     Deck(Name),
-    /// A rate, by deck, prefix and effective date.
+    /// A rate, by deck, prefix, effective date and qualifier.
     Rate {
         /// The name of the rate deck.
         deck: Name,
@@ -138,10 +156,13 @@ pub enum RowKey {
         prefix: Prefix,
         /// The effective date.
         from: Option<Wall>,
+        /// The conditions under which the rate applies.
+        #[serde(default)]
+        qualifier: Qualifier,
     },
     /// A routing plan, by name.
     Plan(Name),
-    /// A route, by plan, prefix and opening hours.
+    /// A route, by plan, prefix, opening hours and origin.
     Route {
         /// The name of the routing plan.
         plan: Name,
@@ -149,6 +170,9 @@ pub enum RowKey {
         prefix: Prefix,
         /// Opening hours as written.
         hours: Option<Name>,
+        /// The callers' zone.
+        #[serde(default)]
+        origin: Option<Name>,
     },
     /// A trunk, by name.
     Trunk(Name),
@@ -171,6 +195,12 @@ pub enum RowKey {
     },
     /// A webhook, by name.
     Webhook(Name),
+    /// A zone, by name.
+    Zone(Name),
+    /// A state, by name.
+    State(Name),
+    /// A band, by name.
+    Band(Name),
 }
 
 impl RowKey {
@@ -190,6 +220,9 @@ impl RowKey {
             Self::Screen(_) => Kind::Screen,
             Self::Exchange { .. } => Kind::Exchange,
             Self::Webhook(_) => Kind::Webhook,
+            Self::Zone(_) => Kind::Zone,
+            Self::State(_) => Kind::State,
+            Self::Band(_) => Kind::Band,
         }
     }
 
@@ -202,21 +235,27 @@ impl RowKey {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Webhook(name) => bytes.extend_from_slice(name.as_bytes()),
+            Self::Zone(name) | Self::State(name) | Self::Band(name) => bytes.extend_from_slice(name.as_bytes()),
             Self::Number(number) | Self::Ported(number) => {
                 bytes.extend_from_slice(&number.digits().word().to_be_bytes());
             }
-            Self::Rate { deck, prefix, from } => {
+            Self::Rate { deck, prefix, from, qualifier } => {
                 push_owner(&mut bytes, deck, *prefix);
                 bytes.extend_from_slice(&moment(*from));
+                bytes.extend_from_slice(qualifier.as_str().as_bytes());
             }
             Self::Exchange { from, to, since } => {
                 bytes.extend_from_slice(from.as_str().as_bytes());
                 bytes.extend_from_slice(to.as_str().as_bytes());
                 bytes.extend_from_slice(&moment(*since));
             }
-            Self::Route { plan, prefix, hours } => {
+            Self::Route { plan, prefix, hours, origin } => {
                 push_owner(&mut bytes, plan, *prefix);
                 bytes.extend_from_slice(hours.as_deref().unwrap_or_default().as_bytes());
+                if let Some(origin) = origin {
+                    bytes.push(0);
+                    bytes.extend_from_slice(origin.as_bytes());
+                }
             }
         }
         bytes
@@ -237,11 +276,16 @@ impl RowKey {
             Kind::User => Self::User(name()?),
             Kind::Screen => Self::Screen(name()?),
             Kind::Webhook => Self::Webhook(name()?),
+            Kind::Zone => Self::Zone(name()?),
+            Kind::State => Self::State(name()?),
+            Kind::Band => Self::Band(name()?),
             Kind::Number => Self::Number(number()?),
             Kind::Ported => Self::Ported(number()?),
             Kind::Rate => {
                 let (deck, prefix, rest) = split_owner(rest)?;
-                Self::Rate { deck, prefix, from: word(rest)?.checked_sub(1).map(Wall) }
+                let (from, qualifier) = rest.split_at_checked(8)?;
+                let qualifier = Qualifier::stored(std::str::from_utf8(qualifier).ok()?).ok()?;
+                Self::Rate { deck, prefix, from: word(from)?.checked_sub(1).map(Wall), qualifier }
             }
             Kind::Exchange => {
                 let (both, since) = rest.split_at_checked(6)?;
@@ -251,14 +295,16 @@ impl RowKey {
             }
             Kind::Route => {
                 let (plan, prefix, rest) = split_owner(rest)?;
-                let hours = std::str::from_utf8(rest).ok()?;
-                Self::Route { plan, prefix, hours: (!hours.is_empty()).then(|| hours.into()) }
+                let rest = std::str::from_utf8(rest).ok()?;
+                let (hours, origin) =
+                    rest.split_once('\0').map_or((rest, None), |(hours, zone)| (hours, Some(zone.into())));
+                Self::Route { plan, prefix, hours: (!hours.is_empty()).then(|| hours.into()), origin }
             }
         })
     }
 }
 
-const KINDS: [Kind; 12] = [
+const KINDS: [Kind; Kind::WORDS.len()] = [
     Kind::Account,
     Kind::Deck,
     Kind::Rate,
@@ -271,6 +317,9 @@ const KINDS: [Kind; 12] = [
     Kind::Screen,
     Kind::Exchange,
     Kind::Webhook,
+    Kind::Zone,
+    Kind::State,
+    Kind::Band,
 ];
 
 /// The first byte of a key. It is stored on disk, so a letter must never change its meaning.
@@ -288,6 +337,9 @@ pub(crate) const fn tag(kind: Kind) -> u8 {
         Kind::Screen => b'S',
         Kind::Exchange => b'X',
         Kind::Webhook => b'W',
+        Kind::Zone => b'Z',
+        Kind::State => b'J',
+        Kind::Band => b'B',
     }
 }
 
@@ -321,17 +373,22 @@ impl fmt::Display for RowKey {
         match self {
             Self::Account(name) | Self::Deck(name) | Self::Plan(name) => f.write_str(name),
             Self::Trunk(name) | Self::User(name) | Self::Screen(name) | Self::Webhook(name) => f.write_str(name),
+            Self::Zone(name) | Self::State(name) | Self::Band(name) => f.write_str(name),
             Self::Number(number) | Self::Ported(number) => write!(f, "{number}"),
-            Self::Rate { deck, prefix, from } => {
+            Self::Rate { deck, prefix, from, qualifier } => {
                 write!(f, "{deck} {prefix:?}")?;
+                if !qualifier.is_none() {
+                    write!(f, " {qualifier}")?;
+                }
                 from.map_or(Ok(()), |from| write!(f, " from {}", crate::time::show(from)))
             }
             Self::Exchange { from, to, since } => {
                 write!(f, "{from} {to}")?;
                 since.map_or(Ok(()), |since| write!(f, " since {}", crate::time::show(since)))
             }
-            Self::Route { plan, prefix, hours } => {
+            Self::Route { plan, prefix, hours, origin } => {
                 write!(f, "{plan} {prefix:?}")?;
+                origin.as_ref().map_or(Ok(()), |origin| write!(f, " origin={origin}"))?;
                 hours.as_ref().map_or(Ok(()), |hours| write!(f, " {hours}"))
             }
         }

@@ -14,6 +14,7 @@ mod trunk;
 mod user;
 mod webhook;
 mod word;
+mod zone;
 
 pub use account::{Account, Billing, Currency, WithoutLedger};
 pub use deck::{Deck, Price, Rate};
@@ -31,6 +32,7 @@ pub use user::User;
 pub(crate) use user::{is_domain, is_domain_user, split_user};
 pub use webhook::{EventType, Webhook, WebhookSecret};
 pub(crate) use word::{check_words, is_name, words};
+pub use zone::{Band, Zone};
 
 use std::sync::Arc;
 

@@ -3,11 +3,13 @@
 //! A clone shares all data; a change copies only the affected parts.
 
 mod bodies;
+mod chain;
 mod deck;
 mod indexed;
 mod ported;
 
 pub use bodies::{Opening, PlanRows};
+pub use chain::{DeckChain, MAX_DECK_CHAIN, Matched, Selection};
 pub use deck::DeckRows;
 pub(crate) use deck::Rates;
 pub use indexed::{Indexed, Table, Term};
@@ -17,7 +19,7 @@ use crate::change::Change;
 use crate::digits::E164;
 use crate::error::Error;
 use crate::row::{Row, RowKey};
-use crate::rows::{Account, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User, Webhook};
+use crate::rows::{Account, Band, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User, Webhook, Zone};
 use clock::Wall;
 use rust_decimal::Decimal;
 use std::collections::BTreeMap;
@@ -40,6 +42,9 @@ pub struct Tables {
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
     exchanges: Arc<BTreeMap<ExchangeKey, Exchange>>,
     webhooks: Arc<BTreeMap<Name, Arc<Webhook>>>,
+    zones: Arc<BTreeMap<Name, Arc<Zone>>>,
+    states: Arc<BTreeMap<Name, Arc<Zone>>>,
+    bands: Arc<BTreeMap<Name, Arc<Band>>>,
 }
 
 impl Tables {
@@ -97,6 +102,24 @@ impl Tables {
         &self.webhooks
     }
 
+    /// The zones by name.
+    #[must_use]
+    pub fn zones(&self) -> &BTreeMap<Name, Arc<Zone>> {
+        &self.zones
+    }
+
+    /// The states by name.
+    #[must_use]
+    pub fn states(&self) -> &BTreeMap<Name, Arc<Zone>> {
+        &self.states
+    }
+
+    /// The bands by name.
+    #[must_use]
+    pub fn bands(&self) -> &BTreeMap<Name, Arc<Band>> {
+        &self.bands
+    }
+
     /// The exchange rates, ordered by currency pair and effective date.
     pub fn exchanges(&self) -> impl Iterator<Item = &Exchange> {
         self.exchanges.values()
@@ -128,12 +151,12 @@ impl Tables {
         match key {
             RowKey::Account(name) => self.accounts.get(name).cloned().map(Row::Account),
             RowKey::Deck(name) => self.decks.get(name).map(|deck| Row::Deck(deck.head.clone())),
-            RowKey::Rate { deck, prefix, from } => {
-                self.decks.get(deck)?.rate(*prefix, *from).map(|rate| Row::Rate(rate.into()))
+            RowKey::Rate { deck, prefix, from, qualifier } => {
+                self.decks.get(deck)?.rate(*prefix, *from, *qualifier).map(|rate| Row::Rate(rate.into()))
             }
             RowKey::Plan(name) => self.plans.get(name).map(|plan| Row::Plan(plan.head().clone())),
-            RowKey::Route { plan, prefix, hours } => {
-                self.plans.get(plan)?.route(*prefix, hours.as_deref()).map(Row::Route)
+            RowKey::Route { plan, prefix, hours, origin } => {
+                self.plans.get(plan)?.route(*prefix, (hours.as_deref(), origin.as_deref())).map(Row::Route)
             }
             RowKey::Trunk(name) => self.trunks.get(name).cloned().map(Row::Trunk),
             RowKey::Number(number) => self.numbers.get(number).cloned().map(Row::Number),
@@ -141,6 +164,9 @@ impl Tables {
             RowKey::Ported(number) => self.ported.get(*number).map(|lrn| Row::Ported(Ported { number: *number, lrn })),
             RowKey::Screen(name) => self.screens.get(name).cloned().map(Row::Screen),
             RowKey::Webhook(name) => self.webhooks.get(name).cloned().map(Row::Webhook),
+            RowKey::Zone(name) => self.zones.get(name).cloned().map(Row::Zone),
+            RowKey::State(name) => self.states.get(name).cloned().map(Row::State),
+            RowKey::Band(name) => self.bands.get(name).cloned().map(Row::Band),
             RowKey::Exchange { from, to, since } => {
                 self.exchanges.get(&(*from, *to, *since)).copied().map(Row::Exchange)
             }
@@ -162,6 +188,9 @@ impl Tables {
             .chain(self.screens.values().cloned().map(Row::Screen))
             .chain(self.exchanges.values().copied().map(Row::Exchange))
             .chain(self.webhooks.values().cloned().map(Row::Webhook))
+            .chain(self.zones.values().cloned().map(Row::Zone))
+            .chain(self.states.values().cloned().map(Row::State))
+            .chain(self.bands.values().cloned().map(Row::Band))
     }
 
     /// A copy without the tables that may be large.
@@ -238,6 +267,9 @@ impl Tables {
             Row::Ported(row) => Arc::make_mut(&mut self.ported).put(row),
             Row::Screen(row) => drop(Arc::make_mut(&mut self.screens).insert(row.name.clone(), row)),
             Row::Webhook(row) => drop(Arc::make_mut(&mut self.webhooks).insert(row.name.clone(), row)),
+            Row::Zone(row) => drop(Arc::make_mut(&mut self.zones).insert(row.name.clone(), row)),
+            Row::State(row) => drop(Arc::make_mut(&mut self.states).insert(row.name.clone(), row)),
+            Row::Band(row) => drop(Arc::make_mut(&mut self.bands).insert(row.name.clone(), row)),
             Row::Exchange(row) => {
                 Arc::make_mut(&mut self.exchanges).insert((row.from, row.to, row.since), row);
             }
@@ -276,15 +308,15 @@ impl Tables {
         match key {
             RowKey::Account(name) => self.accounts.delete(name),
             RowKey::Deck(name) => drop(self.decks.remove(name)),
-            RowKey::Rate { deck, prefix, from } => {
+            RowKey::Rate { deck, prefix, from, qualifier } => {
                 if let Some(deck) = self.decks.get_mut(deck) {
-                    Arc::make_mut(deck).delete(*prefix, *from);
+                    Arc::make_mut(deck).delete(*prefix, *from, *qualifier);
                 }
             }
             RowKey::Plan(name) => drop(self.plans.remove(name)),
-            RowKey::Route { plan, prefix, hours } => {
+            RowKey::Route { plan, prefix, hours, origin } => {
                 if let Some(plan) = self.plans.get_mut(plan) {
-                    Arc::make_mut(plan).delete(*prefix, hours.as_deref());
+                    Arc::make_mut(plan).delete(*prefix, (hours.as_deref(), origin.as_deref()));
                 }
             }
             RowKey::Trunk(name) => self.trunks.delete(name),
@@ -293,6 +325,9 @@ impl Tables {
             RowKey::Ported(number) => Arc::make_mut(&mut self.ported).delete(*number),
             RowKey::Screen(name) => drop(Arc::make_mut(&mut self.screens).remove(name)),
             RowKey::Webhook(name) => drop(Arc::make_mut(&mut self.webhooks).remove(name)),
+            RowKey::Zone(name) => drop(Arc::make_mut(&mut self.zones).remove(name)),
+            RowKey::State(name) => drop(Arc::make_mut(&mut self.states).remove(name)),
+            RowKey::Band(name) => drop(Arc::make_mut(&mut self.bands).remove(name)),
             RowKey::Exchange { from, to, since } => {
                 Arc::make_mut(&mut self.exchanges).remove(&(*from, *to, *since));
             }

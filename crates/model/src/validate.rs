@@ -1,6 +1,7 @@
 //! Cross-row validation: references must resolve, and nothing may be ambiguous.
 
 mod ahead;
+mod decks;
 mod destructive;
 mod domains;
 mod focus;
@@ -60,6 +61,7 @@ impl Tables {
         rules.user_rows().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
         rules.webhooks();
+        rules.decks();
         rules.trunks();
         rules.routes();
         rules.numbers();
@@ -164,6 +166,9 @@ impl Rules<'_> {
             Kind::User => tables.users().contains_key(name),
             Kind::Screen => tables.screens().contains_key(name),
             Kind::Webhook => tables.webhooks().contains_key(name),
+            Kind::Zone => tables.zones().contains_key(name),
+            Kind::State => tables.states().contains_key(name),
+            Kind::Band => tables.bands().contains_key(name),
             Kind::Number | Kind::Ported | Kind::Exchange => true,
         };
         // Finding a suggestion is slow, and a list may have a million wrong names.
@@ -188,6 +193,9 @@ impl Rules<'_> {
             Kind::User => Box::new(tables.users().keys()),
             Kind::Screen => Box::new(tables.screens().keys()),
             Kind::Webhook => Box::new(tables.webhooks().keys()),
+            Kind::Zone => Box::new(tables.zones().keys()),
+            Kind::State => Box::new(tables.states().keys()),
+            Kind::Band => Box::new(tables.bands().keys()),
             Kind::Number | Kind::Ported | Kind::Exchange => Box::new(std::iter::empty()),
         };
         let near: Vec<&str> =

@@ -47,6 +47,8 @@ fn prices() -> Vec<Price> {
     let price = |prefix| Price {
         prefix,
         rate: Decimal::new(chance.below(5_000) as i64, 4),
+        qualifier: model::Qualifier::NONE,
+        first_rate: None,
         connect_fee: Decimal::ZERO,
         initial: 60,
         next: 1,
@@ -79,7 +81,7 @@ fn file(prices: &[Price]) -> String {
 fn head() -> Tables {
     let mut tables = Tables::default();
     tables.put(Row::Deck(
-        Deck { name: "d".into(), external_id: None, currency: "EUR".parse().expect("it reads") }.into(),
+        Deck { name: "d".into(), external_id: None, base: None, currency: "EUR".parse().expect("it reads") }.into(),
     ));
     tables
 }

@@ -82,7 +82,7 @@ fn rows(prefixes: &[Prefix]) -> Vec<Vec<u8>> {
         })
         .collect();
     let row = |at: usize, prefix: Prefix| {
-        Row::Route(Route { plan: "world".into(), prefix, trunks: trunks[at % 20].clone(), hours: None })
+        Row::Route(Route { plan: "world".into(), prefix, trunks: trunks[at % 20].clone(), hours: None, origin: None })
     };
     prefixes.iter().enumerate().map(|(at, prefix)| postcard::to_allocvec(&row(at, *prefix)).expect("a row")).collect()
 }

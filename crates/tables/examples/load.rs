@@ -86,7 +86,7 @@ fn document(prefixes: u32) -> String {
 /// Changes one route while another thread reads the view.
 async fn change_one(handle: &Handle, round: u32) -> Result<(), Box<dyn Error>> {
     let prefix = (1_000_000 + round).to_string().parse()?;
-    let key = RowKey::Route { plan: "big".into(), prefix, hours: None };
+    let key = RowKey::Route { plan: "big".into(), prefix, hours: None, origin: None };
     let Some(Row::Route(mut route)) = handle.view().tables().get(&key) else { return Err("no such route".into()) };
     let mut trunks = route.trunks.to_vec();
     trunks.reverse();

@@ -106,8 +106,15 @@ pub(crate) fn inverse(engine: &Engine, revision: Revision) -> Result<Change, Err
 fn delete_row(batch: &mut Batch, key: &RowKey) {
     batch.delete(Family::Rows, key.to_bytes());
     let body = match key {
-        RowKey::Plan(name) => RowKey::Route { plan: name.clone(), prefix: model::Prefix::EMPTY, hours: None },
-        RowKey::Deck(name) => RowKey::Rate { deck: name.clone(), prefix: model::Prefix::EMPTY, from: None },
+        RowKey::Plan(name) => {
+            RowKey::Route { plan: name.clone(), prefix: model::Prefix::EMPTY, hours: None, origin: None }
+        }
+        RowKey::Deck(name) => RowKey::Rate {
+            deck: name.clone(),
+            prefix: model::Prefix::EMPTY,
+            from: None,
+            qualifier: model::Qualifier::NONE,
+        },
         RowKey::Account(_) | RowKey::Rate { .. } | RowKey::Route { .. } | RowKey::Trunk(_) => return,
         RowKey::Number(_)
         | RowKey::User(_)
@@ -115,6 +122,7 @@ fn delete_row(batch: &mut Batch, key: &RowKey) {
         | RowKey::Screen(_)
         | RowKey::Exchange { .. }
         | RowKey::Webhook(_) => return,
+        RowKey::Zone(_) | RowKey::State(_) | RowKey::Band(_) => return,
     };
     let first = body.to_bytes();
     // The first child key is the parent's name, a NUL, and a prefix of eight zero bytes.

@@ -21,10 +21,13 @@ fn moment() -> impl Strategy<Value = Option<Wall>> {
 fn price() -> impl Strategy<Value = Price> {
     let steps = prop_oneof![Just((1, 1)), Just((60, 60)), any::<(u32, u32)>()];
     let named = prop_oneof![3 => Just((false, "")), 1 => Just((true, "")), 1 => Just((false, "Ghana mobile"))];
-    ("[0-9*#]{0,15}", money(), money(), steps, moment(), moment(), named).prop_map(
-        |(prefix, rate, connect_fee, (initial, next), from, to, (closed, name))| {
+    let qualifier = prop_oneof![20 => Just(""), 1 => Just("origin=eea"), 1 => Just("band=peak,surcharge")];
+    ("[0-9*#]{0,15}", money(), money(), steps, moment(), moment(), named, qualifier).prop_map(
+        |(prefix, rate, connect_fee, (initial, next), from, to, (closed, name), qualifier)| {
             let (prefix, destination) = (prefix.parse().expect("digits"), Breakout::named(name));
-            Price { prefix, rate, connect_fee, initial, next, from, to, closed, destination }
+            let qualifier: Qualifier = qualifier.parse().expect("a qualifier");
+            let first_rate = (closed && !qualifier.is_none()).then_some(connect_fee);
+            Price { prefix, qualifier, rate, first_rate, connect_fee, initial, next, from, to, closed, destination }
         },
     )
 }
@@ -104,11 +107,11 @@ fn another_kind_or_version_is_refused_by_name() {
     let mut bytes = encode_rates(&[plain("44")]);
     assert_eq!(decode_ported(&bytes), Err(BadBlock::Kind(b'E')));
     assert_eq!(decode_rates(b""), Err(BadBlock::Damaged("it is truncated")));
-    bytes[1] = 3;
-    assert_eq!(decode_rates(&bytes), Err(BadBlock::Version(3)));
+    bytes[1] = 4;
+    assert_eq!(decode_rates(&bytes), Err(BadBlock::Version(4)));
     assert_eq!(
         decode_rates(&bytes).unwrap_err().to_string(),
-        "the block has version 3, and this program reads up to version 2"
+        "the block has version 4, and this program reads up to version 3"
     );
 }
 

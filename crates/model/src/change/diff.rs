@@ -2,7 +2,6 @@
 
 use super::Change;
 use crate::digits::Prefix;
-use crate::hours::Hours;
 use crate::row::{Row, RowKey};
 use crate::rows::Name;
 use crate::tables::{DeckRows, Opening, PlanRows, Rates, Table, Tables};
@@ -66,6 +65,9 @@ impl Tables {
         });
         walk(self.screens(), after.screens(), |was, new| step(take, was, new, Row::Screen, RowKey::Screen));
         walk(self.webhooks(), after.webhooks(), |was, new| step(take, was, new, Row::Webhook, RowKey::Webhook));
+        walk(self.zones(), after.zones(), |was, new| step(take, was, new, Row::Zone, RowKey::Zone));
+        walk(self.states(), after.states(), |was, new| step(take, was, new, Row::State, RowKey::State));
+        walk(self.bands(), after.bands(), |was, new| step(take, was, new, Row::Band, RowKey::Band));
         walk(self.exchange_rows(), after.exchange_rows(), |was, new| {
             take(match new {
                 Ok((_, row)) => put(was.is_some(), Row::Exchange(*row)),
@@ -146,9 +148,7 @@ fn diff_decks(before: &Tables, after: &Tables, take: Take<'_>) {
             let none = Rates::default();
             was.map_or(&none, |was| was.body()).differences(deck.body(), |was, new| match (was, new) {
                 (was, Some(price)) => take(put(was.is_some(), Row::Rate(price.of_deck(name).into()))),
-                (Some(was), None) => {
-                    take(Step::Gone(RowKey::Rate { deck: name.clone(), prefix: was.prefix, from: was.from }, 0));
-                }
+                (Some(was), None) => take(Step::Gone(was.key(name), 0)),
                 (None, None) => {}
             });
         }
@@ -167,7 +167,7 @@ fn diff_plans(before: &Tables, after: &Tables, take: Take<'_>) {
                 Ok((prefix, openings)) => diff_openings(was, *prefix, openings, plan, take),
                 Err(prefix) => {
                     for opening in was.into_iter().flat_map(|was| was.iter()) {
-                        take(Step::Gone(route_key(&plan.head().name, *prefix, opening), 0));
+                        take(Step::Gone(opening.key(&plan.head().name, *prefix), 0));
                     }
                 }
             });
@@ -195,17 +195,12 @@ fn walk_bodies<'m, V: PartialEq>(
 fn diff_openings(was: Option<&Arc<[Opening]>>, prefix: Prefix, openings: &[Opening], plan: &PlanRows, take: Take<'_>) {
     let was: &[Opening] = was.map_or(&[], |was| was);
     for opening in openings.iter().filter(|opening| !was.contains(opening)) {
-        let was_there = was.iter().any(|was| was.hours == opening.hours);
-        if let Some(route) = plan.route(prefix, opening.hours.as_ref().map(Hours::as_str)) {
+        let was_there = was.iter().any(|was| was.variant() == opening.variant());
+        if let Some(route) = plan.route(prefix, opening.variant()) {
             take(put(was_there, Row::Route(route)));
         }
     }
-    for opening in was.iter().filter(|was| !openings.iter().any(|opening| opening.hours == was.hours)) {
-        take(Step::Gone(route_key(&plan.head().name, prefix, opening), 0));
+    for opening in was.iter().filter(|was| !openings.iter().any(|opening| opening.variant() == was.variant())) {
+        take(Step::Gone(opening.key(&plan.head().name, prefix), 0));
     }
-}
-
-fn route_key(plan: &Name, prefix: Prefix, opening: &Opening) -> RowKey {
-    let hours = opening.hours.as_ref().map(|hours| hours.as_str().into());
-    RowKey::Route { plan: plan.clone(), prefix, hours }
 }

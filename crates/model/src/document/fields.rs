@@ -85,6 +85,11 @@ impl<'t, 'i> Fields<'t, 'i> {
         self.table.get(key).is_some()
     }
 
+    /// Whether a key is present with a value other than `false`.
+    pub(super) fn is_set(&self, key: &str) -> bool {
+        self.table.get(key).is_some_and(|value| value.get_ref().as_bool() != Some(false))
+    }
+
     /// Whether a key is an empty list.
     pub(super) fn is_empty_list(&self, key: &str) -> bool {
         self.table.get(key).and_then(|value| value.get_ref().as_array()).is_some_and(|list| list.is_empty())

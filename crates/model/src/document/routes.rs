@@ -8,7 +8,7 @@ use super::value::{
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
 use crate::row::Row;
-use crate::rows::{Deck, Exchange, Name, Order, PlanHead, Rate, Route, RouteTrunk};
+use crate::rows::{Deck, Exchange, Name, Order, PlanHead, Price, Route, RouteTrunk};
 use rust_decimal::Decimal;
 
 pub(super) fn plan(fields: &mut Fields<'_, '_>) -> Option<PlanHead> {
@@ -49,6 +49,7 @@ fn margin(value: &Value<'_>) -> Read<Margin> {
 pub(super) fn route(fields: &mut Fields<'_, '_>, plan: Option<&Name>) -> Option<Row> {
     let prefix = fields.need("prefix", |value| one_prefix(value, "plan.route"));
     let hours = fields.get("hours", hours);
+    let origin = fields.get("origin", name);
     let items = fields.need("trunks", |value| match items(value)? {
         none if none.is_empty() => Err(bad(value, "the route's list of trunks is empty", "name at least one trunk")),
         some => Ok(some),
@@ -59,7 +60,7 @@ pub(super) fn route(fields: &mut Fields<'_, '_>, plan: Option<&Name>) -> Option<
             fields.wrong("trunks", &format!("trunk `{}` is listed twice", item.trunk), "remove one of them");
         }
     }
-    Some(Row::Route(Route { plan: plan?.clone(), prefix: prefix?, trunks: trunks.into(), hours }))
+    Some(Row::Route(Route { plan: plan?.clone(), prefix: prefix?, trunks: trunks.into(), hours, origin }))
 }
 
 /// Reads a single prefix. Several prefixes need one row each.
@@ -96,7 +97,8 @@ fn route_trunk<'t, 'i>(fields: &mut Fields<'t, 'i>, value: &'t Value<'i>) -> Opt
 pub(super) fn deck(fields: &mut Fields<'_, '_>) -> Option<Deck> {
     let name = fields.need("name", name);
     let currency = fields.need("currency", currency);
-    Some(Deck { external_id: fields.get("external_id", words), name: name?, currency: currency? })
+    let base = fields.get("base", super::value::name);
+    Some(Deck { base, external_id: fields.get("external_id", words), name: name?, currency: currency? })
 }
 
 pub(super) fn rate(fields: &mut Fields<'_, '_>, deck: Option<&Name>) -> Option<Row> {
@@ -114,8 +116,12 @@ pub(super) fn rate(fields: &mut Fields<'_, '_>, deck: Option<&Name>) -> Option<R
         fields.wrong("to", "`to` is not after `from`", "write a later time");
     }
     let destination = fields.get("destination", words).map(|text| Breakout::named(&text)).unwrap_or_default();
-    let (deck, prefix, rate) = (deck?.clone(), prefix?, rate?);
-    Some(Row::Rate(Rate { deck, prefix, rate, connect_fee, initial, next, from, to, closed, destination }.into()))
+    let first_rate = fields.get("first_rate", price);
+    let qualifier = super::zones::qualifier(fields);
+    let (deck, prefix, qualifier, rate) = (deck?, prefix?, qualifier?, rate?);
+    let price =
+        Price { prefix, qualifier, rate, first_rate, connect_fee, initial, next, from, to, closed, destination };
+    Some(Row::Rate(price.of_deck(deck).into()))
 }
 
 pub(super) fn exchange(fields: &mut Fields<'_, '_>) -> Option<Row> {

@@ -26,7 +26,7 @@ use crate::tables::{Rates as Body, Tables};
 use crate::time::show_short;
 use clock::Wall;
 use form::RateForm;
-use schedule::{END_OF_TIME, rate_at};
+use schedule::END_OF_TIME;
 use std::path::Path;
 
 /// How to treat a prefix that a rate deck marks as deleted. Carriers use both meanings.
@@ -194,7 +194,9 @@ impl RateList {
     pub fn into_staged(mut self, tables: &Tables) -> Self {
         if let Some(deck) = tables.decks().get(&self.deck).filter(|_| self.superseded.len() > 0) {
             let mut rates = deck.body().clone();
-            std::mem::take(&mut self.superseded).iter().for_each(|was| rates.delete(was.prefix, was.from));
+            std::mem::take(&mut self.superseded)
+                .iter()
+                .for_each(|was| rates.delete(was.prefix, was.from, was.qualifier));
             self.prices().for_each(|price| rates.put(&price));
             (self.rates, self.replace) = (rates, true);
         }
@@ -225,7 +227,7 @@ impl List for RateList {
         let none = Body::default();
         let there = tables.decks().get(&self.deck).map_or(&none, |deck| deck.body());
         for price in self.listed().iter() {
-            summary.same += usize::from(there.get(price.prefix, price.from) == Some(price));
+            summary.same += usize::from(there.same(&price) == Some(price));
             summary.span(price.prefix);
             price.from.into_iter().for_each(|from| summary.begin(from));
         }
@@ -286,12 +288,12 @@ impl List for RateList {
         }
         // An undated rate has always applied, so an existing rate with an effective date would override it.
         let is_ended = |price: &Price| {
-            let was = deck.body().get(price.prefix, price.from);
+            let was = deck.body().same(price);
             price.to.is_some() && was.is_some_and(|was| Price { to: price.to, ..was } == *price)
         };
         let mut undated = self.prices().filter(|price| price.from.is_none() && !is_ended(price));
         let hidden = undated.find_map(|price| {
-            let was = rate_at(deck.body(), price.prefix, END_OF_TIME)?;
+            let was = deck.body().version_at(&price, END_OF_TIME)?;
             was.from.filter(|_| !self.replace).map(|from| (price.prefix, from))
         });
         if let Some((prefix, from)) = hidden {

@@ -27,15 +27,22 @@ const NESTED: [(Kind, Kind); 2] = [(Kind::Deck, Kind::Rate), (Kind::Plan, Kind::
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "all other tables are keyed by name")]
 impl RowKey {
-    /// The row's identifier within its table, or its deck or plan: a name, a number, `PREFIX[@FROM]`, `PREFIX[@HOURS]`
-    /// or `USD-EUR[@SINCE]`.
+    /// The row's identifier within its table, or its deck or plan: a name, a number, `PREFIX[~QUALIFIER][@FROM]`,
+    /// `PREFIX[~ORIGIN][@HOURS]` or `USD-EUR[@SINCE]`.
     #[must_use]
     pub fn id(&self) -> String {
-        let digits = |prefix: &Prefix| if prefix.is_empty() { EMPTY_PREFIX.to_owned() } else { prefix.to_string() };
+        let digits = |prefix: &Prefix, qualifier: &str| {
+            let digits = if prefix.is_empty() { EMPTY_PREFIX.to_owned() } else { prefix.to_string() };
+            if qualifier.is_empty() { digits } else { format!("{digits}~{qualifier}") }
+        };
         let (first, second) = match self {
             Self::Number(number) | Self::Ported(number) => (number.to_string(), None),
-            Self::Rate { prefix, from, .. } => (digits(prefix), from.map(crate::time::show)),
-            Self::Route { prefix, hours, .. } => (digits(prefix), hours.as_deref().map(str::to_owned)),
+            Self::Rate { prefix, from, qualifier, .. } => {
+                (digits(prefix, qualifier.as_str()), from.map(crate::time::show))
+            }
+            Self::Route { prefix, hours, origin, .. } => {
+                (digits(prefix, origin.as_deref().unwrap_or_default()), hours.as_deref().map(str::to_owned))
+            }
             Self::Exchange { from, to, since } => (format!("{from}-{to}"), since.map(crate::time::show)),
             _ => (String::from_utf8_lossy(&self.to_bytes()[1..]).into_owned(), None),
         };
@@ -46,11 +53,12 @@ impl RowKey {
     #[must_use]
     pub fn of_id(kind: Kind, parent: Option<&str>, id: &str) -> Option<Self> {
         let (first, second) = id.split_once('@').map_or((id, None), |(first, second)| (first, Some(second)));
+        let (digits, qualifier) = first.split_once('~').unwrap_or((first, ""));
         let prefix = || {
-            if first == EMPTY_PREFIX {
+            if digits == EMPTY_PREFIX {
                 Some(Prefix::EMPTY)
             } else {
-                first.parse().ok().filter(|_| !first.starts_with('+'))
+                digits.parse().ok().filter(|_| !digits.starts_with('+'))
             }
         };
         let moment = || second.map_or(Some(None), |text| crate::import::date(text).map(Some));
@@ -59,8 +67,18 @@ impl RowKey {
         Some(match kind {
             Kind::Number => Self::Number(number()?),
             Kind::Ported => Self::Ported(number()?),
-            Kind::Rate => Self::Rate { deck: parent?.into(), prefix: prefix()?, from: moment()? },
-            Kind::Route => Self::Route { plan: parent?.into(), prefix: prefix()?, hours: second.map(Name::from) },
+            Kind::Rate => Self::Rate {
+                deck: parent?.into(),
+                prefix: prefix()?,
+                from: moment()?,
+                qualifier: qualifier.parse().ok()?,
+            },
+            Kind::Route => Self::Route {
+                plan: parent?.into(),
+                prefix: prefix()?,
+                hours: second.map(Name::from),
+                origin: (!qualifier.is_empty()).then(|| qualifier.into()),
+            },
             Kind::Exchange => {
                 let (from, to) = first.split_once('-')?;
                 Self::Exchange { from: from.parse().ok()?, to: to.parse().ok()?, since: moment()? }

@@ -3,9 +3,12 @@
 use super::{Currency, Name};
 use crate::breakout::Breakout;
 use crate::digits::Prefix;
+use crate::qualifier::Qualifier;
+use crate::row::RowKey;
 use clock::Wall;
 use rust_decimal::Decimal;
-use serde::{Deserialize, Serialize};
+use serde::ser::SerializeStruct;
+use serde::{Deserialize, Serialize, Serializer};
 
 /// A rate deck's header.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
@@ -17,17 +20,26 @@ pub struct Deck {
     pub external_id: Option<Name>,
     /// The currency of all its rates.
     pub currency: Currency,
+    /// The deck whose rates apply unless this deck has an exception.
+    #[serde(default)]
+    pub base: Option<Name>,
 }
 
-/// The rate for one prefix during one period. Its key is deck, prefix and `from`.
-#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+/// The rate for one prefix during one period. Its key is deck, prefix, `from` and qualifier.
+#[derive(Clone, PartialEq, Debug, Deserialize)]
 pub struct Rate {
     /// The deck that the rate belongs to.
     pub deck: Name,
     /// The destination prefix.
     pub prefix: Prefix,
+    /// The conditions under which the rate applies.
+    #[serde(default)]
+    pub qualifier: Qualifier,
     /// Price per minute.
     pub rate: Decimal,
+    /// Price per minute of the initial increment, if it differs from `rate`.
+    #[serde(default)]
+    pub first_rate: Option<Decimal>,
     /// Charged once per call.
     pub connect_fee: Decimal,
     /// Initial billing increment: the minimum billed seconds.
@@ -46,12 +58,64 @@ pub struct Rate {
     pub destination: Breakout,
 }
 
+/// Omits an unset `qualifier` and `first_rate` in JSON, because millions of stored rates have neither.
+impl Serialize for Rate {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let Self {
+            deck,
+            prefix,
+            qualifier,
+            rate,
+            first_rate,
+            connect_fee,
+            initial,
+            next,
+            from,
+            to,
+            closed,
+            destination,
+        } = self;
+        let is_positional = !serializer.is_human_readable();
+        let mut row = serializer.serialize_struct("Rate", 12)?;
+        row.serialize_field("deck", deck)?;
+        row.serialize_field("prefix", prefix)?;
+        if is_positional || !qualifier.is_none() {
+            row.serialize_field("qualifier", qualifier)?;
+        }
+        row.serialize_field("rate", rate)?;
+        if is_positional || first_rate.is_some() {
+            row.serialize_field("first_rate", first_rate)?;
+        }
+        row.serialize_field("connect_fee", connect_fee)?;
+        row.serialize_field("initial", initial)?;
+        row.serialize_field("next", next)?;
+        row.serialize_field("from", from)?;
+        row.serialize_field("to", to)?;
+        row.serialize_field("closed", closed)?;
+        row.serialize_field("destination", destination)?;
+        row.end()
+    }
+}
+
 impl Rate {
     /// Returns the rate without its deck name.
     #[must_use]
     pub const fn price(&self) -> Price {
-        let Self { prefix, rate, connect_fee, initial, next, from, to, closed, destination, deck: _ } = *self;
-        Price { prefix, rate, connect_fee, initial, next, from, to, closed, destination }
+        let Self {
+            prefix,
+            qualifier,
+            rate,
+            first_rate,
+            connect_fee,
+            initial,
+            next,
+            from,
+            to,
+            closed,
+            destination,
+            deck: _,
+        } = *self;
+        Price { prefix, qualifier, rate, first_rate, connect_fee, initial, next, from, to, closed, destination }
     }
 }
 
@@ -60,8 +124,12 @@ impl Rate {
 pub struct Price {
     /// The destination prefix.
     pub prefix: Prefix,
+    /// The conditions under which the rate applies.
+    pub qualifier: Qualifier,
     /// Price per minute.
     pub rate: Decimal,
+    /// Price per minute of the initial increment, if it differs from `rate`.
+    pub first_rate: Option<Decimal>,
     /// Charged once per call.
     pub connect_fee: Decimal,
     /// Initial billing increment: the minimum billed seconds.
@@ -79,10 +147,47 @@ pub struct Price {
 }
 
 impl Price {
+    /// The rate's key in the given deck.
+    #[must_use]
+    pub fn key(&self, deck: &Name) -> RowKey {
+        RowKey::Rate { deck: deck.clone(), prefix: self.prefix, from: self.from, qualifier: self.qualifier }
+    }
+
+    /// Whether `at` is within the rate's validity.
+    #[must_use]
+    pub fn is_in_effect(&self, at: Wall) -> bool {
+        self.from.is_none_or(|from| from <= at) && self.to.is_none_or(|to| to > at)
+    }
+
+    /// This rate with a surcharge's `rate` and `connect_fee` added. The increments stay those of this rate.
+    #[must_use]
+    pub fn plus(&self, surcharge: &Self) -> Self {
+        Self {
+            rate: self.rate.saturating_add(surcharge.rate),
+            first_rate: self.first_rate.map(|first| first.saturating_add(surcharge.rate)),
+            connect_fee: self.connect_fee.saturating_add(surcharge.connect_fee),
+            ..*self
+        }
+    }
+
     /// Converts to a rate of the given deck.
     #[must_use]
     pub fn of_deck(&self, deck: &Name) -> Rate {
-        let Self { prefix, rate, connect_fee, initial, next, from, to, closed, destination } = *self;
-        Rate { deck: deck.clone(), prefix, rate, connect_fee, initial, next, from, to, closed, destination }
+        let Self { prefix, qualifier, rate, first_rate, connect_fee, initial, next, from, to, closed, destination } =
+            *self;
+        Rate {
+            deck: deck.clone(),
+            prefix,
+            qualifier,
+            rate,
+            first_rate,
+            connect_fee,
+            initial,
+            next,
+            from,
+            to,
+            closed,
+            destination,
+        }
     }
 }

@@ -38,7 +38,7 @@ pub struct PlanHead {
     pub margin_percent: Option<Decimal>,
 }
 
-/// The trunks for one prefix of a plan. Its key is plan, prefix and hours.
+/// The trunks for one prefix of a plan. Its key is plan, prefix, hours and origin.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct Route {
     /// The plan that the route belongs to.
@@ -49,6 +49,9 @@ pub struct Route {
     pub trunks: Arc<[RouteTrunk]>,
     /// When the route is open; `None` is always.
     pub hours: Option<Hours>,
+    /// The zone of the callers that the route is for; `None` is every other caller.
+    #[serde(default)]
+    pub origin: Option<Name>,
 }
 
 /// One trunk of a route.

@@ -2,19 +2,35 @@
 
 use crate::digits::Prefix;
 use crate::hours::Hours;
-use crate::row::Row;
-use crate::rows::{PlanHead, Route, RouteTrunk};
+use crate::row::{Row, RowKey};
+use crate::rows::{Name, PlanHead, Route, RouteTrunk};
 use rustc_hash::FxHashSet;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The trunks for a prefix during given opening hours.
+/// The trunks for a prefix during given opening hours, for the callers of a zone.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 pub struct Opening {
     /// The opening hours; `None` covers all times that the prefix's other entries do not.
     pub hours: Option<Hours>,
     /// The trunks, in configured order.
     pub trunks: Arc<[RouteTrunk]>,
+    /// The callers' zone; `None` covers all callers that the prefix's other entries do not.
+    pub origin: Option<Name>,
+}
+
+/// The hours and origin that identify a route among those of its prefix.
+type Variant<'a> = (Option<&'a str>, Option<&'a str>);
+
+impl Opening {
+    pub(crate) fn variant(&self) -> Variant<'_> {
+        (self.hours.as_ref().map(Hours::as_str), self.origin.as_deref())
+    }
+
+    pub(crate) fn key(&self, plan: &Name, prefix: Prefix) -> RowKey {
+        let hours = self.hours.as_ref().map(|hours| hours.as_str().into());
+        RowKey::Route { plan: plan.clone(), prefix, hours, origin: self.origin.clone() }
+    }
 }
 
 /// A plan with its routes. Prefixes that lead to the same trunks share one list.
@@ -51,9 +67,9 @@ impl PlanRows {
 
     /// The route with this key.
     #[must_use]
-    pub fn route(&self, prefix: Prefix, hours: Option<&str>) -> Option<Route> {
+    pub fn route(&self, prefix: Prefix, variant: Variant<'_>) -> Option<Route> {
         let openings = self.routes.get(&prefix)?;
-        let opening = openings.iter().find(|opening| opening.hours.as_ref().map(Hours::as_str) == hours)?;
+        let opening = openings.iter().find(|opening| opening.variant() == variant)?;
         Some(self.as_route(prefix, opening))
     }
 
@@ -76,8 +92,8 @@ impl PlanRows {
     }
 
     fn as_route(&self, prefix: Prefix, opening: &Opening) -> Route {
-        let Opening { hours, trunks } = opening.clone();
-        Route { plan: self.head.name.clone(), prefix, trunks, hours }
+        let Opening { hours, trunks, origin } = opening.clone();
+        Route { plan: self.head.name.clone(), prefix, trunks, hours, origin }
     }
 
     pub(super) fn set_head(&mut self, head: Arc<PlanHead>) {
@@ -85,13 +101,14 @@ impl PlanRows {
     }
 
     pub(super) fn put(&mut self, route: Route) {
-        let mut openings = self.others(route.prefix, route.hours.as_ref().map(Hours::as_str));
-        openings.push(Opening { hours: route.hours, trunks: route.trunks });
+        let opening = Opening { hours: route.hours, trunks: route.trunks, origin: route.origin };
+        let mut openings = self.others(route.prefix, opening.variant());
+        openings.push(opening);
         self.set(route.prefix, openings);
     }
 
-    pub(super) fn delete(&mut self, prefix: Prefix, hours: Option<&str>) {
-        let openings = self.others(prefix, hours);
+    pub(super) fn delete(&mut self, prefix: Prefix, variant: Variant<'_>) {
+        let openings = self.others(prefix, variant);
         if openings.is_empty() {
             self.routes.remove(&prefix);
         } else {
@@ -99,17 +116,15 @@ impl PlanRows {
         }
     }
 
-    fn others(&self, prefix: Prefix, hours: Option<&str>) -> Vec<Opening> {
+    fn others(&self, prefix: Prefix, variant: Variant<'_>) -> Vec<Opening> {
         let openings = self.routes.get(&prefix).map_or(&[] as &[Opening], |list| list);
-        openings.iter().filter(|opening| opening.hours.as_ref().map(Hours::as_str) != hours).cloned().collect()
+        openings.iter().filter(|opening| opening.variant() != variant).cloned().collect()
     }
 
     fn set(&mut self, prefix: Prefix, mut openings: Vec<Opening>) {
         openings.sort_by(|a, b| {
             let key = |opening: &Opening| opening.hours.is_none();
-            key(a)
-                .cmp(&key(b))
-                .then_with(|| a.hours.as_ref().map(Hours::as_str).cmp(&b.hours.as_ref().map(Hours::as_str)))
+            key(a).cmp(&key(b)).then_with(|| a.variant().cmp(&b.variant()))
         });
         let list = match self.shared.get(openings.as_slice()) {
             Some(list) => list.clone(),

@@ -82,6 +82,9 @@ impl Tables {
                 (Kind::Ported, tables.ported().len()),
                 (Kind::Screen, tables.screens().len()),
                 (Kind::Webhook, tables.webhooks().len()),
+                (Kind::Zone, tables.zones().len()),
+                (Kind::State, tables.states().len()),
+                (Kind::Band, tables.bands().len()),
             ]
         };
         for ((kind, was), (_, now)) in counts(self).into_iter().zip(counts(after)) {

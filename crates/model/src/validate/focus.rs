@@ -65,8 +65,10 @@ impl Focus {
         } else if let RowKey::Route { plan, .. } = key {
             self.plans.insert(plan.clone());
         } else {
-            // Nothing refers to a rate or ported number. Emergency numbers may collide with any extension.
-            return matches!(key.kind(), Kind::Rate | Kind::Ported) || (now.is_some() && key.kind() != Kind::Screen);
+            // Nothing refers to a rate or ported number. Emergency numbers may collide with any extension, and
+            // a state's prefixes with those of any other.
+            return matches!(key.kind(), Kind::Rate | Kind::Ported)
+                || (now.is_some() && !matches!(key.kind(), Kind::Screen | Kind::State));
         }
         true
     }

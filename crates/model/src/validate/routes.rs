@@ -3,7 +3,8 @@
 use super::Rules;
 use crate::digits::Prefix;
 use crate::hours::Hours;
-use crate::row::RowKey;
+use crate::qualifier::INVALID_ORIGIN;
+use crate::row::Kind;
 use crate::rows::Name;
 use crate::tables::Opening;
 use rustc_hash::FxHashSet;
@@ -27,9 +28,11 @@ impl Rules<'_> {
     fn openings(&mut self, plan: &Name, prefix: Prefix, openings: &[Opening]) {
         for (at, opening) in openings.iter().enumerate() {
             let hours = opening.hours.as_ref();
-            let key = RowKey::Route { plan: plan.clone(), prefix, hours: hours.map(|hours| hours.as_str().into()) };
+            let key = opening.key(plan, prefix);
+            self.refer(&key, "origin", Kind::Zone, opening.origin.as_ref().filter(|name| &***name != INVALID_ORIGIN));
             opening.trunks.iter().for_each(|item| self.callable(&key, "trunks", &item.trunk));
-            let earlier = openings[..at].iter().filter_map(|earlier| earlier.hours.as_ref());
+            let earlier = openings[..at].iter().filter(|earlier| earlier.origin == opening.origin);
+            let earlier = earlier.filter_map(|earlier| earlier.hours.as_ref());
             let overlapping: Option<&Hours> =
                 hours.and_then(|hours| earlier.into_iter().find(|it| it.may_overlap(hours)));
             if let Some(other) = overlapping {

@@ -188,9 +188,9 @@ fn route() -> impl Strategy<Value = Row> {
     let item = (name(), maybe(0..3u16), 0..200u16, any::<bool>())
         .prop_map(|(trunk, priority, weight, hairpin)| RouteTrunk { trunk, priority, weight, hairpin });
     let hours = maybe(prop::sample::select(vec!["Mon-Fri 08:00-18:00 Europe/Berlin", "Sat 22:00-02:00 UTC"]));
-    (name(), prefix(), item, hours).prop_map(|(plan, prefix, item, hours)| {
+    (name(), prefix(), item, hours, maybe(name())).prop_map(|(plan, prefix, item, hours, origin)| {
         let hours = hours.map(|text| text.parse().expect("it reads"));
-        Row::Route(Route { plan, prefix, trunks: vec![item].into(), hours })
+        Row::Route(Route { plan, prefix, trunks: vec![item].into(), hours, origin })
     })
 }
 
@@ -201,15 +201,36 @@ fn row() -> impl Strategy<Value = Row> {
         Row::Plan(PlanHead { name, external_id: None, order, margin: None, margin_percent }.into())
     });
     let deck = name().prop_map(|name| {
-        Row::Deck(Deck { name, external_id: None, currency: "USD".parse().expect("it reads") }.into())
+        Row::Deck(Deck { name, external_id: None, base: None, currency: "USD".parse().expect("it reads") }.into())
     });
-    let rate = (name(), prefix(), 0..3i64, maybe(0..3u64)).prop_map(|(deck, prefix, rate, from)| {
-        let (rate, connect_fee) = (rust_decimal::Decimal::new(rate, 4), rust_decimal::Decimal::ZERO);
-        let from = from.map(|day| Wall(day * 86_400_000));
-        let (closed, destination) = (rate.is_zero(), Breakout::named(if from.is_some() { "Ghana \"1\"" } else { "" }));
-        let (initial, next, to) = (60, 60, None);
-        Row::Rate(Rate { deck, prefix, rate, connect_fee, initial, next, from, to, closed, destination }.into())
-    });
+    let qualifier = prop::sample::select(vec!["", "origin=eea", "origin=invalid,jurisdiction=intrastate,band=peak"]);
+    let rate =
+        (name(), prefix(), 0..3i64, maybe(0..3u64), qualifier).prop_map(|(deck, prefix, rate, from, qualifier)| {
+            let qualifier = qualifier.parse().expect("a qualifier");
+            let first_rate = (rate == 2).then_some(rust_decimal::Decimal::ONE);
+            let (rate, connect_fee) = (rust_decimal::Decimal::new(rate, 4), rust_decimal::Decimal::ZERO);
+            let from = from.map(|day| Wall(day * 86_400_000));
+            let (closed, destination) =
+                (rate.is_zero(), Breakout::named(if from.is_some() { "Ghana \"1\"" } else { "" }));
+            let (initial, next, to) = (60, 60, None);
+            Row::Rate(
+                Rate {
+                    deck,
+                    prefix,
+                    qualifier,
+                    rate,
+                    first_rate,
+                    connect_fee,
+                    initial,
+                    next,
+                    from,
+                    to,
+                    closed,
+                    destination,
+                }
+                .into(),
+            )
+        });
     let number = (e164(), name(), maybe(e164())).prop_map(|(number, user, failure)| {
         let to = Destination::User(user);
         let on_failure = failure.map(Destination::Number);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 /// The sections of the page, each with a document in which `KEY` stands where its keys do.
-const SECTIONS: [(&str, &str); 19] = [
+const SECTIONS: &[(&str, &str)] = &[
     ("`[[account]]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\nKEY"),
     ("Numbering", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.numbering]\nKEY"),
     ("`[[trunk]]`", "[[trunk]]\nname = 'a'\nKEY\n[trunk.ingress]\nfrom = ['192.0.2.1']"),
@@ -26,6 +26,9 @@ const SECTIONS: [(&str, &str); 19] = [
     ("Trunks of a route", "[[plan]]\nname = 'a'\n[[plan.route]]\nprefix = ''\n[[plan.route.trunks]]\ntrunk = 't'\nKEY"),
     ("`[[deck]]`", "[[deck]]\nname = 'a'\ncurrency = 'EUR'\nKEY"),
     ("`[[deck.rate]]`", "[[deck]]\nname = 'a'\ncurrency = 'EUR'\n[[deck.rate]]\nprefix = '44'\nrate = '1'\nKEY"),
+    ("`[[zone]]`", "[[zone]]\nname = 'a'\nprefixes = ['33']\nKEY"),
+    ("`[[state]]`", "[[state]]\nname = 'NJ'\nprefixes = ['1201']\nKEY"),
+    ("`[[band]]`", "[[band]]\nname = 'a'\nhours = 'Sat 00:00-24:00 UTC'\nKEY"),
     ("`[[exchange]]`", "[[exchange]]\nfrom = 'USD'\nto = 'EUR'\nrate = '1'\nKEY"),
     ("`[[number]]`", "[[number]]\nnumber = '+442071230000'\nto = 'plan:p'\nKEY"),
     ("`[[ported]]`", "[[ported]]\nnumber = '+442071230000'\nlrn = '+442071230001'\nKEY"),
@@ -60,7 +63,7 @@ fn listed(message: &str, lead: &str) -> BTreeSet<String> {
 #[test]
 fn the_page_on_tables_has_every_key_with_its_default() {
     let page = page("reference/tables.md");
-    for (heading, document) in SECTIONS {
+    for (heading, document) in SECTIONS.iter().copied() {
         let with = |line: &str| document.replace("HASH", &"0".repeat(32)).replace("KEY", line);
         let refused = complaints(&with("unheard_of = 1"));
         let message = refused.iter().find(|message| message.contains("`unheard_of`")).expect(heading);

@@ -39,6 +39,8 @@ fn prices(codes: u64, chance: &mut Chance) -> impl Iterator<Item = Price> + '_ {
         Price {
             prefix: code.to_string()[..digits].parse().expect("digits"),
             rate: Decimal::new(chance.below(5_000) as i64, 4),
+            qualifier: model::Qualifier::NONE,
+            first_rate: None,
             connect_fee: Decimal::ZERO,
             initial: 60,
             next: 1,

@@ -60,6 +60,8 @@ fn price(at: u64) -> Price {
     Price {
         prefix: (1_000_000 + at).to_string().parse().expect("digits"),
         rate: Decimal::new(at as i64, 6),
+        qualifier: model::Qualifier::NONE,
+        first_rate: None,
         connect_fee: Decimal::new(at as i64 % 7, 2),
         initial: 60,
         next: 60,
@@ -77,7 +79,7 @@ fn row(at: u64) -> Row {
 fn head() -> Tables {
     let mut tables = Tables::default();
     let currency = "EUR".parse().expect("it reads");
-    tables.put(Row::Deck(Deck { name: "d".into(), external_id: None, currency }.into()));
+    tables.put(Row::Deck(Deck { name: "d".into(), external_id: None, base: None, currency }.into()));
     tables
 }
 

@@ -87,6 +87,7 @@ pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<C
             Head::Plan(plan) => Some(Row::Plan(plan)),
             Head::Account(_) | Head::Rate(_) | Head::Route(_) | Head::Trunk(_) | Head::Number(_) => None,
             Head::User(_) | Head::Ported(_) | Head::Screen(_) | Head::Exchange(_) | Head::Webhook(_) => None,
+            Head::Zone(_) | Head::State(_) | Head::Band(_) => None,
         }));
     })?;
     Ok(heads)
@@ -155,6 +156,9 @@ enum Head {
     Screen(IgnoredAny),
     Exchange(IgnoredAny),
     Webhook(IgnoredAny),
+    Zone(IgnoredAny),
+    State(IgnoredAny),
+    Band(IgnoredAny),
 }
 
 fn key(import: RequestId, piece: u32) -> Vec<u8> {

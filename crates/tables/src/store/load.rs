@@ -45,7 +45,7 @@ pub(crate) fn load(engine: &Engine) -> Result<Loaded, Error> {
 
 /// How many rows the tables have.
 pub(crate) fn count(tables: &Tables) -> u64 {
-    let rates: usize = tables.decks().values().map(|deck| 1 + deck.rates().count()).sum();
+    let rates: usize = tables.decks().values().map(|deck| 1 + deck.len()).sum();
     let routes: usize = tables
         .plans()
         .values()
@@ -59,6 +59,9 @@ pub(crate) fn count(tables: &Tables) -> u64 {
         tables.ported().len(),
         tables.screens().len(),
         tables.webhooks().len(),
+        tables.zones().len(),
+        tables.states().len(),
+        tables.bands().len(),
         tables.exchanges().count(),
     ];
     (rates + routes + rest.into_iter().sum::<usize>()) as u64

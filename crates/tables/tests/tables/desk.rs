@@ -86,6 +86,18 @@ lrn = "+447999000001"
 name = "default"
 block_called = ["4487"]
 
+[[zone]]
+name = "eea"
+prefixes = ["33", "49"]
+
+[[state]]
+name = "NJ"
+prefixes = ["1201"]
+
+[[band]]
+name = "peak"
+hours = "Mon-Fri 08:00-18:00 UTC"
+
 [[exchange]]
 from = "USD"
 to = "EUR"

@@ -20,6 +20,9 @@ fn altered(row: &Row) -> Option<Row> {
         Kind::Screen => json.replace("4487", "4488"),
         Kind::Exchange => json.replace("0.9213", "0.9214"),
         Kind::Webhook => json.replace("portal.example", "other.example"),
+        Kind::Zone => json.replace("\"33\"", "\"34\""),
+        Kind::State => json.replace("1201", "1973"),
+        Kind::Band => json.replace("08:00", "09:00"),
     };
     (other != json).then(|| serde_json::from_str(&other).unwrap())
 }

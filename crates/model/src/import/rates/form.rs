@@ -429,7 +429,9 @@ impl RateForm {
         });
         let price = Price {
             prefix: Prefix::EMPTY,
+            qualifier: crate::Qualifier::NONE,
             rate,
+            first_rate: None,
             connect_fee,
             initial,
             next,
@@ -553,7 +555,7 @@ impl RateForm {
             return self.list.rates.put(&price);
         };
         // An exact duplicate is harmless.
-        if let Some(was) = self.list.rates.get(price.prefix, price.from).filter(|was| *was != price) {
+        if let Some(was) = self.list.rates.same(&price).filter(|was| *was != price) {
             let from = price.from.map_or(String::new(), |from| format!(" from {}", show_short(from)));
             let what =
                 format!("{}{from} has two rates: {} on line {first} and {} here", price.prefix, was.rate, price.rate);

@@ -2,7 +2,6 @@
 
 use super::RateList;
 use crate::breakout::Breakout;
-use crate::digits::Prefix;
 use crate::rows::Price;
 use crate::tables::Rates as Body;
 use crate::time::show_short;
@@ -13,11 +12,6 @@ const NAMED: usize = 3;
 
 /// A time later than any date.
 pub(super) const END_OF_TIME: Wall = Wall(u64::MAX >> 1);
-
-/// The rate of exactly this prefix at a time.
-pub(super) fn rate_at(rates: &Body, prefix: Prefix, at: Wall) -> Option<Price> {
-    rates.price(prefix, at).filter(|price| price.prefix == prefix)
-}
 
 /// Whether two rates have the same prices and end time.
 fn has_same_terms(one: &Price, other: &Price) -> bool {
@@ -46,9 +40,9 @@ impl RateList {
         }
         let (mut rates, mut new) = (Body::default(), 0);
         for mut price in self.prices() {
-            let was = rate_at(there, price.prefix, price.from.unwrap_or(END_OF_TIME));
+            let was = there.version_at(&price, price.from.unwrap_or(END_OF_TIME));
             // A backdated rate may begin before all rates of its prefix.
-            match was.or_else(|| there.of_prefix(price.prefix).next()) {
+            match was.or_else(|| there.versions(&price).next()) {
                 Some(was) => {
                     if connect_fee {
                         price.connect_fee = was.connect_fee;
@@ -81,14 +75,12 @@ impl RateList {
         } else if !self.is_empty() {
             self.keep_until_begun(&listed, there);
         }
-        let is_pending =
-            |was: &Price| was.from.is_some_and(|from| from > self.now) && listed.get(was.prefix, was.from).is_none();
+        let is_pending = |was: &Price| was.from.is_some_and(|from| from > self.now) && listed.same(was).is_none();
         let stays = |was: &Price| match self.replace {
-            true => self.rates.get(was.prefix, was.from).is_some(),
-            false => self.superseded.get(was.prefix, was.from).is_none(),
+            true => self.rates.same(was).is_some(),
+            false => self.superseded.same(was).is_none(),
         };
-        let pending =
-            there.iter().filter(is_pending).filter(|was| listed.of_prefix(was.prefix).next().is_some() && stays(was));
+        let pending = there.iter().filter(is_pending).filter(|was| listed.versions(was).next().is_some() && stays(was));
         let warning = listing("future rates from earlier imports that still take effect", pending);
         self.report.warnings.extend(warning);
         self.listed = Some(listed);
@@ -101,7 +93,7 @@ impl RateList {
             if self.replace && end <= self.now {
                 continue;
             }
-            let outlasts = |was: &Price| listed.get(prefix, was.from).is_none() && was.to.is_none_or(|to| to > end);
+            let outlasts = |was: &Price| listed.same(was).is_none() && was.to.is_none_or(|to| to > end);
             for was in there.of_prefix(prefix).filter(outlasts) {
                 if was.from.is_none_or(|from| from < end) {
                     self.rates.put(&Price { to: Some(end), ..was });
@@ -120,19 +112,21 @@ impl RateList {
     fn supersede(&mut self, listed: &Body, there: &Body) {
         let now = self.now;
         let is_repeated = |price: Price| {
-            let current = || rate_at(there, price.prefix, now).filter(|current| current.from > price.from);
-            there.get(price.prefix, price.from).or_else(current).is_some_and(|was| has_same_terms(&was, &price))
+            let current = || there.version_at(&price, now).filter(|current| current.from > price.from);
+            there.same(&price).or_else(current).is_some_and(|was| has_same_terms(&was, &price))
         };
         for was in there.iter() {
-            let Some(from) = was.from.filter(|_| listed.get(was.prefix, was.from).is_none()) else { continue };
-            let Some(newer) = rate_at(listed, was.prefix, from) else { continue };
-            if listed.of_prefix(was.prefix).all(is_repeated) {
+            let Some(from) = was.from.filter(|_| listed.same(&was).is_none()) else { continue };
+            let Some(newer) = listed.version_at(&was, from) else { continue };
+            if listed.versions(&was).all(is_repeated) {
                 continue;
             }
-            self.rates.delete(was.prefix, was.from);
+            self.rates.delete(was.prefix, was.from, was.qualifier);
             self.superseded.put(&was);
             // A temporary rate only postpones the existing one.
-            let is_free = |end: &Wall| [listed, there].iter().all(|rates| rates.get(was.prefix, Some(*end)).is_none());
+            let is_free = |end: &Wall| {
+                [listed, there].iter().all(|rates| rates.get(was.prefix, Some(*end), was.qualifier).is_none())
+            };
             if let Some(end) = newer.to.filter(|end| was.to.is_none_or(|to| to > *end)).filter(is_free) {
                 self.rates.put(&Price { from: Some(end), ..was });
             }
@@ -149,14 +143,14 @@ impl RateList {
         let list_begin = self.begin.or_else(first_change).filter(|begin| *begin > self.now);
         let (mut dropped, mut last) = (Vec::new(), None);
         for was in there.iter().filter(|was| was.to.is_none_or(|to| to > self.now)) {
-            let new = listed.of_prefix(was.prefix).next();
+            let new = listed.versions(&was).next();
             if new.is_none() && last.replace(was.prefix) != Some(was.prefix) {
                 dropped.push(was.prefix);
             }
             let Some(begin) = new.map_or(list_begin, |new| new.from).filter(|begin| *begin > self.now) else {
                 continue;
             };
-            if was.from.is_none_or(|from| from < begin) && self.rates.get(was.prefix, was.from).is_none() {
+            if was.from.is_none_or(|from| from < begin) && self.rates.same(&was).is_none() {
                 self.rates.put(&Price { to: Some(was.to.map_or(begin, |to| to.min(begin))), ..was });
             }
         }

@@ -1,13 +1,15 @@
 //! A deck holds exactly what was put, however odd, and finds what a plain search finds.
 
 use super::*;
+use crate::breakout::Breakout;
 use crate::rows::Name;
 use proptest::prelude::*;
+use rust_decimal::Decimal;
 use std::collections::BTreeMap;
 
 fn deck() -> DeckRows {
     let name: Name = "d".into();
-    DeckRows::new(Deck { name, external_id: None, currency: "EUR".parse().expect("it reads") }.into())
+    DeckRows::new(Deck { name, external_id: None, base: None, currency: "EUR".parse().expect("it reads") }.into())
 }
 
 fn money() -> impl Strategy<Value = Decimal> {
@@ -25,7 +27,19 @@ fn price() -> impl Strategy<Value = Price> {
     ("[0-2]{0,4}", money(), money(), steps, moment(), moment(), any::<bool>(), name).prop_map(
         |(prefix, rate, connect_fee, (initial, next), from, to, closed, name)| {
             let (prefix, destination) = (prefix.parse().expect("digits"), Breakout::named(name));
-            Price { prefix, rate, connect_fee, initial, next, from, to, closed, destination }
+            Price {
+                prefix,
+                qualifier: Qualifier::NONE,
+                rate,
+                first_rate: closed.then_some(connect_fee),
+                connect_fee,
+                initial,
+                next,
+                from,
+                to,
+                closed,
+                destination,
+            }
         },
     )
 }
@@ -76,18 +90,18 @@ proptest! {
         let (mut deck, mut model) = (deck(), Model::new());
         fill(&mut deck, &mut model, &prices);
         for price in &gone {
-            deck.delete(price.prefix, price.from);
+            deck.delete(price.prefix, price.from, price.qualifier);
             model.remove(&(price.prefix, price.from));
         }
         prop_assert_eq!(deck.len(), model.len());
         prop_assert!(deck.prices().map(|price| text(&price)).eq(model.values().map(text)));
-        prop_assert_eq!(deck.rates.closed, model.values().filter(|price| price.closed).count());
-        for (length, count) in deck.rates.lengths.iter().enumerate() {
+        prop_assert_eq!(deck.rates.plain.closed, model.values().filter(|price| price.closed).count());
+        for (length, count) in deck.rates.plain.lengths.iter().enumerate() {
             prop_assert_eq!(*count as usize, model.keys().filter(|(prefix, _)| prefix.len() == length).count());
         }
-        prop_assert_eq!(deck.rates.wide.len(), deck.rates.packed.iter().filter(|packed| packed.is_wide()).count());
+        prop_assert_eq!(deck.rates.plain.wide.len(), deck.rates.plain.packed.iter().filter(|packed| packed.is_wide()).count());
         for (key, price) in &model {
-            prop_assert_eq!(deck.rate(key.0, key.1).map(|rate| text(&rate.price())), Some(text(price)));
+            prop_assert_eq!(deck.rate(key.0, key.1, Qualifier::NONE).map(|rate| text(&rate.price())), Some(text(price)));
         }
     }
 
@@ -98,7 +112,7 @@ proptest! {
         let (mut after, mut is) = (before.clone(), was.clone());
         fill(&mut after, &mut is, &more);
         gone.iter().for_each(|price| {
-            after.delete(price.prefix, price.from);
+            after.delete(price.prefix, price.from, price.qualifier);
             is.remove(&(price.prefix, price.from));
         });
         let mut told = Vec::new();
@@ -121,7 +135,9 @@ fn rate(prefix: &str, rate: i64, from: Option<u64>, to: Option<u64>) -> Price {
     let (rate, connect_fee) = (Decimal::new(rate, 4), Decimal::ZERO);
     Price {
         prefix: prefix.parse().expect("digits"),
+        qualifier: Qualifier::NONE,
         rate,
+        first_rate: None,
         connect_fee,
         initial: 1,
         next: 1,
@@ -163,7 +179,7 @@ fn a_moment_past_every_calendar_is_kept_as_the_last() {
     deck.put(&rate("44", 1, Some(u64::MAX), Some(253_402_300_799_999)));
     let kept = deck.prices().next().expect("one");
     assert_eq!((kept.from, kept.to), (Some(Wall(LAST)), Some(Wall(253_402_300_799_999))));
-    assert!(deck.rate(kept.prefix, Some(Wall(u64::MAX))).is_some());
+    assert!(deck.rate(kept.prefix, Some(Wall(u64::MAX)), Qualifier::NONE).is_some());
 }
 
 #[test]

@@ -26,6 +26,8 @@ fn price(prefix: &str, rate: Decimal) -> Price {
     Price {
         prefix: prefix.parse().expect("digits"),
         rate,
+        qualifier: model::Qualifier::NONE,
+        first_rate: None,
         connect_fee: Decimal::ZERO,
         initial: 60,
         next: 1,

@@ -10,7 +10,12 @@ use model::{E164, Row};
 use std::sync::Arc;
 
 fn deck(name: &str) -> Row {
-    Row::Deck(Arc::new(Deck { name: name.into(), external_id: None, currency: "EUR".parse().expect("a currency") }))
+    Row::Deck(Arc::new(Deck {
+        name: name.into(),
+        external_id: None,
+        base: None,
+        currency: "EUR".parse().expect("a currency"),
+    }))
 }
 
 fn rate(deck: &str, number: u64, initial: u32) -> Row {
@@ -20,7 +25,9 @@ fn rate(deck: &str, number: u64, initial: u32) -> Row {
     let rate = Rate {
         deck: deck.into(),
         prefix,
+        qualifier: model::Qualifier::NONE,
         rate,
+        first_rate: None,
         connect_fee,
         initial,
         next: 1,

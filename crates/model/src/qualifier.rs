@@ -1,0 +1,296 @@
+//! Rate qualifiers: the conditions besides the destination under which a rate applies, and how well a call meets them.
+
+use crate::breakout::Breakout;
+use crate::rows::{is_name, words};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use smallvec::SmallVec;
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::str::FromStr;
+use std::sync::{PoisonError, RwLock};
+
+words! {
+    /// The jurisdiction of a call to a North American number.
+    Jurisdiction {
+        /// The caller and the called number are in different states.
+        Interstate = "interstate",
+        /// Both are in the same state.
+        Intrastate = "intrastate",
+        /// The state of either is unknown.
+        Indeterminate = "indeterminate",
+    }
+}
+
+/// The `origin` of calls whose caller ID is missing or invalid. No zone may have this name.
+pub const INVALID_ORIGIN: &str = "invalid";
+
+/// The interned name of a zone or band, which compares as fast as an integer.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct Label(Breakout);
+
+impl Label {
+    /// Interns a name.
+    #[must_use]
+    pub fn of(name: &str) -> Self {
+        Self(Breakout::named(name))
+    }
+
+    /// The name.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        self.0.as_str()
+    }
+}
+
+/// The parts of a [`Qualifier`]. An absent part matches every call.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct Conditions<'a> {
+    /// The name of the caller's zone, or [`INVALID_ORIGIN`].
+    pub origin: Option<&'a str>,
+    /// The call's jurisdiction.
+    pub jurisdiction: Option<Jurisdiction>,
+    /// The name of the time band in which the call starts.
+    pub band: Option<&'a str>,
+    /// The rate is added to the destination's rate instead of replacing it.
+    pub surcharge: bool,
+}
+
+impl<'a> Conditions<'a> {
+    fn parse(text: &'a str) -> Result<Self, BadQualifier> {
+        let mut conditions = Self::default();
+        for part in text.split(',').filter(|part| !part.is_empty()) {
+            let bad = || BadQualifier::Form(part.to_owned());
+            match part.split_once('=') {
+                Some(("origin", name)) => conditions.origin = Some(name),
+                Some(("band", name)) => conditions.band = Some(name),
+                Some(("jurisdiction", word)) => {
+                    conditions.jurisdiction = Some(Jurisdiction::of_word(word).ok_or_else(bad)?);
+                }
+                None if part == "surcharge" => conditions.surcharge = true,
+                Some(_) | None => return Err(bad()),
+            }
+        }
+        Ok(conditions)
+    }
+
+    fn text(&self) -> String {
+        let parts = [
+            self.origin.map(|name| format!("origin={name}")),
+            self.jurisdiction.map(|word| format!("jurisdiction={word}")),
+            self.band.map(|name| format!("band={name}")),
+            self.surcharge.then(|| "surcharge".to_owned()),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(",")
+    }
+}
+
+/// The conditions of a rate, and part of its key. Its text form is `origin=eea,band=peak`.
+///
+/// A million rates share a few qualifiers, so each is stored once per process and never freed. Qualifiers sort by their
+/// text, with [`Qualifier::NONE`] first.
+#[derive(Clone, Copy, Default)]
+pub struct Qualifier(Option<&'static Interned>);
+
+struct Interned {
+    text: String,
+    origin: Option<Label>,
+    jurisdiction: Option<Jurisdiction>,
+    band: Option<Label>,
+    surcharge: bool,
+}
+
+/// The most qualifiers that a process interns from user input.
+const MAX_QUALIFIERS: usize = 100_000;
+
+static KNOWN: RwLock<BTreeMap<&'static str, &'static Interned>> = RwLock::new(BTreeMap::new());
+
+/// Why conditions are not a valid qualifier.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum BadQualifier {
+    /// A part of the text form is unknown.
+    #[error("`{0}` is not a qualifier; write origin=ZONE, jurisdiction=interstate, band=BAND or surcharge")]
+    Form(String),
+    /// The name of a zone or band is invalid.
+    #[error("{0:?} is not a valid name for a zone or band; use 1 to 64 letters, digits, `.`, `_`, `-` or `+`")]
+    Name(String),
+    /// The process has interned too many qualifiers.
+    #[error("there are more than {MAX_QUALIFIERS} combinations of origin, jurisdiction and band; use fewer zones")]
+    TooMany,
+}
+
+impl Qualifier {
+    /// The qualifier of a rate that applies to every call.
+    pub const NONE: Self = Self(None);
+
+    /// The qualifier with these conditions.
+    ///
+    /// # Errors
+    /// Fails for an invalid name, or if there are too many different qualifiers.
+    pub fn new(conditions: Conditions<'_>) -> Result<Self, BadQualifier> {
+        Self::intern(conditions, MAX_QUALIFIERS)
+    }
+
+    /// Parses a stored or replicated qualifier. It was accepted before, so no limit applies.
+    pub(crate) fn stored(text: &str) -> Result<Self, BadQualifier> {
+        Self::intern(Conditions::parse(text)?, usize::MAX)
+    }
+
+    fn intern(conditions: Conditions<'_>, limit: usize) -> Result<Self, BadQualifier> {
+        if conditions == Conditions::default() {
+            return Ok(Self::NONE);
+        }
+        let Conditions { origin, jurisdiction, band, surcharge } = conditions;
+        if let Some(name) = origin.into_iter().chain(band).find(|name| !is_name(name)) {
+            return Err(BadQualifier::Name(name.to_owned()));
+        }
+        let text = conditions.text();
+        if let Some(found) = KNOWN.read().unwrap_or_else(PoisonError::into_inner).get(&*text) {
+            return Ok(Self(Some(*found)));
+        }
+        let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
+        if let Some(found) = known.get(&*text) {
+            return Ok(Self(Some(*found)));
+        }
+        if known.len() >= limit {
+            return Err(BadQualifier::TooMany);
+        }
+        let (origin, band) = (origin.map(Label::of), band.map(Label::of));
+        let new: &'static Interned = Box::leak(Box::new(Interned { text, origin, jurisdiction, band, surcharge }));
+        known.insert(&new.text, new);
+        Ok(Self(Some(new)))
+    }
+
+    /// Whether this is [`Qualifier::NONE`].
+    #[must_use]
+    pub const fn is_none(self) -> bool {
+        self.0.is_none()
+    }
+
+    /// Whether the rate is added to the destination's rate instead of replacing it.
+    #[must_use]
+    pub fn is_surcharge(self) -> bool {
+        self.0.is_some_and(|known| known.surcharge)
+    }
+
+    /// The qualifier's parts.
+    #[must_use]
+    pub fn conditions(self) -> Conditions<'static> {
+        self.0.map_or_else(Conditions::default, |known| Conditions {
+            origin: known.origin.map(Label::as_str),
+            jurisdiction: known.jurisdiction,
+            band: known.band.map(Label::as_str),
+            surcharge: known.surcharge,
+        })
+    }
+
+    /// The text form; empty for [`Qualifier::NONE`].
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        self.0.map_or("", |known| &known.text)
+    }
+
+    fn address(self) -> *const Interned {
+        self.0.map_or(std::ptr::null(), std::ptr::from_ref)
+    }
+}
+
+impl PartialEq for Qualifier {
+    fn eq(&self, other: &Self) -> bool {
+        self.address() == other.address()
+    }
+}
+
+impl Eq for Qualifier {}
+
+impl Hash for Qualifier {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.address().hash(state);
+    }
+}
+
+impl Ord for Qualifier {
+    fn cmp(&self, other: &Self) -> Ordering {
+        if self == other { Ordering::Equal } else { self.as_str().cmp(other.as_str()) }
+    }
+}
+
+impl PartialOrd for Qualifier {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl FromStr for Qualifier {
+    type Err = BadQualifier;
+
+    fn from_str(text: &str) -> Result<Self, BadQualifier> {
+        Self::new(Conditions::parse(text)?)
+    }
+}
+
+impl fmt::Display for Qualifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl fmt::Debug for Qualifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?}", self.as_str())
+    }
+}
+
+impl Serialize for Qualifier {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+impl<'de> Deserialize<'de> for Qualifier {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Self::stored(&String::deserialize(deserializer)?).map_err(de::Error::custom)
+    }
+}
+
+/// The properties of a call that qualifiers test. The default matches only unqualified rates.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CallClass<'a> {
+    /// The zones that contain the caller, most specific first, or only [`INVALID_ORIGIN`].
+    pub origins: &'a [Label],
+    /// `None` unless the called number is North American.
+    pub jurisdiction: Option<Jurisdiction>,
+    /// The bands that contain the call's start, most specific first.
+    pub bands: SmallVec<[Label; 8]>,
+}
+
+/// How closely a qualifier fits a call. Among the rates of one prefix, the greatest wins.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub struct Fit(u32);
+
+impl CallClass<'_> {
+    /// How closely a qualifier fits this call; `None` if it does not apply. The origin counts most, then the
+    /// jurisdiction, then the band.
+    #[must_use]
+    pub fn fit(&self, qualifier: Qualifier) -> Option<Fit> {
+        const LIST_BITS: u32 = 15;
+        let Some(wanted) = qualifier.0 else { return Some(Fit::default()) };
+        let in_list = |list: &[Label], wanted: Option<Label>| match wanted {
+            None => Some(0),
+            Some(wanted) => {
+                let position = list.iter().position(|label| *label == wanted)?;
+                Some(((1u32 << LIST_BITS) - 1).saturating_sub(position as u32))
+            }
+        };
+        let jurisdiction: u32 = match (wanted.jurisdiction, self.jurisdiction) {
+            (None, _) => 0,
+            (wanted, found) if wanted == found => 2,
+            // Otherwise a caller could avoid the intrastate rate by sending no caller ID.
+            (Some(Jurisdiction::Intrastate), Some(Jurisdiction::Indeterminate)) => 1,
+            (Some(_), _) => return None,
+        };
+        let (origin, band) = (in_list(self.origins, wanted.origin)?, in_list(&self.bands, wanted.band)?);
+        Some(Fit((origin << 2 | jurisdiction) << LIST_BITS | band))
+    }
+}
