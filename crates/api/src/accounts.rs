@@ -31,7 +31,7 @@ pub struct Account {
     /// The currency of all amounts; absent if the account was removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub currency: Option<String>,
-    /// Payments minus call charges.
+    /// Payments and bundle credits, minus call charges and fees.
     #[schemars(extend("format" = "decimal"))]
     pub balance: String,
     /// The part of the balance reserved for active calls, calls not yet posted and future calls.
@@ -52,6 +52,13 @@ pub struct Account {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(extend("format" = "decimal"))]
     pub daily_spend_limit: Option<String>,
+    /// The fees for a whole month with the current numbers and channels; absent if there are none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(extend("format" = "decimal"))]
+    pub monthly_fees: Option<String>,
+    /// The usage of each bundle in the current month; absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bundle_usage: Vec<crate::BundleUsage>,
 }
 
 /// A request to post a payment.

@@ -11,6 +11,7 @@ mod code;
 mod events;
 mod imports;
 mod ladder;
+mod ledger;
 mod live;
 pub mod pcap;
 mod principal;
@@ -30,6 +31,7 @@ pub use code::Code;
 pub use events::{Deliveries, Delivery, DeliveryFilter, EventFilter};
 pub use imports::{ImportColumn, ImportState, Imported, Imports};
 pub use ladder::{CallQuery, MediaSide, Move, Step};
+pub use ledger::{BundleUsage, LedgerEntries, LedgerEntry};
 pub use live::{
     Call, CallFilter, Calls, Cdr, CdrFilter, Cdrs, Gateway, GatewaySite, Listing, Missing, Node, Nodes, Number,
     Numbers, Registration, Registrations, Share, Traffic, Trunk, Trunks,

@@ -57,6 +57,8 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
         lasts_hours: left.and_then(|left| lasts(left, spent, since_midnight(account.timezone.as_deref(), now))),
         credit_limit: written(account.credit_limit),
         daily_spend_limit: written(account.daily_spend_limit),
+        monthly_fees: ledger.subscription(&account.name).map(|fees| amount(fees.per_month(), currency)),
+        bundle_usage: crate::entries::bundle_usage(account, ledger, today),
     }
 }
 
@@ -151,6 +153,7 @@ impl Advice {
             }
         }
         let news = after.accounts().values().filter(|account| before.accounts().get(&account.name) != Some(account));
+        advice.warnings.extend(news.clone().filter_map(|account| without_channels(after, account)));
         advice.warnings.extend(news.filter_map(|account| {
             let currency = after.decks().get(account.sell_deck.as_ref()?)?.head.currency;
             exchange::rate(after, currency, account.currency, now).is_none().then(|| {
@@ -162,6 +165,17 @@ impl Advice {
         }));
         advice
     }
+}
+
+/// A warning if the account has a fee per channel, but no channel limit to count.
+fn without_channels(tables: &Tables, account: &Account) -> Option<String> {
+    let mut per_channel = account.fees.iter().filter(|fee| fee.per == model::FeeUnit::Channel);
+    let fee = per_channel.find(|fee| ledger::fee_units(tables, account, fee) == 0)?;
+    Some(format!(
+        "account {}: the fee `{}` is per channel, but neither the account nor its trunks set `channels`, so nothing is \
+         charged",
+        account.name, fee.name
+    ))
 }
 
 #[cfg(test)]

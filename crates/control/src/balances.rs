@@ -1,4 +1,4 @@
-//! The Raft leader's account duties: posting opening balances and sending low-balance alerts.
+//! The Raft leader's account duties: posting opening balances and fees, and sending low-balance alerts.
 
 use crate::Sample;
 use crate::live::Control;
@@ -28,10 +28,10 @@ const AGAIN: Duration = Duration::from_secs(60);
 /// The most accounts that get their own balance metrics. Accounts with credit control come first.
 pub(crate) const MEASURED: usize = 10_000;
 
-/// Posts opening balances and sends low-balance alerts until the node stops. Posting never waits for an alert's
-/// webhook, because calls wait for the opening balance.
+/// Posts opening balances and fees, and sends low-balance alerts, until the node stops. Posting never waits for an
+/// alert's webhook, because calls wait for the opening balance.
 pub async fn watch(tables: Handle, control: Arc<Control>) {
-    tokio::join!(open(&tables), warn(&tables, &control));
+    tokio::join!(open(&tables), crate::fees::post(&tables), warn(&tables, &control));
 }
 
 async fn open(tables: &Handle) {

@@ -4,7 +4,9 @@
 
 pub mod accounts;
 pub mod balances;
+pub mod entries;
 pub mod explain;
+mod fees;
 mod imports;
 mod live;
 mod machine;

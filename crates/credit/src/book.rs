@@ -40,7 +40,7 @@ impl Settled {
 pub struct Book {
     /// The opening balance; `None` until the account's configuration has specified one.
     opening: Option<Money>,
-    /// The sum of payments and corrections.
+    /// The sum of payments, corrections, fees and bundle credits. One sum keeps the balance right for older releases.
     paid: Money,
     /// Whether there has been any payment or correction.
     is_paid: bool,
@@ -92,7 +92,7 @@ impl Book {
         self.opening.is_some()
     }
 
-    /// The sum of payments and corrections.
+    /// The sum of payments, corrections, fees and bundle credits.
     #[must_use]
     pub const fn paid(&self) -> Money {
         self.paid
@@ -144,6 +144,11 @@ impl Book {
         let opening = if self.opening.is_none() { account.balance } else { None };
         self.opening = self.opening.or(opening.map(Money::of_charge));
         opening.is_some()
+    }
+
+    /// Adds a fee or a bundle credit. Unlike a payment, it does not count as funding the account.
+    pub(crate) fn post(&mut self, amount: Money) {
+        self.paid += amount;
     }
 
     pub(crate) fn pay(&mut self, amount: Money) {

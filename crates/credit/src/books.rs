@@ -191,12 +191,26 @@ impl Books {
         if !is_new && !is_opened && !is_changed {
             return Changed::default();
         }
+        self.note_change(account);
+        Changed { account: Some(account.clone()), settled: false }
+    }
+
+    /// Adds a fee (negative) or a bundle credit to an account's balance.
+    pub fn post(&mut self, account: &Name, amount: Money, tables: &Tables) {
+        let book = self.books.entry(account.clone()).or_default();
+        if let Some(row) = tables.accounts().get(account) {
+            book.open(row);
+        }
+        book.post(amount);
+        self.note_change(account);
+    }
+
+    fn note_change(&mut self, account: &Name) {
         self.version += 1;
         self.last.push_back(account.clone());
         if self.last.len() > REMEMBERED {
             self.last.pop_front();
         }
-        Changed { account: Some(account.clone()), settled: false }
     }
 
     fn settle(&mut self, node: u64, before: u64) -> Changed {

@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use jiff::civil::Date;
 use jiff::tz::{TimeZone, TimeZoneDatabase};
 use serde::{Deserialize, Serialize};
+use std::fmt;
 use std::ops::Range;
 
 const EPOCH: Date = jiff::civil::date(1970, 1, 1);
@@ -12,6 +13,32 @@ const EPOCH: Date = jiff::civil::date(1970, 1, 1);
 /// Days since 1970-01-01.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
 pub struct Day(pub i32);
+
+impl Day {
+    /// Parses a date such as `2026-12-31`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        Date::strptime("%Y-%m-%d", text).ok().map(|date| Self(number(date)))
+    }
+
+    /// The days of this day's calendar month.
+    #[must_use]
+    pub fn month(self) -> Range<Self> {
+        let date = self.date();
+        let first = number(date.first_of_month());
+        Self(first)..Self(first + i32::from(date.days_in_month()))
+    }
+
+    fn date(self) -> Date {
+        EPOCH.saturating_add(jiff::SignedDuration::from_hours(i64::from(self.0) * 24))
+    }
+}
+
+impl fmt::Display for Day {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(&self.date(), f)
+    }
+}
 
 /// Maps times to days. It caches the last day, so most lookups cost two comparisons.
 #[derive(Clone, Debug)]

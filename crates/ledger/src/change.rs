@@ -1,7 +1,10 @@
 //! Ledger changes as stored in the Raft log, and their outcomes. They are JSON with named fields, so a new field needs
 //! `#[serde(default)]`.
 
+use crate::bundles::Usage;
+use crate::fees::Renewal;
 use crate::payment::Payment;
+use crate::plan::PlanBackup;
 use credit::{Day, Entry, Money, Run};
 use model::Name;
 use placement::NodeId;
@@ -25,6 +28,15 @@ pub enum Change {
     },
     /// The payments from another cluster's backup.
     Restore(Vec<Payment>),
+    /// The monthly fees that are due. Since inter-node protocol 10.
+    Renew(Vec<Renewal>),
+    /// The fees and bundles from another cluster's backup. Since inter-node protocol 10.
+    RestorePlans {
+        /// The ID of the cluster that was backed up.
+        cluster: String,
+        /// The state and entries of each account.
+        plans: Vec<PlanBackup>,
+    },
 }
 
 /// The summed charges of the CDRs between two offsets of one node's CDR log (outbox). The offset advances atomically
@@ -41,6 +53,9 @@ pub struct Booking {
     pub until: u64,
     /// The charges.
     pub charges: Vec<Charge>,
+    /// The part of the charges that bundles cover. Since inter-node protocol 10, like bundles.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub usage: Vec<Usage>,
     /// For each node, the process (run) number before which all CDRs are now posted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settled: Vec<(NodeId, u64)>,

@@ -1,19 +1,27 @@
-//! The account ledger: payments, call charges, and how far each node's CDRs are posted. It is identical on every node
+//! The account ledger: payments, call charges, fees, bundles, and how far each node's CDRs are posted. It is identical on every node
 //! after the same change.
 //!
 //! Two rules make posting exactly-once. A payment counts once per reference. A CDR posting states its start and end
 //! offsets, and the offset advances atomically with the sums, so a row counts once despite retries and crashes.
 //! Allocating credit to nodes and calls is the job of [`credit`], whose books the ledger contains.
 //!
-//! The crate uses no clock, file or network. It applies a [`Change`] and returns the changed keys, which the storage
-//! layer writes.
+//! The crate uses no clock, file or network. It applies a [`Change`] and returns what the storage layer has to
+//! write.
 
+mod bundles;
 mod change;
+mod entry;
+mod fees;
 mod payment;
+mod plan;
 mod worth;
 
+pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums};
 pub use change::{Booking, Change, Charge, Outcome};
+pub use entry::{Item, LedgerEntry, Position};
+pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
 pub use payment::{BadPayment, Payment, amount, shown};
+pub use plan::{PlanBackup, ServicePlan, total};
 pub use worth::{costs, worth};
 
 use credit::{Book, Books, Entry, Money, Settled};
@@ -30,6 +38,19 @@ pub struct Ledger {
     places: BTreeMap<u64, u64>,
     /// The accounts with an active low-balance warning, and its threshold.
     warned: BTreeMap<Name, Money>,
+    /// The accounts that have or had fees or bundles.
+    plans: BTreeMap<Name, ServicePlan>,
+    /// See [`Ledger::restores`]. It is not stored.
+    restores: u64,
+}
+
+/// What the storage layer has to write after a change.
+#[derive(Clone, Debug, Default)]
+pub struct Writes {
+    /// The changed parts of the ledger.
+    pub keys: BTreeSet<Key>,
+    /// New entries other than payments, in order. Each replaces one with the same account, day and ID.
+    pub entries: Vec<LedgerEntry>,
 }
 
 /// The state other than the ledger that applying a change depends on.
@@ -52,6 +73,8 @@ pub enum Key {
     Place(u64),
     /// The key of an account's low-balance warning, [`Kept::Warned`].
     Warned(Name),
+    /// The key of an account's fees and bundle usage, [`Kept::Plan`].
+    Plan(Name),
 }
 
 /// The value of a [`Key`].
@@ -65,6 +88,8 @@ pub enum Kept {
     Place(u64, u64),
     /// An account and the threshold of its low-balance warning.
     Warned(Name, Money),
+    /// An account's posted fees and bundle usage.
+    Plan(Name, Box<ServicePlan>),
 }
 
 impl Ledger {
@@ -102,16 +127,30 @@ impl Ledger {
     }
 
     /// Applies a change. `known` holds the existing payments with the references in a [`Change::Pay`] or
-    /// [`Change::Restore`]. Returns the outcome and the changed keys.
-    pub fn apply(&mut self, change: &Change, around: Around<'_>, known: &[Payment]) -> (Outcome, BTreeSet<Key>) {
-        let mut changed = BTreeSet::new();
+    /// [`Change::Restore`]. Returns the outcome and what to store.
+    pub fn apply(&mut self, change: &Change, around: Around<'_>, known: &[Payment]) -> (Outcome, Writes) {
+        let (mut changed, mut writes) = (BTreeSet::new(), Writes::default());
         let outcome = match change {
             Change::Enter(entries) => {
                 entries.iter().for_each(|entry| self.enter(entry, around, &mut changed));
                 Outcome::Done
             }
             Change::Pay(payment) => self.pay(payment, around, known, &mut changed),
-            Change::Book(booking) => self.book(booking, around, &mut changed),
+            Change::Book(booking) => {
+                let outcome = self.book(booking, around, &mut changed);
+                if outcome == Outcome::Done {
+                    booking.usage.iter().for_each(|usage| self.use_bundle(usage, around, &mut writes));
+                }
+                outcome
+            }
+            Change::Renew(renewals) => {
+                renewals.iter().for_each(|renewal| self.renew(renewal, around, &mut writes));
+                Outcome::Done
+            }
+            Change::RestorePlans { cluster, plans } => {
+                plans.iter().for_each(|plan| self.restore_plan(cluster, plan, around, &mut writes));
+                Outcome::Done
+            }
             Change::Warned { account, below } => {
                 match below {
                     Some(below) => self.warned.insert(account.clone(), *below),
@@ -128,7 +167,8 @@ impl Ledger {
                 Outcome::Done
             }
         };
-        (outcome, changed)
+        writes.keys.append(&mut changed);
+        (outcome, writes)
     }
 
     fn pay(
@@ -155,7 +195,7 @@ impl Ledger {
     }
 
     fn book(&mut self, booking: &Booking, around: Around<'_>, changed: &mut BTreeSet<Key>) -> Outcome {
-        let Booking { node, outbox, after, until, charges, settled } = booking;
+        let Booking { node, outbox, after, until, charges, settled, .. } = booking;
         if around.cluster.member(*node).is_none() {
             return Outcome::Stranger;
         }
@@ -190,6 +230,7 @@ impl Ledger {
             Key::Settled => Some(Kept::Settled(self.books.settled().clone())),
             Key::Place(outbox) => self.place(*outbox).map(|place| Kept::Place(*outbox, place)),
             Key::Warned(account) => self.warned(account).map(|below| Kept::Warned(account.clone(), below)),
+            Key::Plan(account) => self.plans.get(account).map(|plan| Kept::Plan(account.clone(), plan.clone().into())),
         }
     }
 
@@ -200,6 +241,7 @@ impl Ledger {
             Kept::Settled(settled) => self.books.set_settled(settled),
             Kept::Place(outbox, place) => drop(self.places.insert(outbox, place)),
             Kept::Warned(account, below) => drop(self.warned.insert(account, below)),
+            Kept::Plan(account, plan) => drop(self.plans.insert(account, *plan)),
         }
     }
 }

@@ -1,3 +1,5 @@
+mod recurring;
+
 use super::*;
 use credit::{Day, Run};
 use model::Document;
@@ -51,6 +53,7 @@ impl World {
             Change::Pay(payment) => vec![payment],
             Change::Restore(payments) => payments.iter().collect(),
             Change::Enter(_) | Change::Book(_) | Change::Warned { .. } => Vec::new(),
+            Change::Renew(_) | Change::RestorePlans { .. } => Vec::new(),
         };
         let is_known = |known: &&Payment| asked.iter().any(|payment| payment.is_of(known));
         let known: Vec<Payment> = self.payments.iter().filter(is_known).cloned().collect();
@@ -96,6 +99,7 @@ fn booking(node: usize, (after, until): (Option<u64>, u64), charges: &[(&str, i6
     };
     let (outbox, node) = (OUTBOXES[node], node as u64 + 1);
     Change::Book(Booking {
+        usage: Vec::new(),
         node,
         outbox,
         after,
@@ -177,7 +181,7 @@ fn what_was_written_is_the_ledger_again() {
     ];
     let (mut written, around) = (Vec::new(), Around { tables: &world.tables, cluster: &world.cluster });
     for change in &changes {
-        let (outcome, keys) = world.ledger.apply(change, around, &[]);
+        let (outcome, Writes { keys, .. }) = world.ledger.apply(change, around, &[]);
         assert_eq!(outcome, Outcome::Done);
         written.extend(keys.iter().filter_map(|key| world.ledger.kept(key)));
     }

@@ -13,7 +13,7 @@ pub fn worth(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at:
 }
 
 /// Like [`worth`], but converts 1:1 without a rate, so that such calls are not free.
-fn counted(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at: Wall) -> Money {
+pub(crate) fn counted(tables: &Tables, amount: Decimal, from: Currency, to: Currency, at: Wall) -> Money {
     worth(tables, amount, from, to, at).unwrap_or_else(|| Money::of_charge(amount))
 }
 

@@ -82,6 +82,12 @@ const ADDITIONS: &[Addition] = &[
         since: 9,
         is_used: |row| matches!(row, Row::Account(account) if account.domain.is_some()),
     },
+    Addition { column: "fee", since: 10, is_used: |row| matches!(row, Row::Account(row) if !row.fees.is_empty()) },
+    Addition {
+        column: "bundle",
+        since: 10,
+        is_used: |row| matches!(row, Row::Account(row) if !row.bundles.is_empty()),
+    },
     Addition { column: "srtp", since: 6, is_used: wants_encryption },
     Addition {
         column: "warn_below",

@@ -2,7 +2,7 @@
 //! node. It is not a cryptographic hash.
 
 use crate::row::Row;
-use crate::rows::{Account, Exchange, PlanHead, Ported, Rate};
+use crate::rows::{Account, Exchange, Fee, PlanHead, Ported, Rate};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -40,6 +40,7 @@ impl Row {
                 daily_spend_limit: account.daily_spend_limit.map(|amount| amount.normalize()),
                 credit_limit: account.credit_limit.map(|amount| amount.normalize()),
                 warn_below: account.warn_below.map(|amount| amount.normalize()),
+                fees: account.fees.iter().map(|fee| Fee { amount: fee.amount.normalize(), ..fee.clone() }).collect(),
                 ..Account::clone(account)
             })),
             Self::Plan(plan) => Self::Plan(Arc::new(PlanHead {

@@ -3,6 +3,7 @@
 //! Parsing checks each row on its own and records its line. Consistency between rows is checked in `validate`.
 
 mod accounts;
+mod fees;
 mod fields;
 mod heading;
 mod hours;
@@ -282,7 +283,9 @@ impl Document {
 }
 
 /// The nested TOML tables, with their headers.
-const WITHIN: [(&str, &str); 5] = [
+const WITHIN: [(&str, &str); 7] = [
+    ("fee", "[[account.fee]]"),
+    ("bundle", "[[account.bundle]]"),
     ("rate", "[[deck.rate]]"),
     ("route", "[[plan.route]]"),
     ("ingress", "[trunk.ingress]"),

@@ -5,6 +5,7 @@ use crate::rows::{
     Account, Deck, Destination, Egress, Emergency, Exchange, Gateway, Ingress, Number, Numbering, PlanHead, Rate,
     Registration, Route, RouteTrunk, Screen, Srtp, Trunk, User, Webhook, WithoutLedger,
 };
+use crate::rows::{Bundle, Coverage, Fee};
 use crate::tables::Tables;
 use secret::{Algorithm, Ha1};
 use std::fmt::{Display, Write};
@@ -184,12 +185,39 @@ fn account(to: &mut Section, row: &Account) {
     to.optional("plan", row.plan.as_ref());
     to.unless("channels", row.channels, 0);
     to.unless("cps", row.cps, 0);
+    if !row.fees.is_empty() {
+        to.put("fee", bracket(row.fees.iter().map(fee)));
+    }
+    if !row.bundles.is_empty() {
+        to.put("bundle", bracket(row.bundles.iter().map(bundle)));
+    }
     to.optional("timezone", row.timezone.as_ref());
     to.optional("warn_below", row.warn_below);
     if let Some(url) = &row.warn_url {
         to.url("warn_url", url);
     }
     to.optional("without_ledger", Some(row.without_ledger).filter(|word| *word != WithoutLedger::default()));
+}
+
+fn fee(row: &Fee) -> String {
+    let mut keys = Section::new("");
+    keys.text("name", &row.name);
+    keys.text("per", row.per);
+    keys.text("amount", row.amount);
+    with_coverage(keys, &row.numbers)
+}
+
+fn bundle(row: &Bundle) -> String {
+    let mut keys = Section::new("");
+    keys.text("name", &row.name);
+    keys.put("minutes", row.minutes.to_string());
+    with_coverage(keys, &row.destinations)
+}
+
+fn with_coverage(mut keys: Section, coverage: &Coverage) -> String {
+    keys.list("prefixes", &coverage.prefixes);
+    keys.list("except", &coverage.except);
+    brace(&keys, |entry| &entry.value)
 }
 
 fn numbering(row: &Numbering) -> Section {

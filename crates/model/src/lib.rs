@@ -47,6 +47,7 @@ pub use rows::{
     Screen, Short, Srtp, Transport, Trunk, User, Webhook, WebhookSecret, WithoutLeader, WithoutLedger,
 };
 pub use rows::{Band, Zone};
+pub use rows::{Bundle, Coverage, Fee, FeeUnit};
 pub use tables::Tables;
 
 /// The digest realm of trunks, and of SIP users whose names have no domain.

@@ -6,6 +6,7 @@
 mod account;
 mod deck;
 mod exchange;
+mod fee;
 mod number;
 mod numbering;
 mod plan;
@@ -19,6 +20,7 @@ mod zone;
 pub use account::{Account, Billing, Currency, WithoutLedger};
 pub use deck::{Deck, Price, Rate};
 pub use exchange::Exchange;
+pub use fee::{Bundle, Coverage, Fee, FeeUnit};
 pub use number::{ByReason, Destination, MAX_CHAIN, Number, Ported};
 pub use numbering::{BadExtension, Dials, Extension, Format, Identity, Numbering, RequestUri, Short};
 pub use plan::{Order, PlanHead, Route, RouteTrunk};

@@ -125,6 +125,7 @@ impl Progress {
                 after: place,
                 until,
                 charges: Vec::new(),
+                usage: Vec::new(),
                 settled: Vec::new(),
             };
             let Some(place) = place else {
@@ -149,7 +150,8 @@ impl Progress {
                 self.reader = reader;
             } else {
                 self.sums = self.sums.saturating_add(u32::try_from(sums.charges.len()).unwrap_or(u32::MAX));
-                let booking = Booking { charges: sums.charges, settled: settled.clone(), ..booking(sums.until) };
+                let (charges, usage) = (sums.charges, sums.usage);
+                let booking = Booking { charges, usage, settled: settled.clone(), ..booking(sums.until) };
                 if !self.enter(outbox, ledger, booking).await? {
                     // Resume from the ledger's cursor.
                     self.reader = Reader::at(0);

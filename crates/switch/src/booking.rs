@@ -5,7 +5,7 @@ use crate::cdr::{Booked, Heard, Ledger, Scale};
 use crate::credit::settling;
 use ::call::record::Row;
 use credit::{Calendar, Run};
-use ledger::{Booking, Change};
+use ledger::{Booking, Change, RatedCall};
 use model::Name;
 use placement::NodeId;
 use std::collections::BTreeMap;
@@ -26,14 +26,18 @@ impl Ledger for Calls {
     fn scale(&self) -> Scale {
         let view = self.contexts.tables.view();
         let mut calendars = BTreeMap::<Name, Calendar>::new();
-        Box::new(move |row: &Row, post| {
+        Box::new(move |row: &Row, post, usage| {
             let Some(deal) = row.deal.as_deref() else { return };
-            for (payer, amount) in ledger::costs(view.tables(), deal, row.duration_ms, row.started) {
+            let mut day_of = |account: &Name| {
                 // An account deleted in the meantime uses UTC.
-                let zone = || view.account(payer).and_then(|account| account.timezone.as_deref());
-                let calendar = calendars.entry(payer.clone()).or_insert_with(|| Calendar::of(zone()));
-                post(payer.clone(), calendar.day(row.ended), amount);
+                let zone = || view.account(account).and_then(|account| account.timezone.as_deref());
+                calendars.entry(account.clone()).or_insert_with(|| Calendar::of(zone())).day(row.ended)
+            };
+            for (payer, amount) in ledger::costs(view.tables(), deal, row.duration_ms, row.started) {
+                post(payer.clone(), day_of(payer), amount);
             }
+            let (destination, started, duration_ms) = (&*row.called_out, row.started, row.duration_ms);
+            usage.add(view.tables(), RatedCall { deal, destination, started, duration_ms }, day_of);
         })
     }
 

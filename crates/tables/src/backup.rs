@@ -9,7 +9,7 @@
 use crate::store::count;
 use crate::{Revision, limits};
 use credit::Money;
-use ledger::{Change, Payment};
+use ledger::{Change, Payment, PlanBackup};
 use model::{Name, Row, Tables};
 use routing::View;
 use serde::{Deserialize, Serialize};
@@ -25,7 +25,8 @@ const SHORT: u32 = 1;
 const LINE_MAX: usize = limits::ROW + (1 << 20);
 /// Output chunk size in bytes.
 const PIECE: usize = 256 << 10;
-/// The most bytes of account balances in one line of a backup file. The same limit applies to payments.
+/// The most bytes of account balances in one line of a backup file. The same limit applies to payments, and to
+/// fees and bundles.
 const PART: usize = LINE_MAX / 4;
 /// The most bytes of payments that one ledger change restores from a backup.
 const ENTERED: usize = 1 << 20;
@@ -54,6 +55,9 @@ pub struct Statement {
     pub accounts: Vec<(Name, Money)>,
     /// Payments and corrections, the newest first.
     pub payments: Vec<Payment>,
+    /// The fees, bundle usage and ledger entries of each account that has any.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub plans: Vec<PlanBackup>,
 }
 
 impl Statement {
@@ -61,19 +65,22 @@ impl Statement {
     /// repeated payment.
     pub(crate) const PAYMENTS: usize = 50_000;
 
+    /// The most fee and bundle entries that a backup includes, besides the bundle credits of the last months. Older
+    /// ones are restored as part of the account's correction.
+    pub(crate) const ENTRIES: usize = 200_000;
+
     fn is_empty(&self) -> bool {
-        self.accounts.is_empty() && self.payments.is_empty()
+        self.accounts.is_empty() && self.payments.is_empty() && self.plans.is_empty()
     }
 
     /// Splits the statement into parts that each fit in one line of the backup file.
     fn parts(self) -> Vec<Self> {
         let mut accounts = limits::portions(self.accounts, PART).into_iter();
         let mut payments = limits::portions(self.payments, PART).into_iter();
-        let next = || match (accounts.next(), payments.next()) {
-            (None, None) => None,
-            (accounts, payments) => {
-                Some(Self { accounts: accounts.unwrap_or_default(), payments: payments.unwrap_or_default() })
-            }
+        let mut plans = limits::portions(self.plans, PART).into_iter();
+        let next = || {
+            let (accounts, payments) = (accounts.next().unwrap_or_default(), payments.next().unwrap_or_default());
+            Some(Self { accounts, payments, plans: plans.next().unwrap_or_default() }).filter(|part| !part.is_empty())
         };
         std::iter::from_fn(next).collect()
     }
@@ -85,7 +92,9 @@ impl Statement {
     #[must_use]
     pub fn changes_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Change> {
         let payments = limits::portions(self.payments_from(cluster, at, opening), ENTERED);
-        payments.into_iter().map(Change::Restore).collect()
+        let plans = limits::portions(self.plans.clone(), ENTERED).into_iter();
+        let plans = plans.map(|plans| Change::RestorePlans { cluster: cluster.to_owned(), plans });
+        plans.chain(payments.into_iter().map(Change::Restore)).collect()
     }
 
     /// Lists the payments that restore this backup's balances: the original payments, plus one correction per account
@@ -95,6 +104,7 @@ impl Statement {
     fn payments_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Payment> {
         let mut paid = BTreeMap::<&str, Money>::new();
         self.payments.iter().for_each(|payment| *paid.entry(&payment.account).or_default() += payment.amount);
+        self.plans.iter().for_each(|plan| *paid.entry(&plan.account).or_default() += ledger::total(&plan.entries));
         let corrections = self.accounts.iter().map(|(account, balance)| Payment {
             account: account.clone(),
             reference: format!("backup of cluster {cluster}"),
@@ -256,6 +266,7 @@ impl Reader {
             self.sum.update(line);
             head.ledger.accounts.extend(ledger.accounts);
             head.ledger.payments.extend(ledger.payments);
+            head.ledger.plans.extend(ledger.plans);
             return;
         }
         match serde_json::from_slice::<End>(line) {

@@ -1,6 +1,7 @@
 //! The public handle to the tables.
 
 mod cluster;
+mod entries;
 mod money;
 mod tokens;
 mod undo;

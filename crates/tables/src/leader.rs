@@ -4,7 +4,7 @@ use crate::ask::Ask;
 use crate::command::{Command, Made, RequestId};
 use crate::error::Error;
 use crate::limits::ENTRY;
-use crate::older::{all_keep_the_ledger, all_keep_tokens, may_join_with};
+use crate::older::{all_can_apply, all_keep_tokens, may_join_with};
 use crate::outcome::{Outcome, Reply};
 use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
 use crate::plan::{NewRevision, Plan, Planned, plan};
@@ -108,7 +108,7 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
             return Ok(Reply { index, outcome });
         }
         Ask::Money(change) => {
-            all_keep_the_ledger(&shared.core.replica.publisher.cluster())?;
+            all_can_apply(&shared.core.replica.publisher.cluster(), change)?;
             let base = shared.core.replica.publisher.guard().revision;
             let command = Command::Change { base, revisions: Vec::new(), money: Some(change.clone()), tokens: None };
             let (index, outcome) = running.write(command).await?;

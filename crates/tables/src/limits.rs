@@ -55,7 +55,10 @@ pub(crate) fn check_ledger(change: &Change) -> Result<(), Error> {
     let parts = match change {
         Change::Enter(entries) => entries.len(),
         Change::Restore(payments) => payments.len(),
-        Change::Book(booking) => booking.charges.len(),
+        Change::Book(booking) => booking.charges.len() + booking.usage.len(),
+        Change::Renew(renewals) => renewals.len(),
+        // One account's entries may be long.
+        Change::RestorePlans { .. } => usize::MAX,
         Change::Pay(_) | Change::Warned { .. } => 1,
     };
     let bytes = if parts > PARTS { length(change) } else { 0 };

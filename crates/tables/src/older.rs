@@ -11,6 +11,16 @@ const LEDGER: u32 = 6;
 const EDITS: u32 = 9;
 /// The first protocol version that supports run-time API tokens.
 const TOKENS: u32 = 9;
+/// The first protocol version that supports monthly fees and bundles.
+const FEES: u32 = 10;
+
+/// Returns an error while any member runs a release that could not decode or apply this change of the ledger.
+pub(crate) fn all_can_apply(cluster: &Cluster, change: &ledger::Change) -> Result<(), Error> {
+    if matches!(change, ledger::Change::Renew(_) | ledger::Change::RestorePlans { .. }) {
+        return all_support(cluster, FEES, "monthly fees are not posted");
+    }
+    all_keep_the_ledger(cluster)
+}
 
 /// Returns an error while any member runs a release without the ledger, and so would permanently miss a change to it.
 pub(crate) fn all_keep_the_ledger(cluster: &Cluster) -> Result<(), Error> {

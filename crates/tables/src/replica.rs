@@ -5,6 +5,7 @@
 
 mod answers;
 mod apply;
+pub(crate) mod entries;
 mod imports;
 mod money;
 mod snapshot;

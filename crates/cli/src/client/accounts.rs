@@ -1,11 +1,11 @@
-//! `tandem accounts`: balances and payments.
+//! `tandem accounts`: balances, payments and ledger entries.
 
-use super::lists::{Most, below};
+use super::lists::{self, Most, below};
 use super::{Client, escape, rows, text_table, who};
 use crate::output::say;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::process::ExitCode;
 
 /// The subcommands of `tandem accounts`.
@@ -18,6 +18,20 @@ pub(crate) enum What {
         /// The account.
         #[arg(value_name = "NAME")]
         name: String,
+        /// Continue the listing that printed this cursor.
+        #[arg(long, value_name = "CURSOR")]
+        after: Option<String>,
+        #[command(flatten)]
+        most: Most,
+    },
+    /// List an account's payments, fees and bundle credits, newest first.
+    Entries {
+        /// The account.
+        #[arg(value_name = "NAME")]
+        name: String,
+        /// Only this month, such as 2026-12.
+        #[arg(long, value_name = "MONTH")]
+        month: Option<String>,
         /// Continue the listing that printed this cursor.
         #[arg(long, value_name = "CURSOR")]
         after: Option<String>,
@@ -58,6 +72,19 @@ const ACCOUNTS: [text_table::Column; 9] = [
 const PAYMENTS: [text_table::Column; 5] =
     [("AT", "at"), ("AMOUNT", "amount"), ("REFERENCE", "reference"), ("WHO", "who"), ("CORRECTION", "correction")];
 
+const ENTRIES: [text_table::Column; 5] =
+    [("DATE", "date"), ("KIND", "kind"), ("NAME", "name"), ("AMOUNT", "amount"), ("DETAIL", "detail")];
+
+const PLANS: [text_table::Column; 7] = [
+    ("ACCOUNT", "account"),
+    ("MONTHLY FEES", "fees"),
+    ("BUNDLE", "name"),
+    ("MINUTES", "minutes"),
+    ("USED", "used"),
+    ("LEFT", "left"),
+    ("CREDITED", "credit"),
+];
+
 /// Lists the accounts.
 ///
 /// # Errors
@@ -72,8 +99,46 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     let mut shown = rows(answer, "accounts")?;
     shown.iter_mut().for_each(with_span);
     text_table::print(&ACCOUNTS, &shown, "no account; apply a tables file");
+    let plans: Vec<Value> = shown.iter().flat_map(plan_rows).collect();
+    if !plans.is_empty() {
+        say("");
+        text_table::print(&PLANS, &plans, "");
+    }
     waits.iter().for_each(|why| say(why));
     Ok(ExitCode::SUCCESS)
+}
+
+/// The rows for an account's monthly fees and bundles: one per bundle, with the fees in the first.
+fn plan_rows(account: &Value) -> Vec<Value> {
+    let mut rows = account["bundle_usage"].as_array().cloned().unwrap_or_default();
+    for row in &mut rows {
+        (row["used"], row["left"]) = (minutes(&row["used_seconds"]).into(), minutes(&row["left_seconds"]).into());
+    }
+    if let Some(fees) = account.get("monthly_fees") {
+        if rows.is_empty() {
+            rows.push(json!({}));
+        }
+        rows[0]["fees"] = fees.clone();
+    }
+    rows.iter_mut().for_each(|row| row["account"] = account["name"].clone());
+    rows
+}
+
+/// Formats seconds as minutes and seconds.
+fn minutes(seconds: &Value) -> String {
+    let seconds = seconds.as_u64().unwrap_or(0);
+    format!("{}:{:02}", seconds / 60, seconds % 60)
+}
+
+/// Describes how an entry's amount comes about.
+fn with_detail(row: &mut Value) {
+    let text = |key: &str| text_table::cell(row.get(key));
+    let detail = match row["kind"].as_str() {
+        Some("fee") => format!("{} x {} per {}, to {}", text("quantity"), text("price"), text("per"), text("through")),
+        Some("bundle") => format!("{} minutes", minutes(&row["seconds"])),
+        _ => row["reason"].as_str().unwrap_or_default().to_owned(),
+    };
+    row["detail"] = detail.into();
 }
 
 /// Formats how long an account's balance is expected to last, in hours or days.
@@ -86,13 +151,20 @@ fn with_span(row: &mut Value) {
     .into();
 }
 
-/// Posts a payment or lists posted ones.
+/// Posts a payment, or lists payments or ledger entries.
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request. Nothing is posted then.
 pub(crate) fn run(client: &Client, what: &What) -> anyhow::Result<ExitCode> {
     match what {
         What::Pay(pay) => book(client, pay),
+        What::Entries { name, month, after, most } => {
+            let mut path = format!("accounts/{}/entries?limit={}", escape(name), most.limit());
+            for (key, value) in [("month", month), ("after", after)] {
+                path.extend(value.iter().map(|value| format!("&{key}={}", escape(value))));
+            }
+            lists::list(client, &path, &ENTRIES, "no entry", with_detail)
+        }
         What::Payments { name, after, most } => {
             let after = after.as_deref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();
             let answer = client.get(&format!("accounts/{}/payments?limit={}{after}", escape(name), most.limit()))?;

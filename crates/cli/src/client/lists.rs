@@ -84,6 +84,7 @@ pub(super) fn list(
     }
     let below = below(&answer);
     let name = path.split_once('?').map_or(path, |(name, _)| name);
+    let name = name.rsplit_once('/').map_or(name, |(_, last)| last);
     let mut shown = rows(answer, name)?;
     shown.iter_mut().for_each(show);
     text_table::print(columns, &shown, nothing);

@@ -12,6 +12,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::Method;
 use control::accounts::{self, payment, unknown};
+use control::entries;
+use credit::Day;
 use ledger::{Outcome, Payment, shown};
 use model::{Currency, Kind};
 use schemars::JsonSchema;
@@ -30,6 +32,11 @@ pub(super) fn routes() -> Vec<Route> {
             .for_accounts()
             .query::<PaymentsPage>()
             .response::<Payments>(),
+        Route::new(Method::GET, "/api/v1/accounts/{name}/entries", "Payments, fees and bundle credits", ledger_entries)
+            .scope(Scope::Records)
+            .for_accounts()
+            .query::<EntriesPage>()
+            .response::<api::LedgerEntries>(),
         Route::new(
             Method::POST,
             "/api/v1/accounts/{name}/payments",
@@ -67,6 +74,45 @@ fn currency(state: &AppState, name: &str) -> Result<Option<Currency>, Problem> {
     }
 }
 
+/// Like [`currency`], but an account that the principal may not see does not exist.
+fn visible_currency(state: &AppState, principal: &Principal, name: &str) -> Result<Option<Currency>, Problem> {
+    if !principal.sees(Some(name)) {
+        // Without the usual suggestion of a similar name.
+        return Err(Problem::new(404, format!("there is no account `{name}`")));
+    }
+    currency(state, name)
+}
+
+#[derive(Deserialize, JsonSchema)]
+struct EntriesPage {
+    /// Only the entries of this month in the account's time zone, such as `2026-12`.
+    month: Option<String>,
+    /// The `next` of the previous page.
+    after: Option<String>,
+    /// Maximum number of rows to return, from 1 to 10,000; 1,000 by default.
+    limit: Option<usize>,
+}
+
+async fn ledger_entries(
+    State(state): State<AppState>,
+    Path(name): Path<String>,
+    principal: Principal,
+    Parameters(EntriesPage { month, after, limit }): Parameters<EntriesPage>,
+) -> Result<Json<api::LedgerEntries>, Problem> {
+    let (currency, limit) = (visible_currency(&state, &principal, &name)?, paging::limit(limit)?);
+    let days = match month {
+        None => Day(0)..Day(i32::MAX),
+        Some(month) => Day::parse(&format!("{month}-01")).map(Day::month).ok_or_else(|| {
+            Problem::parameter("month", format!("`{month}` is not a month")).mend("write it as 2026-12")
+        })?,
+    };
+    let after = after.map(|after| entries::position(&after).ok_or_else(paging::invalid_cursor)).transpose()?;
+    let found = state.tables.entries(&name, days, after, limit + 1).await?;
+    let (page, next) = paging::page(found.into_iter(), limit, entries::cursor);
+    let entries = page.iter().map(|entry| entries::entry(entry, currency)).collect();
+    Ok(Json(api::LedgerEntries { entries, more: next.is_some(), next }))
+}
+
 #[derive(Deserialize, JsonSchema)]
 struct PaymentsPage {
     /// Continue after the payment with this reference, the `next` of the previous page.
@@ -81,11 +127,7 @@ async fn paid(
     principal: Principal,
     Parameters(PaymentsPage { after, limit }): Parameters<PaymentsPage>,
 ) -> Result<Json<Payments>, Problem> {
-    if !principal.sees(Some(&name)) {
-        // Without the usual suggestion of a similar name.
-        return Err(Problem::new(404, format!("there is no account `{name}`")));
-    }
-    let currency = currency(&state, &name)?;
+    let currency = visible_currency(&state, &principal, &name)?;
     let limit = limit.unwrap_or(api::LIMIT_DEFAULT).clamp(1, LIMIT_MAX);
     let found = match &after {
         None => state.tables.payments(Some(&name), limit + 1).await?,

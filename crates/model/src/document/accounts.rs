@@ -54,6 +54,8 @@ pub(super) fn account(fields: &mut Fields<'_, '_>) -> Option<Row> {
         plan: fields.get("plan", super::value::name),
         channels: fields.get("channels", |value| whole(value, 0..=u32::MAX)).unwrap_or_default(),
         cps: fields.get("cps", |value| whole(value, 0..=u32::MAX)).unwrap_or_default(),
+        fees: super::fees::fees(fields),
+        bundles: super::fees::bundles(fields),
         numbering: numbering(fields),
         credit_limit,
         timezone: fields.get("timezone", timezone),

@@ -1,6 +1,6 @@
 //! `[[account]]`: a customer, a vendor or both, to which calls are charged.
 
-use super::{Name, Numbering, words};
+use super::{Bundle, Fee, Name, Numbering, words};
 use crate::digits::serde_by_text;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
@@ -91,6 +91,12 @@ pub struct Account {
     pub daily_spend_limit: Option<Decimal>,
     /// The rate deck used to bill calls from the account's trunks.
     pub sell_deck: Option<Name>,
+    /// The monthly fees.
+    #[serde(default)]
+    pub fees: Vec<Fee>,
+    /// The bundles of minutes. A call uses the first one that covers its destination.
+    #[serde(default)]
+    pub bundles: Vec<Bundle>,
     /// The routing plan for the account's SIP users and for calls forwarded by its DIDs.
     pub plan: Option<Name>,
     /// Cluster-wide limit on concurrent calls across all its trunks and SIP users; 0 is unlimited.

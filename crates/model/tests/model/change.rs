@@ -143,6 +143,8 @@ fn account() -> impl Strategy<Value = Row> {
             channels,
             cps,
             numbering,
+            fees: Vec::new(),
+            bundles: Vec::new(),
             credit_limit: (!prepaid).then(|| rust_decimal::Decimal::new(500, 0)),
             timezone: prepaid.then(|| "Europe/Berlin".into()),
             warn_below: prepaid.then(|| rust_decimal::Decimal::new(2000, 2)),

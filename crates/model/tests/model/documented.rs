@@ -9,6 +9,11 @@ use std::path::Path;
 const SECTIONS: &[(&str, &str)] = &[
     ("`[[account]]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\nKEY"),
     ("Numbering", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[account.numbering]\nKEY"),
+    ("`[[account.fee]]`", "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[[account.fee]]\nname = 'f'\namount = '1'\nKEY"),
+    (
+        "`[[account.bundle]]`",
+        "[[account]]\nname = 'a'\ncurrency = 'EUR'\n[[account.bundle]]\nname = 'b'\nminutes = 1\nprefixes = ['4']\nKEY",
+    ),
     ("`[[trunk]]`", "[[trunk]]\nname = 'a'\nKEY\n[trunk.ingress]\nfrom = ['192.0.2.1']"),
     ("`[trunk.ingress]`", "[[trunk]]\nname = 'a'\n[trunk.ingress]\nusername = 'u'\nha1 = 'HASH'\nKEY"),
     (

@@ -15,7 +15,7 @@ use crate::op::Batch;
 use call::record::Row;
 use clock::Instant;
 use credit::{Day, Money, Run};
-use ledger::Charge;
+use ledger::{Charge, Usage, UsageSums};
 use model::Name;
 use placement::NodeId;
 use std::collections::BTreeMap;
@@ -37,7 +37,8 @@ const CHARGES: usize = 2_000;
 const ROWS: usize = 10_000;
 
 /// A function that computes a row's charges, and passes the account, day and amount of each to its second argument.
-pub type Scale = Box<dyn FnMut(&Row, &mut dyn FnMut(Name, Day, Money)) + Send>;
+/// It adds the charges that bundles cover to its third.
+pub type Scale = Box<dyn FnMut(&Row, &mut dyn FnMut(Name, Day, Money), &mut UsageSums) + Send>;
 
 /// Tracks which finished rows are posted to the ledger.
 #[derive(Debug, Default)]
@@ -61,6 +62,8 @@ pub(crate) struct Booked {
 #[derive(Debug, Default)]
 pub(crate) struct Sums {
     pub(crate) charges: Vec<Charge>,
+    /// The part of `charges` that bundles cover.
+    pub(crate) usage: Vec<Usage>,
     /// One more than the number of the last row in the range.
     pub(crate) until: u64,
     /// More unposted rows follow the range.
@@ -190,8 +193,9 @@ impl Outbox {
             reader.skip_to(bound);
         }
         let (mut sums, mut rows, mut pace) = (BTreeMap::<(Name, Option<Run>, Day), Money>::new(), 0, Pace::steady());
+        let mut usage = UsageSums::default();
         let mut take = |number: u64, value: &[u8]| {
-            if rows == ROWS || sums.len() >= CHARGES {
+            if rows == ROWS || sums.len() + usage.count() >= CHARGES {
                 return false;
             }
             rows += 1;
@@ -199,7 +203,8 @@ impl Outbox {
             // The export quarantines unreadable rows.
             if let Some(found) = Finished::read(value).ok().filter(|found| !found.is_booked) {
                 let run = own.is_own(number).then_some(run);
-                scale(&found.row, &mut |account, day, amount| *sums.entry((account, run, day)).or_default() += amount);
+                let mut add = |account, day, amount| *sums.entry((account, run, day)).or_default() += amount;
+                scale(&found.row, &mut add, &mut usage);
             }
             true
         };
@@ -212,6 +217,6 @@ impl Outbox {
         // From now on these rows count as possibly posted, whatever the ledger responds.
         state.booked.place = state.booked.place.max(until);
         let settles = state.settles(until, others, supervise::now().mono);
-        Ok(Sums { charges, until, is_cut: until < bound && rows > 0, settles })
+        Ok(Sums { charges, usage: usage.into_vec(), until, is_cut: until < bound && rows > 0, settles })
     }
 }

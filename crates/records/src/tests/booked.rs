@@ -112,7 +112,7 @@ impl Ledger for Node {
     }
 
     fn scale(&self) -> Scale {
-        Box::new(|row, post| {
+        Box::new(|row, post, _| {
             if let (Some(deal), Some(amount)) = (&row.deal, row.bill().sell_amount) {
                 post(deal.payer.clone(), Day(1), Money::of_charge(amount));
             }

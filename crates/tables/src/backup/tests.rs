@@ -57,7 +57,7 @@ fn statement() -> Statement {
         token: String::new(),
         request: 7,
     };
-    Statement { accounts: vec![("acme".into(), Money(30))], payments: vec![payment] }
+    Statement { accounts: vec![("acme".into(), Money(30))], payments: vec![payment], plans: Vec::new() }
 }
 
 fn written() -> Vec<u8> {
@@ -102,7 +102,7 @@ fn the_ledger_of_a_backup_comes_to_the_same_balance_again() {
 
 #[test]
 fn who_had_no_money_and_owed_none_is_paid_nothing() {
-    let idle = Statement { accounts: vec![("idle".into(), Money::ZERO)], payments: Vec::new() };
+    let idle = Statement { accounts: vec![("idle".into(), Money::ZERO)], ..Statement::default() };
     assert!(idle.payments_from("c-1", 9, |_| Money::ZERO).is_empty());
 }
 

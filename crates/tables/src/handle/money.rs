@@ -3,7 +3,7 @@
 use super::Handle;
 use crate::ask::Ask;
 use crate::backup::Statement;
-use crate::older::all_keep_the_ledger;
+use crate::older::{all_can_apply, all_keep_the_ledger};
 use crate::shared::blocking;
 use crate::{Error, client};
 use credit::{Books, Entry};
@@ -76,7 +76,7 @@ impl Handle {
     /// [`Error::Older`] as for [`Handle::keeps_ledger`]: nothing has changed. [`Error::NoQuorum`], [`Error::Write`]:
     /// the change may still be applied.
     pub async fn change_ledger(&self, change: Change) -> Result<Outcome, Error> {
-        self.keeps_ledger()?;
+        all_can_apply(&self.cluster(), &change)?;
         client::ask(&self.shared, Ask::Money(Box::new(change)), None).await?.of_ledger()
     }
 
@@ -126,12 +126,16 @@ impl Handle {
     /// As [`Handle::payments`].
     pub async fn statement(&self) -> Result<Statement, Error> {
         let payments = self.payments(None, Statement::PAYMENTS).await?;
-        let (view, books) = (self.view(), self.books());
+        let replica = Arc::clone(&self.shared.core.replica);
+        let read = move || replica.entries(None, |_| true, Statement::ENTRIES);
+        let entries = blocking(&self.shared.core.replica, read).await?;
+        let (view, ledger) = (self.view(), self.ledger());
+        let books = ledger.books();
         // A prepaid account that was never funded has no enforced balance. Restoring it with a correction would count
         // as funding.
         let is_prepaid = |account: &str| view.account(account).is_some_and(|row| row.billing == Billing::Prepaid);
         let told = books.all().filter(|(account, book)| book.is_open() || !is_prepaid(account));
         let accounts = told.map(|(account, book)| (account.clone(), book.balance())).collect();
-        Ok(Statement { accounts, payments })
+        Ok(Statement { accounts, payments, plans: ledger.plan_backups(entries) })
     }
 }

@@ -65,8 +65,15 @@ async fn a_node_that_comes_later_has_the_ledger_and_all_can_compare_it() {
     let mut fleet = Fleet::new(1, false).await;
     apply(fleet.node(1), ACME).await;
     let charge = Charge { account: "acme".into(), run: None, day: credit::Day(1), amount: Money(1) };
-    let booking =
-        |after, until| Booking { node: 1, outbox: 9, after, until, charges: vec![charge.clone()], settled: Vec::new() };
+    let booking = |after, until| Booking {
+        node: 1,
+        outbox: 9,
+        after,
+        until,
+        charges: vec![charge.clone()],
+        usage: Vec::new(),
+        settled: Vec::new(),
+    };
     for at in 0..20 {
         let after = (at > 0).then_some(at);
         let change = Change::Book(booking(after, at + 1));
@@ -89,7 +96,8 @@ async fn a_backup_leaves_out_who_has_never_paid_in_advance() {
     let handle = &fleet.node(1).handle;
     apply(fleet.node(1), &ACME.replace("balance = \"250.00\"\n", "")).await;
     let charges = vec![Charge { account: "acme".into(), run: None, day: credit::Day(1), amount: Money(7) }];
-    let booking = Booking { node: 1, outbox: 9, after: None, until: 1, charges, settled: Vec::new() };
+    let booking =
+        Booking { node: 1, outbox: 9, after: None, until: 1, charges, usage: Vec::new(), settled: Vec::new() };
     assert_eq!(handle.change_ledger(Change::Book(booking)).await.expect("booked"), Outcome::Done);
     assert_eq!(balance(fleet.node(1)), "-0.000007");
     // A correction of it would hold its calls to money elsewhere, and end them.

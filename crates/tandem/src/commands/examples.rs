@@ -18,6 +18,7 @@ const EXAMPLES: &[&str] = &[
     "tandem accounts --json",
     "tandem accounts pay acme 250.00 --ref INV-2041",
     "tandem accounts payments acme --limit 10",
+    "tandem accounts entries acme --month 2026-12",
     "tandem numbers --limit 500",
     "tandem registrations --limit 500",
     "tandem registrations delete alice",
